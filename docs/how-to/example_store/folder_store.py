@@ -17,7 +17,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Never
 
-from durable_core.codec import JsonCodec, decoded_for, encoded_for, roundtripped
+from durable_core.codec import Coding
 from durable_core.contract import CheckpointCodec, Delivery, Description, Entry, Pass, Recorded, Written
 from durable_core.errors import Fenced, Misconfigured
 from durable_core.home import Home
@@ -182,21 +182,21 @@ class FolderCheckpointer:
 
     def __init__(self, path: Path, codec: CheckpointCodec[str] | None = None) -> None:
         self._folder = Folder(path)
-        self._codec = codec or JsonCodec()
+        self._coding = Coding(codec, str)
 
     def roundtrip(self, value: object, /) -> object:
-        return roundtripped(self._codec, value)
+        return self._coding.roundtrip(value)
 
     def _encoded(self, workflow: str, key: str, value: object) -> str:
         """Encode a value; a refusal comes before anything is done, also of what could not be decoded again."""
-        return encoded_for(self._codec, workflow, key, value, str)[0]
+        return self._coding.encode(workflow, key, value)[0]
 
     async def load(self, workflow: str, /, *, skip: int = 0) -> dict[str, object]:
         check_workflow(workflow)
         check_skip(skip)
         with self._folder.workflow(workflow) as (kept, _):
             records = dict(list(kept.records.items())[skip:])
-        return {key: decoded_for(self._codec, workflow, key, record.encoded) for key, record in records.items()}
+        return {key: self._coding.decode(workflow, key, record.encoded) for key, record in records.items()}
 
     async def record(self, holder: Pass, key: str, value: object, /, *, took: timedelta | None = None) -> Recorded:
         check_key(holder.workflow, key)
@@ -208,7 +208,7 @@ class FolderCheckpointer:
                 kept.seen = now
             record = Record(encoded, now, None, None if took is None else took.total_seconds(), kept.token, kept.worker)
             stored = kept.records.setdefault(key, record).encoded
-        return Recorded(decoded_for(self._codec, holder.workflow, key, stored), stored == encoded)
+        return Recorded(self._coding.decode(holder.workflow, key, stored), stored == encoded)
 
     async def transact(self, holder: Pass, key: str, effect: Never, /) -> object:
         raise Misconfigured("a store in a folder has nothing that could be committed beside a record")
@@ -218,7 +218,7 @@ class FolderCheckpointer:
         encoded = self._encoded(workflow, key, value)
         with self._folder.workflow(workflow) as (kept, now):
             stored = kept.records.setdefault(key, Record(encoded, now)).encoded
-        return Recorded(decoded_for(self._codec, workflow, key, stored), stored == encoded)
+        return Recorded(self._coding.decode(workflow, key, stored), stored == encoded)
 
     async def append(self, workflow: str, value: object, /, *, once: str | None = None) -> Entry[object]:
         check_workflow(workflow)
@@ -227,14 +227,14 @@ class FolderCheckpointer:
         with self._folder.workflow(workflow) as (kept, now):
             sent = [key for key, record in kept.records.items() if once is not None and record.once == once]
             if once in kept.sent:
-                return Entry(kept.sent[once], decoded_for(self._codec, workflow, INBOX, encoded))
+                return Entry(kept.sent[once], self._coding.decode(workflow, INBOX, encoded))
             if sent:
                 key = sent[0]
             else:
                 key = inbox_key(1 + max(kept.gone, *(inbox_number(one) for one in kept.records if one.startswith(INBOX)), 0))
                 kept.records[key] = Record(encoded, now, once)
             stored = kept.records[key].encoded
-        return Entry(key, decoded_for(self._codec, workflow, key, stored))
+        return Entry(key, self._coding.decode(workflow, key, stored))
 
     async def claim(self, workflow: str, budget: timedelta, alive: timedelta, /, *, worker: str = "") -> Pass | None:
         check_workflow(workflow)
@@ -299,7 +299,7 @@ class FolderCheckpointer:
         return {key: self._written(workflow, key, record) for key, record in records.items()}
 
     def _written(self, workflow: str, key: str, record: Record) -> Written:
-        value = decoded_for(self._codec, workflow, key, record.encoded)
+        value = self._coding.decode(workflow, key, record.encoded)
         took = None if record.took is None else timedelta(seconds=record.took)
         return Written(value, moment(record.at), took, record.token, record.worker)
 

@@ -17,7 +17,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from durable_core._plain import MAX_DEPTH
-from durable_core.codec import JsonCodec, all_decoded, decoded_for, encoded_for, roundtripped
+from durable_core.codec import Coding, JsonCodec
 from durable_core.errors import NotEncodable, NotParsed
 
 Json: TypeAlias = bool | int | float | str | list["Json"] | dict[str, "Json"] | None
@@ -317,7 +317,7 @@ class Saying:
 def test_a_refusal_names_workflow_and_key() -> None:
     """CKP-RECORD-REFUSED: whoever reads the error knows which record it is about."""
     with pytest.raises(NotEncodable, match=r"'total' of workflow 'shop/1' cannot be stored: the value\['n'\] is nan") as refused:
-        encoded_for(CODEC, "shop/1", "total", {"n": math.nan})
+        Coding(CODEC, str).encode("shop/1", "total", {"n": math.nan})
     assert (refused.value.workflow, refused.value.key) == ("shop/1", "total")
 
 
@@ -325,30 +325,30 @@ def test_a_refusal_names_workflow_and_key() -> None:
 def test_what_any_codec_gives_is_looked_at(encoded: object) -> None:
     """Case 60: a codec that raises, or whose text no column holds, is refused by name before anything is written."""
     with pytest.raises(NotEncodable) as refused:
-        encoded_for(Saying(encoded), "w", "k", 1, str)
+        Coding(Saying(encoded), str).encode("w", "k", 1)
     assert (refused.value.workflow, refused.value.key) == ("w", "k")
 
 
 @pytest.mark.parametrize("encoded", ["", "é", b"\0\xff"])
 def test_any_other_encoding_passes(encoded: object) -> None:
     """CKP-LOAD-CODEC: text and bytes are the codec's own business."""
-    assert encoded_for(Saying(encoded, "back"), "w", "k", 1, str, bytes) == (encoded, "back")
+    assert Coding(Saying(encoded, "back"), str, bytes).encode("w", "k", 1) == (encoded, "back")
 
 
 def test_a_stored_value_that_does_not_decode_is_named() -> None:
     """Case 50: a decode error names workflow and key, and keeps its cause."""
     cause = KeyError("unknown class")
     with pytest.raises(NotParsed, match="'k' of workflow 'w' holds 'abc'") as refused:
-        decoded_for(Saying(decoded=cause), "w", "k", "abc")
+        Coding(Saying(decoded=cause), str).decode("w", "k", "abc")
     assert refused.value.__cause__ is cause
     assert not refused.value.fresh
 
 
 def test_of_many_stored_values_the_one_that_does_not_decode_is_named() -> None:
     """Case 50: a history names the key as well, keeps the order, and gives no part of itself."""
-    assert list(all_decoded(CODEC, "w", [("b", "1"), ("a", "[2]")]).items()) == [("b", 1), ("a", [2])]
+    assert list(Coding(CODEC, str).decode_all("w", [("b", "1"), ("a", "[2]")]).items()) == [("b", 1), ("a", [2])]
     with pytest.raises(NotParsed, match="'k' of workflow 'w' holds '1 2'"):
-        all_decoded(CODEC, "w", [("sound", "1"), ("k", "1 2")])
+        Coding(CODEC, str).decode_all("w", [("sound", "1"), ("k", "1 2")])
 
 
 @pytest.mark.parametrize("text", [" [1]", "[1] ", "\n[1]\t"])
@@ -359,10 +359,10 @@ def test_white_space_around_a_text_is_no_matter(text: str) -> None:
 
 def test_a_round_trip_is_refused_either_way() -> None:
     """`roundtrip` gives decode(encode(value)) or a refusal, also where the encoding does not decode."""
-    assert roundtripped(CODEC, (1, "a")) == [1, "a"]
+    assert Coding(CODEC, str).roundtrip((1, "a")) == [1, "a"]
     for codec in (Saying(ValueError("no")), Saying(decoded=ValueError("no"))):
         with pytest.raises(NotEncodable, match="ValueError: no") as refused:
-            roundtripped(codec, 1)
+            Coding(codec, object).roundtrip(1)
         assert refused.value.key is None
 
 
@@ -370,3 +370,11 @@ def test_the_depth_does_not_need_a_higher_recursion_limit() -> None:
     """CDC-REFUSE: the limit of 200 holds with the interpreter's own settings."""
     assert sys.getrecursionlimit() >= 1000
     assert repr(CODEC) == "JsonCodec()"
+
+
+def test_a_write_gives_what_a_later_pass_reads() -> None:
+    """CKP-LOAD-CODEC: in the same order too, and as a copy, though a write with the JSON codec decodes nothing."""
+    inner = {"z": (1, 1.0, -0.0, True, None), "ä": "\0", "a": [{"b": 10**40, "a": 1e-320}]}
+    encoded, given = Coding(CODEC, str).encode("w", "k", {"b": inner, "a": inner})
+    inner.clear()
+    assert repr(CODEC.decode(encoded)) == repr(given)

@@ -9,7 +9,7 @@ import sys
 from datetime import date, datetime, time, timedelta
 from enum import Enum
 from types import CoroutineType
-from typing import TYPE_CHECKING, NoReturn, TypeGuard, cast
+from typing import TYPE_CHECKING, TypeGuard, cast
 
 from durable_core.errors import INSTEAD, NotEncodable, shortened
 
@@ -22,51 +22,45 @@ _HALF_CHARACTER = re.compile("[\ud800-\udfff]")  # which no encoding has
 _FIRST_TOO_LONG = 10**MAX_DIGITS
 
 
-class _Refused(Exception):
-    """It has no plain form."""
-
-
 def plain(value: object) -> object:
-    """Returns the plain form of a value. Raises: `NotEncodable`, naming the part that has none."""
+    """Returns the plain form of a value: a copy, with sorted keys. Raises: `NotEncodable`, naming the part that has none."""
     try:
         return _plain(value, MAX_DEPTH)
-    except _Refused as refused:
+    except NotEncodable as refused:
         path = path_of(refused)
         path = path if len(path) <= 200 else f"{path[:100]}...{path[-97:]}"
         raise NotEncodable(f"the value{path} {refused}") from None
 
 
 def _plain(value: object, depth: int) -> object:
-    if type(value) is str:
-        if not value.isascii() and _HALF_CHARACTER.search(value):
-            _refuse(f"is text with a lone surrogate: {shortened(value, 80)}")
-        return value
-    if type(value) is int:
-        return value if abs(value) < _FIRST_TOO_LONG else _refuse(f"is an integer of more than {MAX_DIGITS} digits")
-    if type(value) is float:
-        return value if math.isfinite(value) else _refuse(f"is {value}, which JSON does not have")
-    if value is None or type(value) is bool:
+    if type(value) is str and not value.isascii() and _HALF_CHARACTER.search(value):
+        raise NotEncodable(f"is text with a lone surrogate: {shortened(value, 80)}")
+    if type(value) is int and abs(value) >= _FIRST_TOO_LONG:
+        raise NotEncodable(f"is an integer of more than {MAX_DIGITS} digits")
+    if type(value) is float and not math.isfinite(value):
+        raise NotEncodable(f"is {value}, which JSON does not have")
+    if value is None or type(value) in (str, int, float, bool):
         return value
     if depth == 0:
-        _refuse(f"is nested deeper than {MAX_DEPTH} levels, or contains itself")
+        raise NotEncodable(f"is nested deeper than {MAX_DEPTH} levels, or contains itself")
     name: object = None
     try:
         if is_dict(value):
-            made: dict[object, object] = {}
+            made: dict[str, object] = {}
             for name, part in value.items():
                 if type(name) is not str:
-                    _refuse(f"has a key of type {type(name).__qualname__}, and keys must be str")
+                    raise NotEncodable(f"has a key of type {type(name).__qualname__}, and keys must be str")
                 if not name.isascii():
                     _plain(name, 0)
                 made[name] = _plain(part, depth - 1)
-            return made
+            return made if len(made) < 2 else dict(sorted(made.items()))
         if is_list(value):
             parts: list[object] = []
             for part in value:
                 name = len(parts)
                 parts.append(_plain(part, depth - 1))
             return parts
-    except _Refused as refused:
+    except NotEncodable as refused:
         came_up_in(name, refused)
         raise
     return _plain(_form(value), depth)
@@ -78,7 +72,7 @@ def _form(value: object) -> object:
     if isinstance(value, Enum):
         return cast("object", value.value)
     if isinstance(value, datetime) and value.utcoffset() is None:
-        _refuse(f"is {value!r}, which has no time zone, and means another moment on another machine: use datetime.now(UTC)")
+        raise NotEncodable(f"is {value!r}, which has no time zone, so its meaning depends on the machine: use datetime.now(UTC)")
     if isinstance(value, (date, time)):
         return value.isoformat()
     if isinstance(value, timedelta):
@@ -93,11 +87,7 @@ def _form(value: object) -> object:
         return str(value)
     name = kind.__qualname__ if kind.__module__ == "builtins" else f"{kind.__module__}.{kind.__qualname__}"
     hint = "is an `await` missing?" if kind is CoroutineType else INSTEAD
-    return _refuse(f"is of type {name}, which has no form in JSON: {hint}")
-
-
-def _refuse(reason: str) -> NoReturn:
-    raise _Refused(reason)
+    raise NotEncodable(f"is of type {name}, which has no form in JSON: {hint}")
 
 
 def came_up_in(part: object, error: Exception) -> None:

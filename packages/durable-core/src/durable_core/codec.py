@@ -1,14 +1,14 @@
-"""How a value becomes what a store holds: `JsonCodec`, and the calls through which every store uses a codec."""
+"""How a value becomes what a store holds: `JsonCodec`, and `Coding`, through which every store uses a codec."""
 
 from __future__ import annotations
 
 import json
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from json.scanner import make_scanner
-from typing import Generic, NoReturn
+from typing import Generic, NoReturn, cast
 
 from durable_core._plain import plain
-from durable_core.contract import CheckpointCodec, Encoded
+from durable_core.contract import CheckpointCodec, Encoded, Recorded
 from durable_core.errors import NotEncodable, NotParsed, shortened
 
 
@@ -31,8 +31,6 @@ class JsonCodec:
 
     def decode(self, encoded: str, /) -> object:
         """Returns the value. Raises: `ValueError` for a text that is not JSON."""
-        value: object
-        end: int
         try:
             value, end = _scan(encoded, 0)  # without the search for white space, which takes longer than a small value
         except StopIteration:  # it begins with white space, or is not JSON
@@ -40,28 +38,55 @@ class JsonCodec:
         return value if end == len(encoded) else _decoder.decode(encoded)
 
 
-def encoded_for(codec: CheckpointCodec[Encoded], workflow: str, key: str, value: object, *held: type) -> tuple[Encoded, object]:
-    """Encodes a value, and returns the encoding and the value as it will come back. `held` are the types that the store holds.
+class Coding(Generic[Encoded]):
+    """A codec as a store uses it: each error names workflow and key. `held` are the types that the store can hold."""
 
-    Raises: `NotEncodable` that names workflow and key, also where the encoding does not decode. [CKP-RECORD-REFUSED]
-    """
-    try:
-        return _encoded(codec, value, held)
-    except NotEncodable as refused:
-        raise NotEncodable(refused.reason, workflow, key) from refused.__cause__
+    def __init__(self, codec: CheckpointCodec[Encoded] | None, *held: type) -> None:
+        self.codec: CheckpointCodec[Encoded] = cast("CheckpointCodec[Encoded]", JsonCodec()) if codec is None else codec
+        self.is_json: bool = type(self.codec) is JsonCodec and issubclass(str, held)
+        self._held = held
 
+    def encode(self, workflow: str | None, key: str | None, value: object) -> tuple[Encoded, object]:
+        """Returns the encoding of a value, and the value as it will come back.
 
-def decoded_for(codec: CheckpointCodec[Encoded], workflow: str, key: str, encoded: Encoded) -> object:
-    """Decodes what the store holds, or raises `NotParsed` that names workflow and key."""
-    try:
-        return codec.decode(encoded)
-    except Exception as refused:
-        raise NotParsed(workflow, key, shortened(encoded), f"{type(refused).__name__}: {refused}") from refused
+        Raises: `NotEncodable`, also where the encoding does not decode. [CKP-RECORD-REFUSED]
+        """
+        try:
+            if self.is_json:  # the plain form is what decoding would give, and every store can hold its text
+                return cast("Encoded", _encode(value := plain(value))), value
+            encoded = self.codec.encode(value)
+            if isinstance(encoded, str) and b"\0" in encoded.encode():  # `encode` refuses one half of a character
+                raise NotEncodable("the encoded text contains NUL, which not every store can hold")
+            if not isinstance(encoded, self._held):
+                wanted = " or ".join(one.__name__ for one in self._held)
+                raise NotEncodable(f"the codec gave {type(encoded).__name__}, and this store holds {wanted}")
+        except NotEncodable as refused:
+            raise NotEncodable(refused.reason, workflow, key) from refused.__cause__
+        except Exception as refused:
+            raise NotEncodable(f"{type(refused).__name__}: {refused}", workflow, key) from refused
+        try:
+            return encoded, self.codec.decode(encoded)
+        except Exception as refused:
+            raise NotEncodable(f"its encoding cannot be decoded: {type(refused).__name__}: {refused}", workflow, key) from refused
 
+    def roundtrip(self, value: object) -> object:
+        """Returns a value as it would come back from the store. Raises: `NotEncodable`, without workflow and key."""
+        return self.encode(None, None, value)[1]
 
-def all_decoded(codec: CheckpointCodec[Encoded], workflow: str, records: Iterable[tuple[str, Encoded]]) -> dict[str, object]:
-    """Decodes what the store holds under many keys, or raises `NotParsed` that names workflow and key."""
-    return {key: decoded_for(codec, workflow, key, encoded) for key, encoded in records}
+    def decode(self, workflow: str, key: str, encoded: Encoded) -> object:
+        """Returns the value of what the store holds. Raises: `NotParsed`."""
+        try:
+            return self.codec.decode(encoded)
+        except Exception as refused:
+            raise NotParsed(workflow, key, shortened(encoded), f"{type(refused).__name__}: {refused}") from refused
+
+    def decode_all(self, workflow: str, records: Iterable[tuple[str, Encoded]]) -> dict[str, object]:
+        """Returns the value under each key. Raises: `NotParsed`."""
+        return {key: self.decode(workflow, key, encoded) for key, encoded in records}
+
+    def recorded(self, workflow: str, key: str, value: object, other: Encoded | None) -> Recorded:
+        """Returns the answer to a write of `value`. `other` is what the store held instead, if anything. [CKP-RECORD-FIRST]"""
+        return Recorded(value, True) if other is None else Recorded(self.decode(workflow, key, other), False)
 
 
 class Decoded(Mapping[str, object], Generic[Encoded]):
@@ -69,8 +94,6 @@ class Decoded(Mapping[str, object], Generic[Encoded]):
 
     `decode` takes the workflow, a key and what the store holds under it, in `stored`.
     """
-
-    __slots__ = ("_decode", "_stored", "_workflow")
 
     def __init__(self, decode: Callable[[str, str, Encoded], object], workflow: str, stored: Mapping[str, Encoded]) -> None:
         self._decode, self._workflow, self._stored = decode, workflow, stored
@@ -88,38 +111,10 @@ class Decoded(Mapping[str, object], Generic[Encoded]):
         return key in self._stored
 
 
-def roundtripped(codec: CheckpointCodec[Encoded], value: object) -> object:
-    """Returns `decode(encode(value))`, or raises `NotEncodable`, naming neither workflow nor key; also if it does not decode."""
-    return _encoded(codec, value)[1]
-
-
-def _encoded(codec: CheckpointCodec[Encoded], value: object, held: tuple[type, ...] = ()) -> tuple[Encoded, object]:
-    try:
-        encoded = codec.encode(value)
-        if isinstance(encoded, str):
-            if "\0" in encoded:
-                raise NotEncodable("the encoded text contains NUL, which not every store can hold")
-            if not encoded.isascii():
-                encoded.encode()  # which refuses one half of a character
-    except NotEncodable:
-        raise
-    except Exception as refused:
-        raise NotEncodable(f"{type(refused).__name__}: {refused}") from refused
-    if held and not isinstance(encoded, held):
-        wanted = " or ".join(one.__name__ for one in held)
-        raise NotEncodable(f"the codec gave {type(encoded).__name__}, and this store holds {wanted}")
-    try:
-        return encoded, codec.decode(encoded)
-    except Exception as refused:
-        raise NotEncodable(f"its encoding cannot be decoded: {type(refused).__name__}: {refused}") from refused
-
-
 def _no_constant(name: str) -> NoReturn:
     raise ValueError(f"{name} is not JSON")
 
 
-_encode = json.JSONEncoder(
-    ensure_ascii=False, check_circular=False, allow_nan=False, sort_keys=True, separators=(",", ":")
-).encode
+_encode = json.JSONEncoder(ensure_ascii=False, check_circular=False, allow_nan=False, separators=(",", ":")).encode
 _decoder = json.JSONDecoder(parse_constant=_no_constant)
 _scan = make_scanner(_decoder)  # type: ignore[arg-type] # pyright: ignore[reportArgumentType] # their stub wants a scanner

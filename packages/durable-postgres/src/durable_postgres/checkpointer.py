@@ -9,7 +9,7 @@ from typing import cast
 import psycopg
 from psycopg.errors import LockNotAvailable
 
-from durable_core.codec import JsonCodec
+from durable_core.codec import Coding
 from durable_core.contract import (
     CheckpointCodec,
     Checkpointer,
@@ -42,7 +42,7 @@ from durable_core.keys import (
 )
 from durable_postgres import effect, sql
 from durable_postgres._bell import Bell, stream_of
-from durable_postgres._coding import Coding, instant, number, span, text
+from durable_postgres._coding import instant, number, span, text
 from durable_postgres._connections import READING, Connections, Pool, Rows
 from durable_postgres._describe import describe
 from durable_postgres._records import Records
@@ -64,7 +64,7 @@ class PostgresCheckpointer:
         self.pool: Pool = pool
         self.schema: str | None = schema
         self.connections: Connections = Connections(pool, schema)
-        self.coding: Coding = Coding(JsonCodec() if codec is None else codec)
+        self.coding: Coding[str] = Coding(codec, str)
         self.bell: Bell = Bell(self.connections)
         self.wakeups: Wakeups = Wakeups(self.connections, self.bell)
         self._records = Records(self.connections)
@@ -126,7 +126,7 @@ class PostgresCheckpointer:
         other = await self._records.write(workflow, token, key, stored, took)
         if key == OUTCOME:
             self.bell.ended(workflow)
-        return self.recorded(workflow, key, value, other)
+        return self.coding.recorded(workflow, key, value, other)
 
     async def append(self, workflow: str, value: object, /, *, once: str | None = None) -> Entry[object]:
         """Adds a message to the inbox. Raises: `NotEncodable`, `ValueError` when full. [CKP-APPEND-ABOVE] [CKP-APPEND-ONCE]"""
@@ -265,7 +265,7 @@ class PostgresCheckpointer:
 
     def recorded(self, workflow: str, key: str, value: object, other: object) -> Recorded:
         """Returns the answer of a write: `other` is what was there instead, if anything was."""
-        return Recorded(value, True) if other is None else Recorded(self.coding.decode(workflow, key, text(other)), False)
+        return self.coding.recorded(workflow, key, value, None if other is None else text(other))
 
     def added(self, workflow: str, key: str | None, rows: Rows) -> tuple[str, object]:
         """Returns key and other value of what was added from outside. Raises: `NotAsked`, `ValueError` for a full inbox."""

@@ -16,10 +16,11 @@ from psycopg.abc import PQGen
 from psycopg.adapt import AdaptersMap
 from psycopg.rows import TupleRow, tuple_row
 
+from durable_core.codec import Coding
 from durable_core.contract import Pass
 from durable_core.errors import Fenced, Misconfigured
 from durable_postgres import sql
-from durable_postgres._coding import Coding, text
+from durable_postgres._coding import text
 from durable_postgres._connections import ANSWER, Connection, Connections, undone
 
 SqlEffect: TypeAlias = Callable[[AsyncCursor[TupleRow]], Awaitable[object]]
@@ -78,7 +79,7 @@ async def _lent(connection: Connection) -> AsyncGenerator[AsyncCursor[TupleRow]]
             await connection.close()
 
 
-async def transact(connections: Connections, coding: Coding, holder: Pass, key: str, effect: SqlEffect) -> object:
+async def transact(connections: Connections, coding: Coding[str], holder: Pass, key: str, effect: SqlEffect) -> object:
     """Applies an effect and records its result in one commit, or does neither; returns what is stored. [CKP-TRANSACT-ATOMIC]"""
     if not callable(effect):
         raise Misconfigured(f"transact on Postgres takes an async function of a cursor, and not {type(effect).__name__}")

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 from typing import NamedTuple, TypeAlias, cast
 
-from durable_core.codec import Decoded, JsonCodec, decoded_for, encoded_for, roundtripped
+from durable_core.codec import Coding, Decoded
 from durable_core.contract import CheckpointCodec, Published, Recorded, Torn, Written
 from durable_core.errors import EffectTorn, NotParsed, shortened
 from durable_redis._connection import Reply
@@ -58,22 +58,17 @@ class Encoded(NamedTuple):
     value: object
 
 
-class Coding:
+class RedisCoding:
     """Encodes for the store, and decodes what is in it."""
-
-    __slots__ = ("_codec", "is_json")
 
     def __init__(self, codec: RedisCodec | None) -> None:
         # What is decoded was encoded by the same codec, or by another that the application replaced: then decoding refuses it.
-        self._codec = cast("CheckpointCodec[str | bytes]", JsonCodec() if codec is None else codec)
-        self.is_json: bool = codec is None or type(codec) is JsonCodec
-
-    def __repr__(self) -> str:
-        return f"Coding({self._codec!r})"
+        self._coding = Coding(cast("CheckpointCodec[str | bytes] | None", codec), str, bytes)
+        self.is_json: bool = self._coding.is_json
 
     def encode(self, workflow: str, key: str, value: object) -> Encoded:
         """Returns what is to be stored, after a look whether it can be read back. Raises: `NotEncodable`."""
-        encoded, decoded = encoded_for(self._codec, workflow, key, value, str, bytes)
+        encoded, decoded = self._coding.encode(workflow, key, value)
         return Encoded(_BYTES + encoded if isinstance(encoded, bytes) else _TEXT + encoded.encode(), decoded)
 
     def decode(self, workflow: str, key: str, marked: bytes) -> object:
@@ -82,10 +77,10 @@ class Coding:
             return Torn(marked[1:].decode(errors="replace"))
         if marked[:1] == _TEXT:
             try:
-                return decoded_for(self._codec, workflow, key, marked[1:].decode())
+                return self._coding.decode(workflow, key, marked[1:].decode())
             except UnicodeDecodeError as refused:
                 raise NotParsed(workflow, key, shortened(marked[1:]), f"it is not UTF-8: {refused}") from refused
-        return decoded_for(self._codec, workflow, key, marked[1:])
+        return self._coding.decode(workflow, key, marked[1:])
 
     def whole(self, workflow: str, key: str, marked: bytes) -> object:
         """Returns a value. Raises: `EffectTorn` where it is torn, `NotParsed`."""
@@ -96,7 +91,7 @@ class Coding:
 
     def roundtrip(self, value: object) -> object:
         """Returns a value as it would come back from the store. Raises: `NotEncodable`."""
-        return roundtripped(self._codec, value)
+        return self._coding.roundtrip(value)
 
     def recorded(self, workflow: str, key: str, mine: Encoded, reply: Reply) -> Recorded:
         """Returns the answer of a write: 1, or what was there instead. Raises: `EffectTorn`, `NotParsed`."""
@@ -110,7 +105,7 @@ class Coding:
         if self.is_json and records:
             # One text for all of them is decoded three times as fast.
             try:
-                values = self._codec.decode("[" + b",".join([encoding for _, _, encoding in records]).decode() + "]")
+                values = self._coding.codec.decode("[" + b",".join([encoding for _, _, encoding in records]).decode() + "]")
             except ValueError:
                 values = None  # one of them is torn, or not JSON: which one is said below
             if isinstance(values, list) and len(values) == len(records):  # pyright: ignore[reportUnknownArgumentType]
@@ -148,7 +143,7 @@ class Coding:
         return Published(int(text(name).split("-")[0]), moment(at), told, int(token), self.decode(workflow, told, marked))
 
 
-def decoded(coding: Coding, workflow: str, reply: Reply) -> Decoded[bytes]:
+def decoded(coding: RedisCoding, workflow: str, reply: Reply) -> Decoded[bytes]:
     """Returns the records of a turn. [CKP-LOAD-CODEC]"""
     return Decoded(coding.decode, workflow, {key.decode(): about[:1] + encoding for key, about, encoding in _split(reply)})
 

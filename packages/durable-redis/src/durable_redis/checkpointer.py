@@ -29,7 +29,7 @@ from durable_core.keys import (
     storable,
 )
 from durable_redis import _places, effect
-from durable_redis._coding import Coding, RedisCodec, micros, moment, number, parts
+from durable_redis._coding import RedisCodec, RedisCoding, micros, moment, number, parts
 from durable_redis._connection import Argument, Keys, Reply
 from durable_redis._describe import describe, prepare
 from durable_redis._keys import OF_WORKFLOW, Layout
@@ -50,16 +50,16 @@ class RedisCheckpointer:
     def __init__(
         self, client: Client, *, namespace: str = "durable", partitions: int | None = None, codec: RedisCodec | None = None
     ) -> None:
-        self._set_up(Server(client), Layout(client, namespace, partitions), Coding(codec), has_queue=False)
+        self._set_up(Server(client), Layout(client, namespace, partitions), RedisCoding(codec), has_queue=False)
 
     @classmethod
-    def within(cls, server: Server, layout: Layout, coding: Coding) -> RedisCheckpointer:
+    def within(cls, server: Server, layout: Layout, coding: RedisCoding) -> RedisCheckpointer:
         """Returns the checkpointer of a `RedisDurable`, which shares its connections."""
         made = cls.__new__(cls)
         made._set_up(server, layout, coding, has_queue=True)
         return made
 
-    def _set_up(self, server: Server, layout: Layout, coding: Coding, *, has_queue: bool) -> None:
+    def _set_up(self, server: Server, layout: Layout, coding: RedisCoding, *, has_queue: bool) -> None:
         self._server, self._layout, self._coding = server, layout, coding
         self._count = None if has_queue else OF_WORKFLOW  # keys of a script that may touch the queue
 
@@ -288,7 +288,7 @@ def message_id(once: str | None) -> str:
     return f"n{nonce()}" if once is None else f"o{once}"
 
 
-def entry(coding: Coding, workflow: str, reply: Reply) -> Entry[object]:
+def entry(coding: RedisCoding, workflow: str, reply: Reply) -> Entry[object]:
     """Returns the answer of an append. Raises: `ValueError` where the inbox is full."""
     if reply is None:
         raise ValueError(f"the inbox of workflow {workflow!r} is full: the number of its next entry would be 2^53")

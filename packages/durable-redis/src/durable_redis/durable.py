@@ -39,7 +39,7 @@ from durable_core.keys import (
     storable,
 )
 from durable_redis._catalog import RedisCatalog
-from durable_redis._coding import Coding, RedisCodec, decoded, micros, micros_at, moment, number, parts, text
+from durable_redis._coding import RedisCodec, RedisCoding, decoded, micros, micros_at, moment, number, parts, text
 from durable_redis._connection import Argument, Reply
 from durable_redis._describe import describe, prepare
 from durable_redis._keys import Layout
@@ -102,7 +102,7 @@ class RedisDurable(Opened, RedisCatalog):
         self._server = Server(client, replicas, flushed=flushed, longest_wait=min(1.0, lease.total_seconds() / 4))
         self._layout = Layout(client, namespace, partitions, queue, stream=scheduler.has_stream)
         super().__init__(self._server, self._layout, retention)
-        self._coding, self._evictions = Coding(codec), evictions
+        self._coding, self._evictions = RedisCoding(codec), evictions
         self._checkpointer = RedisCheckpointer.within(self._server, self._layout, self._coding)
         self._scheduler = scheduler.within(self._server, self._layout, lease)
         self._owned = list[Closable]()

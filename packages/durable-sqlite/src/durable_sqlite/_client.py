@@ -13,7 +13,7 @@ from durable_core.errors import Misconfigured
 from durable_core.keys import INBOX, check_ahead, check_once, check_open_key, check_workflow
 from durable_sqlite import _turns, schema, sql
 from durable_sqlite._alive import Alive
-from durable_sqlite._coding import Coding
+from durable_sqlite._coding import SqliteCoding
 from durable_sqlite._tx import Clock, Tx, micros
 
 T = TypeVar("T")
@@ -23,7 +23,7 @@ Ts = TypeVarTuple("Ts")
 class ClientHalf:
     """What a handler needs; `_write` says in which transaction."""
 
-    def __init__(self, queue: str, coding: Coding) -> None:
+    def __init__(self, queue: str, coding: SqliteCoding) -> None:
         self._queue, self._coding = queue, coding
 
     async def _write(self, work: Callable[[Tx, *Ts], T], *args: *Ts) -> T:
@@ -61,7 +61,7 @@ class ClientHalf:
 class JoinedClient(ClientHalf):
     """A `Client` bound to an open transaction. Each call is all or nothing within it; its commit decides about all of them."""
 
-    def __init__(self, connection: object, path: str, clock: Clock, queue: str, coding: Coding) -> None:
+    def __init__(self, connection: object, path: str, clock: Clock, queue: str, coding: SqliteCoding) -> None:
         super().__init__(queue, coding)
         if not isinstance(connection, sqlite3.Connection):
             name = f"{type(connection).__module__}.{type(connection).__qualname__}"

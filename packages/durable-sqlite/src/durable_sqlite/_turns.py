@@ -10,7 +10,7 @@ from durable_core.errors import Fenced, NotAsked, Unread
 from durable_core.keys import OUTCOME, is_for_engine
 from durable_sqlite import _catalog, _claims, _records, _wakeups, sql
 from durable_sqlite._claims import Said
-from durable_sqlite._coding import Coding, Stored
+from durable_sqlite._coding import SqliteCoding, Stored
 from durable_sqlite._tx import Tx, moment
 from durable_sqlite._wakeups import Due
 
@@ -29,7 +29,7 @@ class Taking:
     budget: int
     limit: int
     worker: str
-    coding: Coding
+    coding: SqliteCoding
 
 
 def arrive(tx: Tx, queue: str, workflow: str, key: str, stored: Stored, asked: bool = False, ahead: int = 0) -> Stored | None:

@@ -6,7 +6,6 @@ import time
 from collections.abc import Sequence
 from datetime import timedelta
 
-from durable_core.codec import JsonCodec
 from durable_core.contract import Checkpointer, Description, Entry, Pass, Places, Published, Recorded, Streams, Written
 from durable_core.errors import Fenced, Misconfigured
 from durable_core.keys import (
@@ -26,7 +25,7 @@ from durable_core.keys import (
     storable,
 )
 from durable_sqlite import _claims, _places, _records, _streams, effect
-from durable_sqlite._coding import Coding, SqliteCodec, Stored
+from durable_sqlite._coding import SqliteCodec, SqliteCoding, Stored
 from durable_sqlite._tx import Tx, duration, micros, moment
 from durable_sqlite.connection import SqliteConnection
 from durable_sqlite.effect import SqliteEffect
@@ -45,7 +44,7 @@ class SqliteCheckpointer:
         if not isinstance(connection, SqliteConnection):  # pyright: ignore[reportUnnecessaryIsInstance]
             raise Misconfigured(f"SqliteCheckpointer takes a SqliteConnection, and not {type(connection).__name__}")
         self.connection: SqliteConnection = connection
-        self.coding: Coding = Coding(JsonCodec() if codec is None else codec)
+        self.coding: SqliteCoding = SqliteCoding(codec)
 
     def __repr__(self) -> str:
         return f"SqliteCheckpointer({self.connection!r})"

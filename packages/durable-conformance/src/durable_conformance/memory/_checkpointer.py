@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from datetime import timedelta
 from inspect import iscoroutinefunction
@@ -11,7 +11,7 @@ from typing import cast
 from durable_conformance import reference
 from durable_conformance._reference_records import Record, Records
 from durable_conformance.memory._store import Memory, MemoryEffect, description, entered
-from durable_core.codec import JsonCodec, decoded_for, encoded_for, roundtripped
+from durable_core.codec import Coding, Decoded
 from durable_core.contract import (
     CheckpointCodec,
     Checkpointer,
@@ -59,10 +59,10 @@ class MemoryCheckpointer:
         self.memory: Memory = Memory() if memory is None else memory
         self._home = Home("this memory store", moves=True) if home is None else home
         # Only what this codec encoded is ever handed to it, as long as all instances on one memory are given the same one.
-        self._codec = cast(CheckpointCodec[object], JsonCodec() if codec is None else codec)
+        self._coding = Coding(cast("CheckpointCodec[object] | None", codec), object)
 
     def __repr__(self) -> str:
-        return f"MemoryCheckpointer({self.memory!r}, codec={self._codec!r})"
+        return f"MemoryCheckpointer({self.memory!r}, codec={self._coding.codec!r})"
 
     @property
     def data(self) -> dict[str, object]:
@@ -76,7 +76,7 @@ class MemoryCheckpointer:
 
     def roundtrip(self, value: object, /) -> object:
         """Returns `decode(encode(value))`. Raises: `NotEncodable`."""
-        return roundtripped(self._codec, value)
+        return self._coding.roundtrip(value)
 
     async def load(self, workflow: str, /, *, skip: int = 0) -> dict[str, object]:
         """Returns every record but the first `skip`, decoded. [CKP-LOAD-ORDER] [CKP-LOAD-PREFIX]"""
@@ -229,7 +229,7 @@ class MemoryCheckpointer:
 
     def encoded(self, workflow: str, key: str, value: object) -> object:
         """Encodes a value, and refuses one that would not come back. Raises: `NotEncodable`. [CKP-RECORD-REFUSED]"""
-        return encoded_for(self._codec, workflow, key, value)[0]
+        return self._coding.encode(workflow, key, value)[0]
 
     def next_life(self, holder: Pass, value: object) -> dict[str, object]:
         """Encodes what the next life of a workflow begins with. Raises: `NotEncodable`. [DUR-RESTART]"""
@@ -237,7 +237,7 @@ class MemoryCheckpointer:
 
     def decoded(self, workflow: str, key: str, encoded: object) -> object:
         """Decodes what is held. Raises: `NotParsed`."""
-        return decoded_for(self._codec, workflow, key, encoded)
+        return encoded if isinstance(encoded, Torn) else self._coding.decode(workflow, key, encoded)
 
     def recorded(self, workflow: str, key: str, answer: reference.Answer, holder: Pass | None = None) -> Recorded:
         """Turns an answer of the reference into this store's. Raises: `Fenced`, `Unread`, `EffectTorn`, `NotParsed`."""
@@ -255,33 +255,10 @@ class MemoryCheckpointer:
 
     def view(self, workflow: str, records: Records) -> Mapping[str, object]:
         """Returns records that decode on access."""
-        return _Decoded(self, workflow, records)
+        return Decoded(self.decoded, workflow, records)
 
     def _decoded(self, workflow: str, record: Record) -> object:
-        return record.value if isinstance(record.value, Torn) else self.decoded(workflow, record.key, record.value)
-
-
-class _Decoded(Mapping[str, object]):
-    """Records that cross the codec each time when they are looked at."""
-
-    def __init__(self, checkpointer: MemoryCheckpointer, workflow: str, records: Records) -> None:
-        self._checkpointer, self._workflow, self._records = checkpointer, workflow, records
-
-    def __repr__(self) -> str:
-        return f"<{len(self._records)} records of {self._workflow!r}>"
-
-    def __len__(self) -> int:
-        return len(self._records)
-
-    def __iter__(self) -> Iterator[str]:
-        return iter(self._records)
-
-    def __contains__(self, key: object) -> bool:
-        return key in self._records
-
-    def __getitem__(self, key: str) -> object:
-        encoded = self._records[key]
-        return encoded if isinstance(encoded, Torn) else self._checkpointer.decoded(self._workflow, key, encoded)
+        return self.decoded(workflow, record.key, record.value)
 
 
 _held_to_protocol: type[Checkpointer[MemoryEffect]] = MemoryCheckpointer

@@ -593,7 +593,7 @@ mutant(
     "CKP-RECORD-REFUSED",
     "nobody asks whether a value comes back",
     Checkpointer,
-    encoded=lambda _, self, workflow, key, value: self._codec.encode(value),
+    encoded=lambda _, self, workflow, key, value: self._coding.codec.encode(value),
 )
 mutant("CKP-RECORD-REFUSED", "the row is written before the value is encoded", Checkpointer, record=on_refusal(writes_none))
 mutant("CKP-RECORD-REFUSED", "the error names neither workflow nor key", Checkpointer, record=on_refusal(names_nothing))
