@@ -44,7 +44,7 @@ nav:
       - Workers and events: reference/worker.md
       - Errors: reference/errors.md
       - Testing: reference/testing.md
-      - Schedules and graphs: reference/flow.md
+      - Schedules, limits, graphs and forks: reference/flow.md
       - Stores: reference/stores.md
       - The contract: reference/contract.md
 

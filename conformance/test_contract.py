@@ -11,7 +11,7 @@ import flow_mutants
 from durable_conformance.clauses import clauses, stated_in
 
 ROOT = Path(__file__).parents[1]
-CLAUSES = {**clauses(), **stated_in("durable_flow.schedule", "durable_flow.graph")}
+CLAUSES = {**clauses(), **stated_in("durable_flow.schedule", "durable_flow.graph", "durable_flow.limit", "durable_flow.fork")}
 ENGINE = {name for name, clause in CLAUSES.items() if clause.by_engine}
 
 

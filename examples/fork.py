@@ -8,7 +8,8 @@ import sys
 from uuid import uuid4
 
 import durable_core
-from durable_core import Durable, Run, Worker, fork, result, start
+from durable_core import Durable, Run, Worker, result, start
+from durable_flow.fork import fork
 
 
 async def research(topic: str) -> str:

@@ -18,8 +18,9 @@ from pathlib import Path
 from pydantic import BaseModel
 
 from conformance.cases.place import Place
-from durable_core import Again, Cancelled, Limit, Retry, Run, StepFailed, Worker, tell
+from durable_core import Again, Cancelled, Retry, Run, StepFailed, Worker, tell
 from durable_core.events import Event, StepRecorded
+from durable_flow.limit import Limit
 
 QUICK = Retry(attempts=3, first=timedelta(milliseconds=10), most=timedelta(milliseconds=20))
 _IS_KILLED = "KILLED"  # set where a worker may be killed

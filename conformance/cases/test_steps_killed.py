@@ -13,7 +13,8 @@ from pathlib import Path
 import pytest
 
 import durable_sqlite
-from durable_core import Finished, Limit, Retry, Run, StepFailed, Worker, result, start, tell, told
+from durable_core import Finished, Retry, Run, StepFailed, Worker, result, start, tell, told
+from durable_flow.limit import Limit
 
 PAGES, KILLS = 40, 8
 LEASE = timedelta(seconds=1)

@@ -11,9 +11,10 @@ import pytest
 
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import ManualClock, crash_everywhere
-from durable_core import Again, Cancelled, Failed, Finished, Retry, Run, Store, answer, cancel, fork, result, send, serve, start
+from durable_core import Again, Cancelled, Failed, Finished, Retry, Run, Store, answer, cancel, result, send, serve, start
 from durable_core.errors import Misconfigured, NotAsked
 from durable_core.worker import Worker
+from durable_flow.fork import fork
 
 MINUTE = timedelta(minutes=1)
 

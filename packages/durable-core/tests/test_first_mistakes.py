@@ -10,9 +10,10 @@ import pytest
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
-from durable_core import Client, Failed, Finished, Run, Worker, fork, optional, result, revive, serve, start
+from durable_core import Client, Failed, Finished, Run, Worker, optional, result, revive, serve, start
 from durable_core._step import Options
 from durable_core.errors import Misconfigured, NotParsed
+from durable_flow.fork import fork
 
 Body = Callable[[Run], Awaitable[object]]
 
@@ -49,7 +50,7 @@ async def test_a_set_has_no_order_that_lasts(cakes: set[int]) -> None:
     ("key", "effect", "options", "said"),
     [
         ("bake", bake, {"retry": 5}, "write retry=Retry(attempts=5)"),
-        ("bake", bake, {"limit": "oven"}, 'write limit=Limit("name", at_once=5)'),
+        ("bake", bake, {"limit": "oven"}, 'write limit=durable_flow.limit.Limit("name", at_once=5)'),
         ("bake", bake, {"cakes": 4}, "write `run.step('bake', functools.partial(function, cakes=...))`"),
         ("price", price, {}, "1.5 is of type float, and must be a Decimal, which is stored as text"),
         ("input", bake, {}, "it is what the workflow was started with, and `await run.input(...)` gives it"),

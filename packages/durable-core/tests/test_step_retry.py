@@ -10,10 +10,11 @@ from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.passes import Completed, Sleeping
 from durable_conformance.testing import crash_everywhere
-from durable_core import Failed, Finished, Run, fork, result, start
+from durable_core import Failed, Finished, Run, result, start
 from durable_core.contract import Pass, Recorded
 from durable_core.errors import GiveUp, Misconfigured, StepFailed
 from durable_core.worker import Retry, Worker
+from durable_flow.fork import fork
 from probe import Effect, Probe
 
 SECOND = timedelta(seconds=1)

@@ -1,4 +1,4 @@
-"""Each clause of schedules and graphs is held by a test that fails when they break it."""
+"""Each clause of this package is held by a test that fails when the code breaks it."""
 
 import os
 from collections.abc import Mapping, Sequence

@@ -6,8 +6,9 @@ from datetime import timedelta
 import psycopg
 from psycopg.rows import TupleRow
 
-from durable_core import Finished, Limit, Run, result, start
+from durable_core import Finished, Run, result, start
 from durable_core.worker import Worker
+from durable_flow.limit import Limit
 from durable_postgres import PostgresDurable, SqlEffect
 
 MINUTE = timedelta(minutes=1)

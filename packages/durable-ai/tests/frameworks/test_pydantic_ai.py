@@ -27,9 +27,10 @@ from pydantic_ai.models.test import TestModel
 from durable_ai.pydantic_ai import Durability, fail, idempotency_key, questions, resolve
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import crash_everywhere
-from durable_core import Finished, Retry, Run, Worker, answer, fork, result, start, told
+from durable_core import Finished, Retry, Run, Worker, answer, result, start, told
 from durable_core.current import current_run
 from durable_core.errors import Misconfigured, NotAsked
+from durable_flow.fork import fork
 
 
 def texts(message: ModelMessage) -> list[str]:

@@ -12,7 +12,8 @@ from urllib.parse import quote
 from starlette.datastructures import FormData
 
 from durable_console import look, words
-from durable_core import answer, cancel, delete, fork
+from durable_core import answer, cancel, delete
+from durable_flow.fork import fork
 
 
 @dataclass(slots=True)

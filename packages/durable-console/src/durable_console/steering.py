@@ -10,8 +10,9 @@ import click
 from durable_console import look, words
 from durable_console.command import Trouble, known, with_store
 from durable_core import answer as give_answer
-from durable_core import cancel, fork, keys
+from durable_core import cancel, keys
 from durable_core import delete as forget
+from durable_flow.fork import fork
 
 _REPORTED = 2.0  # seconds after which long work says how far it is
 _TEXT = click.option("--text", "is_text", is_flag=True, help="Take the value as text, and not as JSON.")

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from durable_core._stream import tell
 from durable_core._thread import in_thread
-from durable_core.client import Store, answer, cancel, delete, fork, joined, open, result, revive, send, start, status, told
+from durable_core.client import Store, answer, cancel, delete, joined, open, result, revive, send, start, status, told
 from durable_core.codec import JsonCodec
 from durable_core.contract import Catalog, Checkpointer, Client, Durable, Entry, Failed, Finished, Listed, Recorded, Scheduler
 from durable_core.errors import (
@@ -27,13 +27,12 @@ from durable_core.parsing import optional
 from durable_core.run import Again, Run
 
 if TYPE_CHECKING:
-    from durable_core.limit import Limit
     from durable_core.worker import Retry, Worker, serve
 
 # What a workflow is written with, and what runs it
-__all__ = ["Again", "JsonCodec", "Limit", "Retry", "Run", "Worker", "in_thread", "optional", "serve", "tell"]
+__all__ = ["Again", "JsonCodec", "Retry", "Run", "Worker", "in_thread", "optional", "serve", "tell"]
 # What an application does with workflows, and what it is told
-__all__ += ["answer", "cancel", "delete", "fork", "joined", "open", "result", "revive", "send", "start", "status", "told"]
+__all__ += ["answer", "cancel", "delete", "joined", "open", "result", "revive", "send", "start", "status", "told"]
 __all__ += ["Entry", "Failed", "Finished", "Listed", "Recorded"]
 # What can go wrong; `durable_core.errors` has the others
 __all__ += ["Cancelled", "DurableError", "EffectTorn", "Fenced", "GiveUp", "NotAsked", "NotEncodable", "NotParsed"]
@@ -44,8 +43,8 @@ __all__ += ["Catalog", "Checkpointer", "Client", "Durable", "Scheduler", "Store"
 
 def __getattr__(name: str) -> object:
     """Loads the worker when it is asked for: a web handler that only starts workflows does without it."""
-    if name not in ("Limit", "Retry", "Worker", "serve"):
+    if name not in ("Retry", "Worker", "serve"):
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    from durable_core import limit, worker
+    from durable_core import worker
 
-    return getattr(limit if name == "Limit" else worker, name)
+    return getattr(worker, name)

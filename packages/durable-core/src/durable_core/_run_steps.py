@@ -5,12 +5,11 @@ from __future__ import annotations
 import asyncio
 import sys
 from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterable, Sequence
-from contextlib import nullcontext
 from datetime import timedelta
 from functools import partial, wraps
 from inspect import CORO_CREATED, getcoroutinestate
 from types import CoroutineType
-from typing import TYPE_CHECKING, Generic, Literal, TypeVar, TypeVarTuple, Unpack, cast, overload
+from typing import Generic, Literal, TypeVar, TypeVarTuple, Unpack, cast, overload
 
 from durable_core import keys
 from durable_core._branches import is_library
@@ -21,10 +20,8 @@ from durable_core._step import EachOptions, Options, Step, check_options, failed
 from durable_core._stream import tell
 from durable_core.contract import Durable, E_contra, Recorded, Torn, Wait
 from durable_core.errors import Cancelled, DuplicateStep, EffectTorn, Misconfigured, NotParsed, StepFailed, Suspended
+from durable_core.limiting import Entrance, Limiting
 from durable_core.parsing import Parser, check_parser, parsed, returned_by
-
-if TYPE_CHECKING:
-    from durable_core.limit import Entrance, Limit
 
 A = TypeVar("A")
 T = TypeVar("T")
@@ -32,7 +29,6 @@ Ts = TypeVarTuple("Ts")
 
 Method = TypeVar("Method", bound=Callable[..., Coroutine[object, object, object]])
 
-_EVERYWHERE = nullcontext()
 _SAVED = (
     "The function has run, and what it gave stays saved when you correct it. So let the body read that too, with returns=, for "
     "instance returns=optional(str) for None, and revive the workflow; or fork it before this step, which runs the function again"
@@ -111,7 +107,7 @@ class RunSteps(Generic[E_contra]):
         self._names: dict[str, tuple[object, ...] | None] = {}  # what was called, and how many had failed; `None` if it is free
         self._failures = 0  # calls that recorded nothing, after which a body may repeat what it did
         self.not_begun: dict[str, Unawaited[object]] = {}  # calls that were made, and not awaited yet
-        self._entrances: dict[Limit, Entrance] = {}
+        self._entrances: dict[Limiting, Entrance] = {}
         self._cancellation = Cancellation(calls, records) if keys.CANCEL in records else None
         self._given_up: set[str] = set()  # steps that failed for good, while the body asks for nothing more
         self.empty_looks: dict[str, None] = {}  # what `receive` and `pending` are to record of an inbox with nothing new
@@ -159,7 +155,7 @@ class RunSteps(Generic[E_contra]):
 
         What the effect returns is read from its annotation, or from `returns`. `within` is how long the effect may take: the
         claim covers it before the effect runs. `timeout` ends the effect. `retry` says how often to try it, and when.
-        `limit` bounds how many effects run at once, or begin in a minute, over all processes.
+        `limit` bounds how many effects run at once, or begin in a minute, over all processes: see `durable_flow.limit.Limit`.
 
         [RUN-STEP] The effect runs until a result is recorded, never after it.
         [RUN-STEP-NAME] A name stands for one call in a pass: another one is `DuplicateStep`, and runs nothing. The name is free
@@ -176,9 +172,6 @@ class RunSteps(Generic[E_contra]):
             work. A crash inside the effect does not count. After the last attempt `StepFailed` is raised on this pass and on
             every later one. When the workflow fails of that, and the body did nothing else in between, somebody who revives it
             gives the step all its attempts again.
-        [RUN-STEP-LIMIT] With `limit`, the effect runs only while the step has a place under it, which it gives back when the
-            result is recorded. Without a place the pass sleeps, unless another branch is at work, and asks again about when one
-            should be free. Each attempt counts for the minute. A worker that dies gives its places back with its claim.
         [RUN-STEP-MAYBE] `at_most_once` records that the effect is about to run. A pass that finds this without value or failure
             raises `OutcomeUnknown`; so does an exception outside `failures`, on the same pass. From that record on a failing
             sibling does not cancel the step, which goes on to its end; only the end of the pass does, and `timeout`.
@@ -401,34 +394,31 @@ class RunSteps(Generic[E_contra]):
         """Runs an effect until it has a result. While the call waits it has no place, neither under a limit nor in `each`."""
         key, records = call.key, self._records
         check_options(key, options)
-        effect, entrance = self._doing(key, partial(function, *args)), self._entrance(options.get("limit"))
-        wait = next_attempt(records, key)
+        effect, limit = self._doing(key, partial(function, *args)), options.get("limit")
+        if limit is not None and limit not in self._entrances:
+            self._entrances[limit] = limit.entrance(records.claim, records.checkpointer)
+        places, wait = self._calls.together.get(key), next_attempt(records, key)
         while True:
             if wait is not None:
                 call.effect = False
                 try:
                     await self._calls.hold(call, wait)
                 except BaseException:
-                    if entrance is not None:
-                        entrance.stop_waiting(call)
+                    if limit is not None:
+                        self._entrances[limit].stop_waiting(call)
                     raise
-            async with self._calls.together.get(key, _EVERYWHERE):
-                wait = await self._cancelled(call)
-                if wait is None and entrance is not None:
-                    wait = await entrance.enter(call)
-                if wait is None:
+            if places is not None:
+                await places.acquire()
+            try:
+                if (wait := await self._cancelled(call)) is None:
                     attempt = Step(self._calls, call, records, effect, options).done
-                    recorded = await (attempt() if entrance is None else entrance.run(attempt, call))
-                    if key in records:
-                        return recorded
-                    wait = next_attempt(records, key)
-
-    def _entrance(self, limit: Limit | None) -> Entrance | None:
-        if limit is not None and limit not in self._entrances:
-            from durable_core.limit import Entrance  # few workflows need it
-
-            self._entrances[limit] = Entrance(limit, self._records.claim, self._records.checkpointer)
-        return None if limit is None else self._entrances[limit]
+                    ended = await (attempt() if limit is None else self._entrances[limit].run(call, attempt))
+                    if isinstance(ended, Recorded) and key in records:
+                        return ended
+                    wait = ended if isinstance(ended, Wait) else next_attempt(records, key)
+            finally:
+                if places is not None:
+                    places.release()
 
     async def _transacted(self, call: Call, effect: E_contra, within: timedelta | None) -> Recorded:
         records, claim = self._records, self._records.claim

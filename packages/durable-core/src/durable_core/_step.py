@@ -22,7 +22,7 @@ from durable_core.keys import FAILED, START, check_duration
 
 if TYPE_CHECKING:
     from durable_core._backoff import Retry
-    from durable_core.limit import Limit
+    from durable_core.limiting import Limiting
 
 T = TypeVar("T")
 
@@ -40,8 +40,8 @@ class Options(TypedDict, total=False):
     """The exceptions that are a result: they are recorded, and the effect does not run again."""
     retry: Retry | None
     """How often to try the effect, and when."""
-    limit: Limit | None
-    """How many effects run at once, or begin in a minute, over all processes."""
+    limit: Limiting | None
+    """How many effects run at once, or begin in a minute, over all processes: a `durable_flow.limit.Limit`."""
 
 
 class EachOptions(Options, total=False):
@@ -67,8 +67,8 @@ def check_options(key: str, options: Options) -> None:
     retry, limit = options.get("retry"), options.get("limit")
     if retry is not None and not hasattr(retry, "again_in"):  # the class is imported only by who uses it, and so below
         raise Misconfigured(f"step {key!r} was given retry={shortened(retry)}: write retry=Retry(attempts=5)")
-    if limit is not None and not hasattr(limit, "per_minute"):
-        raise Misconfigured(f'step {key!r} was given limit={shortened(limit)}: write limit=Limit("name", at_once=5)')
+    if limit is not None and not hasattr(limit, "entrance"):
+        raise Misconfigured(f'step {key!r} has limit={shortened(limit)}: write limit=durable_flow.limit.Limit("name", at_once=5)')
     if (within := options.get("within")) is not None:
         check_duration(within, "within")
     if (timeout := options.get("timeout")) is not None:

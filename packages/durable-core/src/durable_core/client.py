@@ -1,10 +1,10 @@
-"""What an application does with workflows from outside: start one, read its result, fork it, open a store."""
+"""What an application does with workflows from outside: start one, read its result, answer it, open a store."""
 
 from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncGenerator, Callable, Mapping
+from collections.abc import AsyncGenerator, Callable
 from contextlib import AbstractAsyncContextManager
 from datetime import timedelta
 from typing import Protocol, TypeVar, overload
@@ -12,18 +12,15 @@ from typing import Protocol, TypeVar, overload
 from durable_core import keys
 from durable_core._child import ending, parent_of, send_to_engine
 from durable_core._plain import plain
-from durable_core._records import given_up
 from durable_core._stream import streams_of
-from durable_core.contract import Catalog, Client, Durable, Failed, Finished, Listed, Published, Recorded, Torn
-from durable_core.errors import EffectTorn, Misconfigured, NotAsked, shortened
+from durable_core.contract import Catalog, Client, Durable, Failed, Finished, Listed, Published, Recorded
+from durable_core.errors import Misconfigured, NotAsked, shortened
 from durable_core.parsing import Parser, as_choice, check_parser, parsed
 
 T = TypeVar("T")
 E = TypeVar("E")
 
 ENTRY_POINTS = "durable.stores"
-_GIVEN = ("", keys.FAILED, keys.SLEEP, keys.CLOCK, keys.READ)  # before a call's name, where its result is
-_LEFT = (keys.START, keys.UNTIL, keys.CHILD, f"{keys.AGAIN}1:")  # the same, in what it records before
 _ZERO = timedelta(0)
 _MINUTE = timedelta(minutes=1)
 _STORES = {"sqlite": "sqlite", "postgresql": "postgres", "postgres": "postgres", "redis": "redis", "rediss": "redis"}
@@ -199,66 +196,6 @@ async def told(durable: Durable[E], workflow: str, /, *, after: int = 0) -> Asyn
                 return
     finally:
         ending.cancel()
-
-
-async def fork(durable: Durable[E], source: str, new: str, /, *, before: str) -> None:
-    """Begins a workflow with the records that another had before one of its steps, and lets it run.
-
-    `before` is the name of a step, a sleep or any other call, or any key that `load` shows.
-
-    [RUN-FORK] Entries keep their keys. `start:`, `until:`, `child:` and `again:` are copied only with the result of their call,
-        or when it has failed for good; what says who started the workflow, or how it crashed, began again, was cancelled or
-        ended, never.
-        `new` is empty or holds a prefix of what is copied, so that a fork that broke off can be repeated.
-
-    Raises: `ValueError` when `source` has no such key or `new` holds something else; `EffectTorn` when a copied key is torn.
-    """
-    keys.check_workflow(source)
-    keys.check_workflow(new)
-    checkpointer = durable.checkpointer
-    copied = copied_before(source, await checkpointer.load(source), before)
-    held = list(await checkpointer.load(new))
-    if held != list(copied)[: len(held)]:
-        raise ValueError(f"{new!r} holds records that this fork does not begin with: fork into an id of its own")
-    for key, value in copied.items():
-        if not (await checkpointer.supply(new, key, value)).first:
-            raise ValueError(f"{new!r} holds another value under {key!r} than {source!r}: fork into an id of its own")
-    if list(await checkpointer.load(new)) != list(copied):
-        raise ValueError(f"{new!r} was written by somebody else meanwhile: fork into an id of its own")
-    await durable.scheduler.make_due(new)
-
-
-def copied_before(source: str, records: Mapping[str, object], before: str) -> dict[str, object]:
-    """Returns what a fork copies, in order."""
-    names = list(records)[: _cut(source, records, before)]
-    taken = {key: records[key] for key in names}
-    copied = {key: value for key, value in taken.items() if _is_copied(key, taken)}
-    for key, value in copied.items():
-        if isinstance(value, Torn):
-            raise EffectTorn(source, key, value.reason)
-    return copied
-
-
-def _cut(source: str, records: Mapping[str, object], before: str) -> int:
-    """Returns the position of a call's result or, where it has none, of the first record that it left."""
-    given = {prefix + before for prefix in _GIVEN} | {f"{keys.ENDED}{records.get(keys.CHILD + before)}"}
-    left = {prefix + before for prefix in _LEFT}
-    found = [position for known in (given, left) for position, key in enumerate(records) if key in known]
-    if not found:
-        raise ValueError(f"workflow {source!r} has no record {before[:80]!r} to fork before")
-    return found[0]
-
-
-def _is_copied(key: str, taken: Mapping[str, object]) -> bool:
-    """Says whether a key before the cut is copied. [CKP-KEY-RESERVED]"""
-    call = key.partition(":")[2]
-    if key.startswith(keys.CHILD):
-        return f"{keys.ENDED}{taken[key]}" in taken
-    if key.startswith(keys.AGAIN):
-        call = call.partition(":")[2]
-    if key.startswith((keys.START, keys.UNTIL, keys.AGAIN)):
-        return any(given + call in taken for given in _GIVEN) or given_up(taken, call) is not None
-    return not key.startswith((keys.OUTCOME, keys.BEGAN, keys.CANCEL, keys.CANCELLED, keys.PARENT, keys.LIFE))
 
 
 def joined(durable: Durable[E], connection: object, /) -> Client:

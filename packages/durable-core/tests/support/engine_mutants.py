@@ -116,11 +116,6 @@ async def _(real: Real, run: object) -> None:
     return None
 
 
-@breaks("RUN-STEP-LIMIT", STEP, "there is no limit")
-async def _(real: Real, *arguments: object, **options: object) -> object:
-    return await real(*arguments, **{**options, "limit": None})
-
-
 @breaks("RUN-EACH", "durable_core.run:Run.each", "the first failure ends the others")
 async def _(real: Real, run: Any, key: str, effect: Effect, items: Iterable[object], **options: Any) -> object:
     options.pop("return_failures", None)
@@ -329,11 +324,6 @@ async def _(real: Callable[..., AbstractAsyncContextManager[None]], *arguments: 
         pass
 
 
-@breaks("RUN-FORK", "durable_core.client:_is_copied", "everything is copied, the outcome as well")
-def _(_real: object, *_arguments: object) -> bool:
-    return True
-
-
 @breaks("RUN-SETTLE", "durable_conformance.testing._crashes:Crashes._differences", "another outcome after a crash is no fault")
 def _(_real: object, *_arguments: object) -> list[str]:
     return []
@@ -401,5 +391,5 @@ def _(real: Callable[..., object], url: str, *bodies: object) -> object:
 
 
 @breaks("RUN-STORE", "durable_core._claim:Claim.insist", "a body is told that the store is away")
-async def _(_real: object, _claim: object, _key: object, ask: Callable[[], Awaitable[object]]) -> object:
-    return await ask()
+async def _(_real: object, _claim: object, _key: object, ask: Effect, *arguments: object) -> object:
+    return await ask(*arguments)

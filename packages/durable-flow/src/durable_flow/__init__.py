@@ -1,1 +1,1 @@
-"""When workflows start, and in which order steps run: `durable_flow.schedule` and `durable_flow.graph`."""
+"""What is built on top of the engine. Import it by module: `schedule`, `limit`, `graph` and `fork`."""

@@ -1,4 +1,4 @@
-"""The wrong schedules and graphs of `test_flow_mutants.py`: at least one for each clause."""
+"""The wrong schedules, graphs, limits and forks of `test_flow_mutants.py`: at least one for each clause."""
 
 from __future__ import annotations
 
@@ -27,3 +27,13 @@ def _(real: Callable[..., object], plan: Plan, after: datetime) -> object:
 @breaks("RUN-SCHEDULE-MISSED", "durable_flow.schedule:chosen", "all missed runs are made up for")
 def _(_real: object, _missed: str, due: object, _now: object) -> object:
     return due
+
+
+@breaks("RUN-STEP-LIMIT", "durable_flow.limit:Entrance.run", "there is no limit")
+def _(_real: object, _entrance: object, _call: object, attempt: Callable[[], object]) -> object:
+    return attempt()
+
+
+@breaks("RUN-FORK", "durable_flow.fork:_is_copied", "everything is copied, the outcome as well")
+def _(_real: object, *_arguments: object) -> bool:
+    return True

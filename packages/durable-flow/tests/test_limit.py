@@ -9,10 +9,11 @@ import pytest
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import crash_everywhere
-from durable_core import Finished, Limit, Retry, Run, result, start
+from durable_core import Finished, Retry, Run, result, start
 from durable_core.contract import Pass
 from durable_core.errors import Misconfigured
 from durable_core.worker import Worker
+from durable_flow.limit import Limit
 from probe import Probe
 
 ALONE = Limit("ocr", at_once=1)

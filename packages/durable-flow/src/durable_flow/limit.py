@@ -9,16 +9,14 @@ from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
 from itertools import count
-from typing import TYPE_CHECKING
 from weakref import WeakKeyDictionary
 
-from durable_core._calls import Call, until_done
 from durable_core.contract import Places, Recorded, Wait
 from durable_core.errors import Misconfigured
 from durable_core.keys import check_limit, check_name
+from durable_core.limiting import Call, Claim, until_done
 
-if TYPE_CHECKING:
-    from durable_core._claim import Claim
+__all__ = ["Limit"]
 
 _MINUTE = timedelta(minutes=1)
 _LONGEST_EFFECT = 10.0  # seconds that count for the pace of one that takes longer
@@ -31,6 +29,10 @@ class Limit:
     """How many effects run at once, and how many begin within a minute, in all processes that use the store.
 
     All steps with a limit of the same name share it.
+
+    [RUN-STEP-LIMIT] With `limit`, the effect runs only while the step has a place under it, which it gives back when the
+        result is recorded. Without a place the pass sleeps, unless another branch is at work, and asks again about when one
+        should be free. Each attempt counts for the minute. A worker that dies gives its places back with its claim.
 
     Raises: `ValueError` for a limit that limits nothing.
     """
@@ -46,6 +48,10 @@ class Limit:
         for what in "at_once", "per_minute":
             if (most := getattr(self, what)) is not None:
                 check_limit(most, what)
+
+    def entrance(self, claim: Claim, checkpointer: object, /) -> Entrance:
+        """Returns where the steps of one pass get their places. The engine calls this."""
+        return Entrance(self, claim, checkpointer)
 
 
 @dataclass(slots=True)
@@ -80,7 +86,7 @@ class Entrance:
         self._first: Call | None = None
         self._others: deque[Call] = deque()
 
-    async def enter(self, call: Call) -> Wait | None:
+    async def _enter(self, call: Call) -> Wait | None:
         """Takes the places that the call needs. Returns what it has to wait for instead, and then it has none."""
         if self._first is not None and self._first is not call and self._first.answer is not None:
             self._others.append(call)
@@ -124,8 +130,10 @@ class Entrance:
         self._pace_a_minute.apart = _MINUTE.total_seconds() / limit.per_minute
         return self._pace_a_minute.turn(now, after.total_seconds())
 
-    async def run(self, attempt: Callable[[], Awaitable[Recorded]], call: Call) -> Recorded:
-        """Makes the attempt, and gives the place back once its result is recorded."""
+    async def run(self, call: Call, attempt: Callable[[], Awaitable[Recorded]], /) -> Recorded | Wait:
+        """Makes the attempt, and gives the place back once its result is recorded. Without a place it returns the wait."""
+        if (wait := await self._enter(call)) is not None:
+            return wait
         began = self._claim.monotonic()
         try:
             return await attempt()
