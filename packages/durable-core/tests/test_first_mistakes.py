@@ -52,7 +52,7 @@ async def test_a_set_has_no_order_that_lasts(cakes: set[int]) -> None:
         ("bake", bake, {"retry": 5}, "write retry=Retry(attempts=5)"),
         ("bake", bake, {"limit": "oven"}, 'write limit=durable_flow.limit.Limit("name", at_once=5)'),
         ("bake", bake, {"cakes": 4}, "write `run.step('bake', functools.partial(function, cakes=...))`"),
-        ("price", price, {}, "1.5 is of type float, and must be a Decimal, which is stored as text"),
+        ("price", price, {}, "1.5 is of type float, and must be a Decimal, stored as text"),
         ("input", bake, {}, "it is what the workflow was started with, and `await run.input(...)` gives it"),
     ],
 )
@@ -108,7 +108,7 @@ async def test_a_workflow_that_was_started_without_its_input_says_so(caplog: pyt
     durable = MemoryDurable(clock=ManualClock())
     await start(durable, "order/1")
     await Worker(durable).settle({"order": lambda run: run.input(str)})
-    assert "It was started without an input: delete it, then write `start(store, 'order/1', value)`" in caplog.text
+    assert "It was started without an input: delete it, then call `start(store, 'order/1', value)`" in caplog.text
 
 
 async def test_a_saved_result_of_the_wrong_type_is_repaired_as_the_error_says() -> None:

@@ -1,12 +1,10 @@
 """Every waiting time of a worker: how long until what failed is tried again."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass
 from datetime import timedelta
 
-from durable_core.keys import check_duration
+from durable_core.keys import check_duration, check_limit
 
 _SECOND = timedelta(seconds=1)
 
@@ -36,8 +34,7 @@ class Retry:
         check_duration(self.most, "the longest delay")
         if self.first > self.most:
             raise ValueError(f"the first delay is {self.first}, and the longest one {self.most}")
-        if self.attempts < 1:
-            raise ValueError(f"attempts must be at least 1, and is {self.attempts}")
+        check_limit(self.attempts, "attempts")
 
     def again_in(self, failures: int, error: BaseException | None = None) -> timedelta | None:
         """Returns when to try again after so many failures in a row, or `None`: not any more."""

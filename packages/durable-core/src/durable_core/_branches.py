@@ -1,7 +1,5 @@
 """The branches of a body: the tasks that were made in it, and whether something outside the body can still wake them."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import sys
@@ -87,14 +85,6 @@ def _is_global(frames: list[FrameType]) -> bool:
     return any(value is one for frame in frames for value in frame.f_globals.values() for one in used)
 
 
-def warn_of(workflow: str, what: str, branches: list[Task]) -> None:
-    """Logs something about branches, with the lines that they stand in."""
-    from durable_core.events import log  # few passes have something to say
-
-    lines = ", ".join(sorted({line_of(task) for task in branches})[:5])
-    log.warning("workflow %r: a branch of its body %s: %s", workflow, what, lines)
-
-
 def line_of(task: Task) -> str:
     """Returns the line of the application's own code that a task stands in."""
     own = [frame for frame in _frames(task) if not is_library(frame)]
@@ -127,17 +117,12 @@ def _is_timed(task: Task) -> bool:
 
 def _group_of(task: Task) -> Collection[Task]:
     """Returns the tasks of the `TaskGroup` whose end a task waits for."""
-    for frame in _frames(task):
-        if frame.f_code.co_qualname == "TaskGroup.__aexit__":
-            return set(getattr(frame.f_locals["self"], "_tasks", ()))
-    return ()
+    groups = (frame.f_locals["self"] for frame in _frames(task) if frame.f_code.co_qualname == "TaskGroup.__aexit__")
+    return set(getattr(next(groups, None), "_tasks", ()))
 
 
 def _frames(task: Task) -> Iterator[FrameType]:
-    for running in _running(task):
-        frame = running.cr_frame if isinstance(running, CoroutineType) else running.ag_frame
-        if frame is not None:
-            yield frame
+    return filter(None, (one.cr_frame if isinstance(one, CoroutineType) else one.ag_frame for one in _running(task)))
 
 
 def _running(task: Task) -> Iterator[_Running]:

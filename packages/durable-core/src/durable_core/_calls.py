@@ -10,13 +10,12 @@ from contextvars import Context
 from dataclasses import dataclass
 from datetime import datetime
 from threading import get_ident
-from typing import TypeVar, cast
+from typing import cast
 
-from durable_core._branches import Task, awaited_by, branches_of, in_timeout, scope, waits_outside, warn_of
-from durable_core.contract import Pass, Wait
+from durable_core._branches import Task, awaited_by, branches_of, in_timeout, line_of, scope, waits_outside
+from durable_core._report import log
+from durable_core.contract import Pass, T, Wait
 from durable_core.errors import Cancelled, Fenced, Interruption, Misconfigured, Suspended
-
-T = TypeVar("T")
 
 # A future that wakes a future that wakes a task, as in `shield(gather(...))`, takes a turn of the event loop for each, and no
 # task moves meanwhile. After so many turns without a move there is no such chain: nobody nests them that deep.
@@ -114,9 +113,7 @@ class Calls:
         if self._is_closed:
             raise Ended(f"the pass of workflow {self._workflow!r} is over")
         if get_ident() != self._thread:  # where no other event loop can run now; Python 3.11 takes long to say which one runs
-            raise Misconfigured(
-                f"the run of workflow {self._workflow!r} belongs to another event loop: call it in the body's own"
-            )
+            raise Misconfigured(f"the run of workflow {self._workflow!r} belongs to another event loop: use that of the body")
         self._since = None
 
     def refuse(self) -> None:
@@ -235,7 +232,8 @@ class Calls:
     def rest(self) -> asyncio.Future[None]:
         """Returns a future that is done when a body that returned is at rest."""
         self._over = self._loop.create_future()
-        self._look_soon()
+        if self._next_look is None:
+            self._look()  # most bodies leave nothing behind, and then this takes no turn of the event loop
         return self._over
 
     def close(self) -> asyncio.Future[None]:
@@ -290,7 +288,8 @@ class Calls:
             self._next_look = self._loop.call_later(min(left, max(now - self._since, 0.001), 0.25), self._look)
             return
         if moving:
-            warn_of(self._workflow, "awaited something outside the run for too long, and is cut off", moving)
+            said = "workflow %r: a branch of its body awaited something outside the run for too long, and is cut off: %s"
+            log.warning(said, self._workflow, ", ".join(sorted(set(map(line_of, moving)))[:5]))
         if self._has_returned:
             if self._over is not None and not self._over.done():
                 self._over.set_result(None)
@@ -320,11 +319,9 @@ class Calls:
             self._open(self.cancelled, gated)
         elif timed := in_timeout([call.task for call in waits], branches):
             for call in [call for call in waits if call.task in timed]:
-                refused = (
-                    f"workflow {self._workflow!r} waits for {call.key!r} inside an asyncio timeout, which would never fire, "
-                    "as nothing of the workflow runs while it waits: give `timeout=` to the call itself"
-                )
-                call.go_on(Misconfigured(refused))
+                what = f"workflow {self._workflow!r} waits for {call.key!r} inside an asyncio timeout, which would never fire"
+                why = "as nothing of the workflow runs while it waits: give `timeout=` to the call itself"
+                call.go_on(Misconfigured(f"{what}, {why}"))
         else:
             self.suspended = tuple(waits.values())
             for call, wait in waits.items():
@@ -356,32 +353,27 @@ def _retrieved(task: Task) -> None:
         task.exception()
 
 
-async def until_done(task: asyncio.Future[T], when_cancelled: Callable[[], object]) -> None:
+class until_done:
     """Waits until a task has ended; what came of it is then read from the task.
 
     When the waiting task is cancelled meanwhile, `when_cancelled` is called, and the wait goes on. The cancellation is raised at
     its end, with its message: anyio knows by that whether it was a timeout of its own.
-    """
-    if not task.done():
-        await _End(task, when_cancelled)
 
-
-class _End:
-    """The end of a task. To asyncio this is a future, but one that whoever waits for it cannot cancel.
-
-    Why not a plain future that the task sets when it ends: every step would take one more turn of the event loop.
+    To asyncio this is a future that cannot be cancelled. Why not a plain future that the task sets when it ends: every step would
+    take one more turn of the event loop.
     """
 
     def __init__(self, task: asyncio.Future[T], when_cancelled: Callable[[], object]) -> None:
-        self._asyncio_future_blocking = False  # by this name asyncio knows a future, and that somebody waits for it
-        self.get_loop, self.done = task.get_loop, task.done
+        self._asyncio_future_blocking: bool = True  # by this name asyncio knows a future, and that somebody waits for it
+        self.get_loop: Callable[[], asyncio.AbstractEventLoop] = task.get_loop
+        self.done: Callable[[], bool] = task.done
         self._call_when_done, self._when_cancelled = task.add_done_callback, when_cancelled
 
-    def __await__(self) -> Generator[_End]:
-        self._asyncio_future_blocking = True
-        yield self
+    def __await__(self) -> Generator[until_done]:
+        if not self.done():
+            yield self
 
-    def add_done_callback(self, wake: Callable[[_End], object], *, context: Context) -> None:
+    def add_done_callback(self, wake: Callable[[until_done], object], *, context: Context) -> None:
         # Calls `wake(self)` without a frame of Python's: the traceback of what a body raises would keep it, and it the body.
         self._call_when_done(functools.partial(next, map(wake, [self])), context=context)
 

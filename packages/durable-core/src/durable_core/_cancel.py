@@ -1,7 +1,5 @@
 """What becomes of the calls of a body whose workflow was cancelled. [RUN-CANCEL]"""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import datetime
 from typing import Generic, cast

@@ -1,17 +1,13 @@
 """Workflows that a body starts, and how their end comes back to it. [RUN-CHILD]"""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
+from typing import cast
 
-from durable_core._records import last_attempt
+from durable_core._plain import is_list
+from durable_core._records import Records, last_attempt
 from durable_core.contract import Durable, E_contra, Failed, Finished
 from durable_core.errors import Misconfigured, NotAsked
 from durable_core.keys import BEGAN, CANCEL, ENDED, INBOX, INPUT, OUTCOME, PARENT
-
-if TYPE_CHECKING:
-    from durable_core._records import Records
 
 
 async def start_child(durable: Durable[E_contra] | None, caller: list[object], child: str, value: object) -> object:
@@ -42,11 +38,7 @@ async def start_child(durable: Durable[E_contra] | None, caller: list[object], c
 
 def parent_of(records: Mapping[str, object]) -> str | None:
     """Returns the id of the workflow that waits for this one, if there is one."""
-    match records.get(PARENT):
-        case [str(parent), str()] | [str(parent), str(), int()]:
-            return parent
-        case _:
-            return None
+    return str(caller[0]) if is_list(caller := records.get(PARENT)) and caller else None
 
 
 def last_began(records: Mapping[str, object]) -> object:
@@ -57,11 +49,7 @@ def last_began(records: Mapping[str, object]) -> object:
 
 def how_it_ended(record: object) -> str:
     """Returns "Failed", "Cancelled" or "Deleted" where a parent's record says that of its child, and else an empty text."""
-    match record:
-        case {"kind": str(kind)}:
-            return kind
-        case _:
-            return ""
+    return str(cast("Mapping[str, object]", record).get("kind", "")) if isinstance(record, Mapping) else ""
 
 
 async def cancel_children(durable: Durable[E_contra], records: Records[E_contra], reason: str) -> bool:

@@ -1,19 +1,13 @@
 """What a pass knows of its own claim without asking the store: how long it surely lasts, by monotonic time alone."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Awaitable, Callable
 from datetime import datetime, timedelta
 from functools import partial
-from typing import TypeVar, TypeVarTuple
 
-from durable_core.contract import Checkpointer, Pass
+from durable_core.contract import Checkpointer, Pass, T
 from durable_core.errors import DurableError, Fenced, Misconfigured, SchemaMismatch
-
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
 _FIRST_PAUSE, _LONGEST_PAUSE = 0.05, 1.0  # seconds between two tries of a call
 
@@ -77,7 +71,7 @@ class Claim:
                     self.confirm(sent)
                     self._end = max(self._end, sent + granted.total_seconds())
 
-    async def insist(self, key: str | None, ask: Callable[[*Ts], Awaitable[T]], *args: *Ts) -> T:
+    async def insist(self, key: str | None, ask: Callable[[], Awaitable[T]]) -> T:
         """Asks the store until it answers, for as long as a claim lives without a sign of life. [RUN-STORE]
 
         Why not raise what the store raises: the body would take it for a failure of its step, and what the effect did should not
@@ -86,7 +80,7 @@ class Claim:
         pause, until = _FIRST_PAUSE, math.inf
         while True:
             try:
-                return await ask(*args)
+                return await ask()
             except Exception as error:
                 is_closed = isinstance(error, (Misconfigured, SchemaMismatch))  # by the application, for instance
                 if isinstance(error, (DurableError, ValueError, TypeError)) and not is_closed:
@@ -101,4 +95,4 @@ class Claim:
 
     def _is_short(self, within: timedelta | None) -> bool:
         needed = self._half if within is None else within.total_seconds()
-        return self._end - self.monotonic() < needed or self.window_left < 0
+        return self.monotonic() > min(self._end - needed, self._last + self._window)

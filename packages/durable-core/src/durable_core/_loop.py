@@ -6,6 +6,7 @@ import asyncio
 import time
 from collections.abc import Callable, Coroutine, Mapping
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from datetime import timedelta
 from enum import IntEnum
 from functools import cache, partial
@@ -144,10 +145,8 @@ class Loop(Generic[E]):
 
     def drain(self) -> None:
         """Takes nothing more; from any thread."""
-        try:
+        with suppress(RuntimeError):  # the event loop is closed, and `run` with it
             self._runs_in.call_soon_threadsafe(self.end, Stage.DRAINING)
-        except RuntimeError:  # the event loop is closed, and `run` with it
-            pass
 
     def end(self, stage: Stage | None = None) -> None:
         """Goes on to a later stage of the end, without one to the next. The grace time begins with the first."""
@@ -202,11 +201,10 @@ class Loop(Generic[E]):
                 outage.answered("renew")
             for turn in taken:
                 self._start(ActiveTurn(self, turn, sent))
-            if is_first:
-                # Where room is left, a store that can prove that a process has died gave its workflows at once.
-                own = {turn.turn.delivery.workflow for turn in self._turns} if len(taken) < room else None
-                await look_around(worker.durable, self._body_of, own)
-            is_first = False
+            # Only with room left: the work comes first, and by now a store that can prove a death gave those workflows.
+            if is_first and len(taken) < room:
+                is_first = False
+                await look_around(worker.durable, self._body_of, {turn.turn.delivery.workflow for turn in self._turns})
             if self._settling and not taken:
                 if not self._turns:
                     return
@@ -283,10 +281,8 @@ class Loop(Generic[E]):
                 await asyncio.sleep(pause)
                 late = self._runs_in.time() - due
                 if late >= third:
-                    blocked = (
-                        "the event loop was blocked for %.1f s, longer than a third of the lease: use in_thread for what blocks"
-                    )
-                    log.warning(blocked, late)
+                    advice = "use in_thread for what blocks"
+                    log.warning("the event loop was blocked for %.1f s, longer than a third of the lease: %s", late, advice)
                 was_late = late >= third / 2 and not was_late
                 if was_late:
                     continue  # the answers to renewals may be here already, unread: they come first

@@ -1,12 +1,10 @@
 """One pass: call the body, and find out how that ended."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
-from typing import Generic, TypeVar, cast
+from typing import Generic, cast
 from weakref import ref
 
 from durable_core._branches import scope
@@ -15,13 +13,11 @@ from durable_core._child import ending
 from durable_core._records import Records, last_attempt
 from durable_core._report import is_group, leaves
 from durable_core._stream import current
-from durable_core.contract import Durable, E_contra, Failed, Finished, Wait
+from durable_core.contract import Durable, E_contra, Failed, Finished, T, Wait
 from durable_core.current import running
 from durable_core.errors import Cancelled, DurableError, Fenced, Interruption, Misconfigured, Suspended
 from durable_core.keys import INPUT, OUTCOME
 from durable_core.run import Again, Run
-
-T = TypeVar("T")
 
 BUDGET = timedelta(minutes=15)
 
@@ -86,7 +82,10 @@ class ActivePass(Generic[E_contra]):
         running.set(ref(self.run))
         try:
             answer = body(self.run)
-            _refuse_answer(self._workflow, answer)
+            if not inspect.isawaitable(cast("object", answer)):
+                is_generator = inspect.isasyncgen(answer)
+                what = "has a `yield`: a body returns its result" if is_generator else "is a plain function: write `async def`"
+                raise Misconfigured(f"the body of workflow {self._workflow!r} {what}")
             value = await answer
         except (SystemExit, GeneratorExit) as left:
             if isinstance(left, GeneratorExit) and scope.get() is not self.calls.mark:
@@ -136,14 +135,6 @@ class ActivePass(Generic[E_contra]):
             if error is not None and error.split(Cancelled)[1] is None:
                 return next(leaves(error))  # out of a task group it comes in a group
         return None if isinstance(error, Suspended) else error
-
-
-def _refuse_answer(workflow: str, answer: object) -> None:
-    """Refuses what the call of a body gave when nobody can await it."""
-    if inspect.isasyncgen(answer):
-        raise Misconfigured(f"the body of workflow {workflow!r} has a `yield`: a body returns its result")
-    if not inspect.isawaitable(answer):
-        raise Misconfigured(f"the body of workflow {workflow!r} is a plain function: write `async def`")
 
 
 def _has_returned(task: asyncio.Task[T]) -> bool:

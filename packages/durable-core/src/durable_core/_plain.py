@@ -1,7 +1,5 @@
 """The plain form of a value: what JSON has, and nothing else. `durable_core.parsing` makes the value again."""
 
-from __future__ import annotations
-
 import dataclasses
 import math
 import re

@@ -3,18 +3,14 @@
 Unless the log says the one, and somebody wakes the other, a program that was restarted seems to hang.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import platform
 from collections.abc import Callable, Collection, Sequence
-from typing import TypeVar
+from contextlib import suppress
 
-from durable_core.contract import Catalog, Durable, Listed
+from durable_core.contract import Catalog, Durable, E, Listed
 from durable_core.events import log
-
-E = TypeVar("E")
 
 NO_FUNCTION = "no function called"  # begins the reason why a workflow is put off
 _MOST_WOKEN = 1000
@@ -32,22 +28,19 @@ def name_of_process() -> str:
         return f"{platform.node()}:{os.getpid()}"
 
 
-async def look_around(store: Durable[E], body_of: Callable[[str], object], own: Collection[str] | None) -> None:
+async def look_around(store: Durable[E], body_of: Callable[[str], object], own: Collection[str]) -> None:
     """Wakes what others have put off for want of a body that this worker has, and says what is held. [RUN-WORK-UNKNOWN]
 
-    Without `own`, the workflows that this worker has, it says nothing.
+    `own` are the workflows that this worker has.
     """
     if not isinstance(store, Catalog):
         return
-    try:
+    with suppress(Exception):  # the worker finds out what is wrong with the store, and says so
         async with asyncio.timeout(_PATIENCE):
             for listed in await store.workflows(state="retrying", limit=_MOST_WOKEN):
                 if (listed.reason or "").startswith(NO_FUNCTION) and body_of(listed.workflow) is not None:
                     await store.scheduler.make_due(listed.workflow)
-            if own is not None:
-                tell_what_is_held([listed for listed in await store.workflows(state="running") if listed.workflow not in own])
-    except Exception:  # the worker finds out what is wrong with the store, and says so
-        return
+            tell_what_is_held([listed for listed in await store.workflows(state="running") if listed.workflow not in own])
 
 
 def tell_what_is_held(others: Sequence[Listed]) -> None:
@@ -68,8 +61,6 @@ def _has_ended(worker: str) -> bool:
         return os.getpid() not in _looked
     try:
         os.kill(int(process), 0)
-    except ProcessLookupError:
-        return True
-    except (OSError, OverflowError):  # it belongs to somebody else, or cannot be
-        pass
+    except (OSError, OverflowError) as error:  # it may also belong to somebody else
+        return isinstance(error, ProcessLookupError)
     return False

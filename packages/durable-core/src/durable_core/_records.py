@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from bisect import bisect_right, insort
-from collections.abc import Callable, Container, Mapping
+from collections.abc import Callable, Mapping
 from datetime import datetime, timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Generic, Literal, Never, TypeAlias, cast
+from typing import TYPE_CHECKING, Generic, Literal, TypeAlias, cast
 
 from durable_core._claim import Claim
 from durable_core._stream import Stream, as_stored
 from durable_core.contract import Checkpointer, E_contra, Recorded, Wait
-from durable_core.keys import AGAIN, CHILD, ENDED, FAILED, INBOX, INPUT, LIFE, is_reserved
+from durable_core.keys import AGAIN, CHILD, ENDED, FAILED, INBOX, LIFE
 
 if TYPE_CHECKING:
     from durable_core._backoff import Retry
@@ -32,25 +32,25 @@ class Records(Generic[E_contra]):
         self.claim: Claim = claim
         self.on_failure: OnFailure | None = None
         self.observer = observer
-        self._loaded = loaded
+        self.loaded: Mapping[str, object] = loaded
         self._since: dict[str, object] = {}
         names = "\n".join(loaded)  # one search takes less than one for each name
-        self._has_failures = FAILED in names or AGAIN in names  # most workflows have none
-        self._inbox: list[str] | None = None
+        self.has_failures: bool = FAILED in names or AGAIN in names  # most workflows have none
+        self._inbox = sorted(key for key in loaded if key.startswith(INBOX)) if INBOX in names else []
         self._count = len(loaded)
         self.stream: Stream[E_contra] = Stream(checkpointer, claim.holder)
         self._looked, self._old = claim.monotonic(), claim.alive.total_seconds() / 20
         self.is_new: bool = False  # whether this pass recorded something
 
     def __contains__(self, key: str) -> bool:
-        return key in self._since or key in self._loaded
+        return key in self._since or key in self.loaded
 
     def __getitem__(self, key: str) -> object:
-        return self._since[key] if key in self._since else self._loaded[key]
+        return self._since[key] if key in self._since else self.loaded[key]
 
-    def get(self, key: str) -> object:
-        """Returns a record, or `None` where there is none."""
-        return self._since.get(key, self._loaded.get(key))
+    def get(self, key: str, default: object = None) -> object:
+        """Returns a record, or something else where there is none."""
+        return self._since[key] if key in self._since else self.loaded[key] if key in self.loaded else default  # noqa: SIM401
 
     @property
     def life(self) -> object:
@@ -58,7 +58,7 @@ class Records(Generic[E_contra]):
 
         A pass that was superseded may see records of the next life since. It is not in that one.
         """
-        return self._loaded.get(LIFE)
+        return self.loaded.get(LIFE)
 
     def caller(self, name: str) -> list[object]:
         """Returns what a child's first record says of the call that started it: workflow, name and, after the first one, life."""
@@ -71,12 +71,8 @@ class Records(Generic[E_contra]):
 
     def after(self, key: str) -> set[str]:
         """Returns the keys that were recorded after another one."""
-        known = [*self._loaded, *self._since]
+        known = [*self.loaded, *self._since]
         return set(known[known.index(key) + 1 :])
-
-    def unasked(self, names: Container[str]) -> tuple[str, ...]:
-        """Returns the names of results that were loaded and that the body did not ask for."""
-        return tuple(key for key in self._loaded if key not in names and key != INPUT and not is_reserved(key))
 
     def end_of_child(self, name: str) -> str | None:
         """Returns the key of the record that says how the child of a call ended, or `None` when the call has started none.
@@ -88,23 +84,18 @@ class Records(Generic[E_contra]):
 
     def children(self) -> dict[str, object]:
         """Returns the ids of the workflows that were started, by the names of the calls that did so."""
-        return {key[len(CHILD) :]: self[key] for key in (*self._loaded, *self._since) if key.startswith(CHILD)}
+        return {key[len(CHILD) :]: self[key] for key in (*self.loaded, *self._since) if key.startswith(CHILD)}
 
     def failure_of(self, key: str) -> str | None:
         """Returns the key of the record that says that the step has failed for good, or `None`."""
-        if not self._has_failures:
-            return None
         return FAILED + key if FAILED + key in self else given_up(self, key)
 
     async def record(self, key: str, value: object, took: timedelta | None = None) -> Recorded:
         """Records a value."""
         if self.stream.entries:
             await self.stream.publish()
-        return await self.claim.insist(key, self._write, key, value, took)
-
-    async def _write(self, key: str, value: object, took: timedelta | None) -> Recorded:
         sent = self.claim.monotonic()
-        recorded = await self.checkpointer.record(self.claim.holder, key, value, took=took)
+        recorded = await self.claim.insist(key, partial(self.checkpointer.record, self.claim.holder, key, value, took=took))
         self.wrote(sent, key, recorded)
         return recorded
 
@@ -125,7 +116,7 @@ class Records(Generic[E_contra]):
         """Notes what the store answered to a write that was sent then."""
         self.claim.wrote(sent)
         self._since[key] = recorded.value
-        self._has_failures = self._has_failures or key.startswith((FAILED, AGAIN))
+        self.has_failures = self.has_failures or key.startswith((FAILED, AGAIN))
         self.is_new = self.is_new or recorded.first
         self.tell("StepRecorded", key, recorded.first)
 
@@ -148,31 +139,20 @@ class Records(Generic[E_contra]):
         for key, value in found.items():
             if key not in self:
                 self._since[key] = value
-                self._has_failures = self._has_failures or key.startswith((FAILED, AGAIN))
+                self.has_failures = self.has_failures or key.startswith((FAILED, AGAIN))
                 if key.startswith(INBOX):
-                    insort(self._entries(), key)
+                    insort(self._inbox, key)
         self._count = max(self._count, skip + len(found))
 
     def entries(self, after: str | None, upto: str | None = None) -> list[str]:
         """Returns the keys of the inbox after `after`, and up to `upto`, in order."""
-        inbox = self._entries()
-        begin = 0 if after is None else bisect_right(inbox, after)
-        return inbox[begin:] if upto is None else inbox[begin : bisect_right(inbox, upto)]
-
-    def _entries(self) -> list[str]:
-        if self._inbox is None:
-            self._inbox = sorted(key for key in self._loaded if key.startswith(INBOX))
-        return self._inbox
+        return self._inbox[bisect_right(self._inbox, after or "") : None if upto is None else bisect_right(self._inbox, upto)]
 
 
 # The attempts of a step that is tried again: each failure is a record, so the count survives a crash. [RUN-STEP-RETRY]
 
 
-HasRecords: TypeAlias = Mapping[str, object] | Records[Never]
-"""Whatever has the records of a workflow by their keys: what was loaded, or the `Records` of a pass."""
-
-
-def last_attempt(records: HasRecords, key: str) -> tuple[int, Mapping[str, object] | None]:
+def last_attempt(records: Records[E_contra], key: str) -> tuple[int, Mapping[str, object] | None]:
     """Returns how many records the step has of its attempts, and the last one.
 
     That is `{kind, message, attempt, due}`. Without a `due` nothing more is tried. `None` begins a new round.
@@ -183,18 +163,18 @@ def last_attempt(records: HasRecords, key: str) -> tuple[int, Mapping[str, objec
     return count, cast("Mapping[str, object] | None", records[f"{AGAIN}{count}:{key}"]) if count else None  # as written below
 
 
-def given_up(records: HasRecords, key: str) -> str | None:
+def given_up(records: Records[E_contra], key: str) -> str | None:
     """Returns the key of the record that says that all attempts of the step have failed, or `None`."""
     count, last = last_attempt(records, key)
     return f"{AGAIN}{count}:{key}" if last is not None and last["due"] is None else None
 
 
-def next_attempt(records: HasRecords, key: str) -> Wait | None:
+def next_attempt(records: Records[E_contra], key: str) -> Wait | None:
     """Returns the wait until the step is tried again, or `None` when no attempt of it has failed."""
     last = last_attempt(records, key)[1]
     return None if last is None or last["due"] is None else Wait("time", key, datetime.fromisoformat(str(last["due"])))
 
 
-def next_record(records: HasRecords, key: str) -> str:
+def next_record(records: Records[E_contra], key: str) -> str:
     """Returns the key of the next record of the step's attempts."""
     return f"{AGAIN}{last_attempt(records, key)[0] + 1}:{key}"

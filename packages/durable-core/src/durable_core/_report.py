@@ -1,18 +1,16 @@
 """What is said of a failure, to the log and to the store: the reason, the step, the line of code and the traceback."""
 
-from __future__ import annotations
-
+import logging
 import os
 import traceback
 from collections.abc import Iterator
 from datetime import timedelta
 from itertools import islice
-from types import TracebackType
+from types import FrameType, TracebackType
 from typing import TypeGuard
 
 from durable_core.contract import Delivery
 from durable_core.errors import SAME_EVERY_PASS, GiveUp, NotParsed
-from durable_core.events import log
 from durable_core.keys import storable
 
 MOST_REASON = 4_000
@@ -24,6 +22,19 @@ _CORE = os.path.dirname(__file__)
 _OURS = tuple(f"durable_{name}" for name in ("core", "sqlite", "postgres", "redis", "split", "flow", "ai", "conformance"))
 _PYTHON = os.path.dirname(os.__file__)
 _shown: set[tuple[object, ...]] = set()  # what the log has said once, and need not say again
+
+
+log: logging.Logger = logging.getLogger("durable_core")  # no handler: Python prints warnings and errors where none is set up
+
+
+def _on_one_line(record: logging.LogRecord) -> bool:
+    """Escapes control characters: ids and messages come from outside, and must not look like lines of the log."""
+    if isinstance(record.args, tuple):
+        record.args = tuple(repr(one)[1:-1] if isinstance(one, str) and not one.isprintable() else one for one in record.args)
+    return True
+
+
+log.addFilter(_on_one_line)
 
 
 def reason_of(error: BaseException) -> str:
@@ -98,28 +109,18 @@ def leave_out_our_frames(error: BaseException) -> None:
 
 
 def _without_ours(trace: TracebackType | None) -> TracebackType | None:
-    kept = None
-    for step in reversed(_steps(trace)):
-        if not _is_ours(step):
-            step.tb_next, kept = kept, step
+    entries, kept = list[TracebackType](), None
+    while trace is not None:
+        entries.append(trace)
+        trace = trace.tb_next
+    for entry in reversed(entries):
+        if not _is_ours(entry.tb_frame):
+            entry.tb_next, kept = kept, entry
     return kept
 
 
-def _steps(trace: TracebackType | None) -> list[TracebackType]:
-    """Returns the entries of a traceback; the last one is where the exception was raised."""
-    steps: list[TracebackType] = []
-    while trace is not None:
-        steps.append(trace)
-        trace = trace.tb_next
-    return steps
-
-
-def _file(step: TracebackType) -> str:
-    return step.tb_frame.f_code.co_filename
-
-
-def _is_ours(step: TracebackType) -> bool:
-    return str(step.tb_frame.f_globals.get("__name__")).startswith(_OURS)
+def _is_ours(frame: FrameType) -> bool:
+    return str(frame.f_globals.get("__name__")).startswith(_OURS)
 
 
 def is_final(error: BaseException, give_up_on: tuple[type[BaseException], ...]) -> bool:
@@ -135,19 +136,20 @@ def _is_misuse(error: BaseException) -> bool:
     """Says whether this library raised it itself because of what it was given: `run.sleep("x", 5)` will not get better."""
     if type(error) is TypeError and str(error).startswith("Run."):  # Python raised it where `run.input()` stands
         return True
-    steps = _steps(error.__traceback__)
-    return isinstance(error, (TypeError, ValueError)) and bool(steps) and _file(steps[-1]).startswith(_CORE)
+    files = [frame.f_code.co_filename for frame, _ in traceback.walk_tb(error.__traceback__)]
+    return isinstance(error, (TypeError, ValueError)) and bool(files) and files[-1].startswith(_CORE)
 
 
 def place_of(error: BaseException) -> str:
     """Returns the innermost line of the application that the exception passed, such as `shop.py:8`."""
-    step = min(reversed(_steps(error.__traceback__)), key=_distance, default=None)
-    return "" if step is None else f"{os.path.basename(_file(step))}:{step.tb_lineno}"
+    frame, line = min([*traceback.walk_tb(error.__traceback__)][::-1], key=lambda one: _distance(one[0]), default=(None, 0))
+    return "" if frame is None else f"{os.path.basename(frame.f_code.co_filename)}:{line}"
 
 
-def _distance(step: TracebackType) -> int:
+def _distance(frame: FrameType) -> int:
     """Returns 0 for a line of the application, 1 for one of an installed package, and 2 for one of Python's own."""
-    return 1 if "site-packages" in _file(step) or _is_ours(step) else 2 if _file(step).startswith(_PYTHON) else 0
+    file = frame.f_code.co_filename
+    return 1 if "site-packages" in file or _is_ours(frame) else 2 if file.startswith(_PYTHON) else 0
 
 
 def log_failure(
@@ -176,13 +178,9 @@ def log_failure(
 
 def log_unasked(workflow: str, names: tuple[str, ...]) -> None:
     """Logs, once for each function, which saved results a body that has ended did not ask for. [RUN-WORK-LOG]"""
-    if _is_first(workflow.partition("/")[0], *names):
-        log.warning(
-            "%s: ended, and did not ask for what is saved as %s: a step that was renamed has run again; one that was removed "
-            "does no harm",
-            workflow,
-            ", ".join(map(repr, names)),
-        )
+    if names and _is_first(workflow.partition("/")[0], *names):
+        why = "a step that was renamed has run again; one that was removed does no harm"
+        log.warning("%s: ended, and did not ask for what is saved as %s: %s", workflow, ", ".join(map(repr, names)), why)
 
 
 def _is_first(*said: object) -> bool:

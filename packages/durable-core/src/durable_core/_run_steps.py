@@ -9,26 +9,28 @@ from datetime import timedelta
 from functools import partial, wraps
 from inspect import CORO_CREATED, getcoroutinestate
 from types import CoroutineType
-from typing import Generic, Literal, TypeVar, TypeVarTuple, Unpack, cast, overload
+from typing import Generic, Literal, TypeAlias, TypeVar, TypeVarTuple, Unpack, cast, overload
 
 from durable_core import keys
 from durable_core._branches import is_library
 from durable_core._calls import Call, Calls, gate
 from durable_core._cancel import Cancellation
 from durable_core._records import Records, given_up, next_attempt, next_record
-from durable_core._step import EachOptions, Options, Step, check_options, failed, refuse_effect
+from durable_core._step import EachOptions, Options, Step, check_options, failed, parser_of
 from durable_core._stream import tell
-from durable_core.contract import Durable, E_contra, Recorded, Torn, Wait
+from durable_core.contract import Durable, E_contra, Recorded, T, Torn, Wait
 from durable_core.errors import Cancelled, DuplicateStep, EffectTorn, Misconfigured, NotParsed, StepFailed, Suspended
 from durable_core.limiting import Entrance, Limiting
-from durable_core.parsing import Parser, check_parser, parsed, returned_by
+from durable_core.parsing import Parser, check_parser, parsed
 
 A = TypeVar("A")
-T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
 
+Effect: TypeAlias = Callable[[*Ts], Awaitable[T]]
+Work: TypeAlias = Callable[[Call, *Ts], Awaitable[T]]
 Method = TypeVar("Method", bound=Callable[..., Coroutine[object, object, object]])
 
+NOTHING = object()  # `None` is a value like any other
 _SAVED = (
     "The function has run, and what it gave stays saved when you correct it. So let the body read that too, with returns=, for "
     "instance returns=optional(str) for None, and revive the workflow; or fork it before this step, which runs the function again"
@@ -87,11 +89,13 @@ class Unawaited(Coroutine[object, object, T]):
 def noted(method: Method) -> Method:
     """Has the pass fail when its body calls this method and forgets to await it: nothing would happen. [RUN-AWAIT]"""
 
+    begin = cast("Callable[..., CoroutineType[object, object, object]]", method)  # it is an `async def`
+
     @wraps(method)
     def called(run: RunSteps[E_contra], *args: object, **options: object) -> object:
-        call = Unawaited(cast("CoroutineType[object, object, object]", method(run, *args, **options)))
+        call = Unawaited(begin(run, *args, **options))
         key = args[0] if args else options.get("key")
-        run.not_begun[key if isinstance(key, str) else keys.INPUT] = call
+        run.not_begun[key if type(key) is str else keys.INPUT] = call
         return call
 
     return cast("Method", called)  # it takes and gives the same
@@ -134,18 +138,18 @@ class RunSteps(Generic[E_contra]):
         return hashlib.sha256(f"{life}{len(self._workflow)}:{self._workflow}{key}".encode()).hexdigest()
 
     @overload
-    async def step(self, key: str, effect: Callable[[*Ts], Awaitable[T]], /, *args: *Ts, **options: Unpack[Options]) -> T: ...
+    async def step(self, key: str, effect: Effect[*Ts, T], /, *args: *Ts, **options: Unpack[Options]) -> T: ...
 
     @overload
     async def step(
-        self, key: str, effect: Callable[[*Ts], Awaitable[object]], /, *args: *Ts, returns: Parser[T], **options: Unpack[Options]
+        self, key: str, effect: Effect[*Ts, object], /, *args: *Ts, returns: Parser[T], **options: Unpack[Options]
     ) -> T: ...
 
     @noted
     async def step(
         self,
         key: str,
-        effect: Callable[[*Ts], Awaitable[object]],
+        effect: Effect[*Ts, object],
         /,
         *args: *Ts,
         returns: Parser[object] | None = None,
@@ -189,31 +193,27 @@ class RunSteps(Generic[E_contra]):
         Raises: `StepFailed`, `OutcomeUnknown`, `EffectTorn`, `NotEncodable`, `Misconfigured` for an effect that is not an async
         function.
         """
-        refuse_effect(key, effect)
-        try:
-            if returns is None:
-                returns = cast("Parser[object]", returned_by(effect))
-            else:
-                check_parser(returns)
-        except Misconfigured as refused:
-            raise Misconfigured(f"step {key!r} of workflow {self._workflow!r}: {refused}") from None
-        try:
-            return await self._recorded(key, key, returns, self._stepped, effect, args, options)
+        parse = parser_of(self._workflow, key, effect, returns)
+        if self._take(key, effect, args):
+            await self._do(key, key, self._told)
+        try:  # this is `_recorded`, written out: a pass may replay many thousands of steps
+            if (stored := self._stored(key, key)) is not NOTHING:
+                return parsed(self._workflow, key, parse, stored)
+            recorded = await self._do(key, key, self._stepped, effect, args, options)
+            return parsed(self._workflow, key, parse, recorded.value, fresh=recorded.first)
         except NotParsed as refused:  # why not before the record: the effect has run, and would run again
             if (refused.workflow, refused.key) == (self._workflow, key):
                 refused.advice = _SAVED
             raise
 
     @overload
-    async def each(
-        self, key: str, effect: Callable[[A], Awaitable[T]], items: Iterable[A], /, **options: Unpack[EachOptions]
-    ) -> list[T]: ...
+    async def each(self, key: str, effect: Effect[A, T], items: Iterable[A], /, **options: Unpack[EachOptions]) -> list[T]: ...
 
     @overload
     async def each(
         self,
         key: str,
-        effect: Callable[[A], Awaitable[T]],
+        effect: Effect[A, T],
         items: Iterable[A],
         /,
         *,
@@ -225,7 +225,7 @@ class RunSteps(Generic[E_contra]):
     async def each(
         self,
         key: str,
-        effect: Callable[[A], Awaitable[T]],
+        effect: Effect[A, T],
         items: Iterable[A],
         /,
         *,
@@ -278,48 +278,45 @@ class RunSteps(Generic[E_contra]):
 
         Raises: `EffectTorn`, `NotEncodable`, `Misconfigured`, and whatever the effect raises.
         """
-        check_parser(returns)
         if within is not None:
             keys.check_duration(within, "within")
-        return await self._recorded(key, key, returns, self._transacted, effect, within)
+        return await self._recorded(key, key, check_parser(returns), self._transacted, effect, within)
 
     # Names and records
 
-    async def _recorded(
-        self,
-        key: str,
-        record: str,
-        parse: Parser[T],
-        work: Callable[[Call, *Ts], Awaitable[Recorded]],
-        *args: *Ts,
-        allow_input: bool = False,
-    ) -> T:
+    async def _recorded(self, key: str, record: str, parse: Parser[T], work: Work[*Ts, Recorded], *args: *Ts) -> T:
         """Returns what is recorded for a call, parsed. Where nothing is, it does the work of the call, which records it."""
-        if self._take(key, *cast("tuple[object, ...]", args)[:2], allow_input=allow_input):  # of a step: effect and arguments
+        if self._take(key, *cast("tuple[object, ...]", args)[:2]):
             await self._do(key, key, self._told)
-        if (failure := self._records.failure_of(key)) is not None:  # it outranks a value
+        if (stored := self._stored(key, record)) is not NOTHING:
+            return parsed(self._workflow, record, parse, stored)
+        recorded = await self._do(key, record, work, *args)
+        return parsed(self._workflow, record, parse, recorded.value, fresh=recorded.first)
+
+    def _stored(self, key: str, record: str) -> object:
+        """Returns what an earlier pass recorded for a call, or `NOTHING`. Raises the failure that it recorded."""
+        if self._records.has_failures and (failure := self._records.failure_of(key)) is not None:  # it outranks a value
             self._given_up.add(key)
             raise failed(self._workflow, key, self._records[failure])
-        if record not in self._records:
-            recorded = await self._do(key, record, work, *args)
-            return parsed(self._workflow, record, parse, recorded.value, fresh=recorded.first)
-        if isinstance(stored := self._records[record], Torn):
+        if type(stored := self._records.get(record, NOTHING)) is Torn:
             raise EffectTorn(self._workflow, key, stored.reason)
-        if self._records.observer is not None:
+        if self._records.observer is not None and stored is not NOTHING:
             self._records.tell("StepReplayed", record)
-        return parsed(self._workflow, record, parse, stored)
+        return stored
 
-    def _take(self, key: str, *asked: object, allow_input: bool = False) -> bool:
-        """Takes a name. Returns whether the workflow was cancelled and the call has to wait in `_told` first. [RUN-CANCEL]"""
+    def _take(self, key: str, what: object = None, given: object = None, *, allow_input: bool = False) -> bool:
+        """Takes a name. Returns whether the workflow was cancelled and the call has to wait in `_told` first. [RUN-CANCEL]
+
+        `what` and `given` tell a repeated call from another one: of a step they are its effect and its arguments.
+        """
         self._calls.reached()
-        if self._given_up:
-            self._given_up.clear()
+        self._given_up.clear()
         keys.check_own_key(self._workflow, key, allow_input=allow_input)
         if (before := self._names.get(key)) is not None and (
-            before[0] == self._failures or not _is_same(before[1:], asked) or self._calls.is_under_way(key)
+            before[0] == self._failures or not _is_same(before[1:], (what, given)) or self._calls.is_under_way(key)
         ):
             raise DuplicateStep(self._workflow, key)
-        self._names[key] = (self._failures, *asked)
+        self._names[key] = self._failures, what, given
         self.not_begun.pop(key, None)
         return self._cancellation is not None and self._cancellation.holds(key)
 
@@ -328,7 +325,7 @@ class RunSteps(Generic[E_contra]):
         if call.made_in is self._calls.mark:  # others belong to an effect, which goes on to its end
             await self._calls.hold(call, gate(call))
 
-    async def _do(self, key: str, record: str, work: Callable[[Call, *Ts], Awaitable[T]], *args: *Ts) -> T:
+    async def _do(self, key: str, record: str, work: Work[*Ts, T], *args: *Ts) -> T:
         """Does the work of a call, which records its result under `record`. If it records nothing, its name is free again."""
         call = self._calls.begin(key)
         try:
@@ -373,7 +370,9 @@ class RunSteps(Generic[E_contra]):
     @property
     def unasked(self) -> tuple[str, ...]:
         """The names of saved results that the body did not ask for: of steps that were renamed or removed."""
-        return self._records.unasked(self._names)
+        return tuple(
+            key for key in self._records.loaded if not (key in self._names or key == keys.INPUT or keys.is_reserved(key))
+        )
 
     def refuse_forgotten(self) -> None:
         """Refuses the end of a body that forgot to await a call. [RUN-AWAIT]"""
@@ -388,16 +387,15 @@ class RunSteps(Generic[E_contra]):
         """Returns what the step does: its effect. `crash_everywhere` puts something else in its place."""
         return effect
 
-    async def _stepped(
-        self, call: Call, function: Callable[[*Ts], Awaitable[object]], args: tuple[*Ts], options: Options
-    ) -> Recorded:
+    async def _stepped(self, call: Call, function: Effect[*Ts, object], args: tuple[*Ts], options: Options) -> Recorded:
         """Runs an effect until it has a result. While the call waits it has no place, neither under a limit nor in `each`."""
         key, records = call.key, self._records
-        check_options(key, options)
+        if options:
+            check_options(key, options)
         effect, limit = self._doing(key, partial(function, *args)), options.get("limit")
         if limit is not None and limit not in self._entrances:
             self._entrances[limit] = limit.entrance(records.claim, records.checkpointer)
-        places, wait = self._calls.together.get(key), next_attempt(records, key)
+        places, wait = self._calls.together.get(key), next_attempt(records, key) if records.has_failures else None
         while True:
             if wait is not None:
                 call.effect = False

@@ -1,7 +1,5 @@
 """Signals as calls in the event loop, with every handler put back as it was."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import threading

@@ -9,7 +9,7 @@ import sys
 import types
 from collections.abc import Awaitable, Callable, Coroutine
 from datetime import timedelta
-from typing import TYPE_CHECKING, Generic, TypedDict, TypeVar
+from typing import TYPE_CHECKING, Generic, TypedDict, cast
 
 from durable_core._branches import scope
 from durable_core._calls import Call, Calls, until_done
@@ -19,12 +19,11 @@ from durable_core._thread import ReturnedLate
 from durable_core.contract import E_contra, Recorded
 from durable_core.errors import DurableError, Interruption, Misconfigured, OutcomeUnknown, StepFailed, shortened
 from durable_core.keys import FAILED, START, check_duration
+from durable_core.parsing import Parser, check_parser, function_of, returned_by
 
 if TYPE_CHECKING:
     from durable_core._backoff import Retry
     from durable_core.limiting import Limiting
-
-T = TypeVar("T")
 
 
 class Options(TypedDict, total=False):
@@ -51,14 +50,9 @@ class EachOptions(Options, total=False):
     """How many effects run at the same time: 10 unless you say another number."""
 
 
-_OPTIONS = frozenset(Options.__annotations__)
-
-
 def check_options(key: str, options: Options) -> None:
     """Refuses options that there are not, that exclude each other or are of another type, and durations that cannot be."""
-    if not options:
-        return
-    if unknown := options.keys() - _OPTIONS:
+    if unknown := options.keys() - Options.__annotations__.keys():
         name = sorted(unknown)[0]
         raise TypeError(
             f"step {key!r} was given {name!r}, which is no option of a step: if it is for the function, write "
@@ -69,10 +63,9 @@ def check_options(key: str, options: Options) -> None:
         raise Misconfigured(f"step {key!r} was given retry={shortened(retry)}: write retry=Retry(attempts=5)")
     if limit is not None and not hasattr(limit, "entrance"):
         raise Misconfigured(f'step {key!r} has limit={shortened(limit)}: write limit=durable_flow.limit.Limit("name", at_once=5)')
-    if (within := options.get("within")) is not None:
-        check_duration(within, "within")
-    if (timeout := options.get("timeout")) is not None:
-        check_duration(timeout, "timeout")
+    for what in "within", "timeout":
+        if (duration := options.get(what)) is not None:
+            check_duration(cast("timedelta", duration), what)  # which refuses anything else
     if options.get("at_most_once") and retry is not None:
         raise Misconfigured(f"step {key!r} is to run at most once, and has a `retry`: leave one of them out")
 
@@ -97,7 +90,7 @@ class Step(Generic[E_contra]):
 
     async def done(self) -> Recorded:
         """Returns what is recorded; raises what the effect raised, `StepFailed`, or `OutcomeUnknown`."""
-        task = self._task = _started(self._call.task.get_loop(), self._run())
+        task = self._task = _start_task(self._run(), loop=self._call.task.get_loop())
         try:
             try:
                 await until_done(task, functools.partial(self._cancel, task))
@@ -126,7 +119,7 @@ class Step(Generic[E_contra]):
         try:
             value = await self._effect()
         except BaseException as raised:
-            if not (isinstance(raised, ReturnedLate) and raised.effect is _function(self._effect)):
+            if not (isinstance(raised, ReturnedLate) and raised.effect is function_of(self._effect)):
                 records.tell("StepRaised", self._key, type(raised).__name__)
                 return await self._fail(raised, began)
             value = raised.value
@@ -209,32 +202,31 @@ def failed(workflow: str, key: str, stored: object) -> StepFailed:
             return StepFailed(workflow, key, "unknown", repr(stored))
 
 
-def refuse_effect(key: str, effect: object) -> None:
-    """Refuses, with `Misconfigured`, what is no async function: a call of one, a plain function."""
-    if type(effect) is types.FunctionType and effect.__code__.co_flags & inspect.CO_COROUTINE:
-        return  # which nearly every effect is; what others are is looked at below
+def parser_of(workflow: str, key: str, effect: object, returns: Parser[object] | None) -> Parser[object]:
+    """Returns what reads the result of a step. Raises: `Misconfigured` for a wrong effect or parser."""
+    if type(effect) is not types.FunctionType or not effect.__code__.co_flags & inspect.CO_COROUTINE:
+        _refuse_effect(key, effect)
+    try:
+        return cast("Parser[object]", returned_by(effect)) if returns is None else check_parser(returns)
+    except Misconfigured as refused:
+        raise Misconfigured(f"step {key!r} of workflow {workflow!r}: {refused}") from None
+
+
+def _refuse_effect(key: str, effect: object) -> None:
+    """Refuses what is no async function: a call of one, a plain function."""
+    advice = f"pass the function and its arguments, as in `run.step({key!r}, function, argument)`"
     if inspect.isawaitable(effect):
         if isinstance(effect, Coroutine):
             effect.close()
-        raise Misconfigured(
-            f"step {key!r} was given a call: pass the function and its arguments, as in `run.step({key!r}, function, argument)`"
-        )
+        raise Misconfigured(f"step {key!r} was given a call: {advice}")
     if callable(key):
         raise Misconfigured("a step has a name, which comes first: write `run.step('name', function, argument)`")
     if not callable(effect):
         raise Misconfigured(f"step {key!r} was given {type(effect).__name__}, and an effect is an async function")
-    function = _function(effect)
+    function = function_of(effect)
     if inspect.isroutine(function) and not _is_async(function):
-        raise Misconfigured(
-            f"step {key!r} was given a plain function: write `async def`, or pass in_thread(function) if it "
-            f"blocks; instead of a lambda pass the function and its arguments, as in `run.step({key!r}, function, argument)`"
-        )
-
-
-def _function(effect: object) -> object:
-    while isinstance(effect, functools.partial):
-        effect = effect.func
-    return effect
+        instead = f"write `async def`, or pass in_thread(function) if it blocks; instead of a lambda {advice}"
+        raise Misconfigured(f"step {key!r} was given a plain function: {instead}")
 
 
 def _is_async(function: Callable[..., object]) -> bool:
@@ -242,8 +234,8 @@ def _is_async(function: Callable[..., object]) -> bool:
     return inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(inspect.unwrap(function))
 
 
-def _started(loop: asyncio.AbstractEventLoop, coroutine: Coroutine[object, object, T]) -> asyncio.Task[T]:
-    # An eager task runs to its first real wait at once, which saves two turns of the loop.
-    if sys.version_info >= (3, 12):
-        return asyncio.Task(coroutine, loop=loop, eager_start=True)
-    return asyncio.Task(coroutine, loop=loop)  # not through the loop's task factory, which costs more
+# Not through the loop's task factory, which costs more. An eager task runs to its first real wait at once.
+if sys.version_info >= (3, 12):
+    _start_task = functools.partial(asyncio.Task, eager_start=True)
+else:
+    _start_task = asyncio.Task

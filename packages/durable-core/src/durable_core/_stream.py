@@ -1,7 +1,5 @@
 """What effects tell while they run: gathered for a moment, and then published together. [RUN-TELL]"""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from contextvars import ContextVar

@@ -4,19 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from datetime import timedelta
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING, Generic
 
 from durable_core._backoff import SOON
 from durable_core._child import last_began
 from durable_core._turn import Fail, HandBack
-from durable_core.contract import Pass, Turn
+from durable_core.contract import E, Pass, Turn
 from durable_core.keys import BEGAN
 
 if TYPE_CHECKING:
     from durable_core._loop import Outage
     from durable_core.worker import Worker
 
-E = TypeVar("E")
 
 _LOOKED_AT = 2  # from so many lapses in a row on
 _MOST_FACTORS = 3  # so that nobody waits for longer than 64 thirds of a lease

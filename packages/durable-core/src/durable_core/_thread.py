@@ -1,7 +1,5 @@
 """Blocking functions as effects: in a thread, and waited for."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import functools

@@ -6,9 +6,9 @@ import asyncio
 import sys
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Generic, TypeAlias, TypeVar, cast
+from typing import TYPE_CHECKING, Generic, TypeAlias, cast
 
 from durable_core._backoff import SOON
 from durable_core._child import as_record, cancel_children, last_began, parent_of, send_to_engine
@@ -16,7 +16,7 @@ from durable_core._claim import Claim
 from durable_core._pass import ActivePass
 from durable_core._records import Records
 from durable_core._report import MOST_REASON, is_final, log_failure, log_unasked, reason_of, trace_of
-from durable_core.contract import Durable, Failed, Finished, Turn, Wait
+from durable_core.contract import Durable, E, Failed, Finished, Turn, Value, Wait
 from durable_core.errors import Cancelled, DurableError, Fenced, Unread
 from durable_core.events import ClaimLost, GaveUp, PassBegan, PassEnded, PutBack, Retried, log, notify
 from durable_core.keys import BEGAN, CANCELLED, ENDED, PARENT
@@ -25,7 +25,6 @@ from durable_core.run import Again, Run
 if TYPE_CHECKING:
     from durable_core._loop import Loop
 
-E = TypeVar("E")
 Body: TypeAlias = Callable[[Run[E]], Awaitable[object]]
 
 _REFUSALS = 3  # of an answer, by a store that answers other calls
@@ -33,8 +32,7 @@ _MOST_WAITING = 20  # times and messages that a workflow waits for are shown to 
 _LAST_ANSWER = 5.0  # seconds for an answer, once the worker is to end at once
 
 
-@dataclass(frozen=True, slots=True)
-class Finish:
+class Finish(Value):
     """The workflow has an outcome; or it begins again, with a value that is `Again`. [RUN-AGAIN]
 
     `seen` is the last message that the body read. [DUR-FINISH-UNREAD]
@@ -45,8 +43,7 @@ class Finish:
     ending: str = "completed"
 
 
-@dataclass(frozen=True, slots=True)
-class Pause:
+class Pause(Value):
     """The workflow waits."""
 
     due: datetime | None
@@ -56,8 +53,7 @@ class Pause:
     trace: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class Fail:
+class Fail(Value):
     """The attempt failed: the workflow is tried again as `attempt`, or failed when `again_in` is `None`."""
 
     reason: str
@@ -68,8 +64,7 @@ class Fail:
     ending: str = "failed"
 
 
-@dataclass(frozen=True, slots=True)
-class HandBack:
+class HandBack(Value):
     """The attempt does not count. With `is_shown` operators see the workflow as one that is tried again, and the reason."""
 
     reason: str
@@ -226,8 +221,7 @@ class ActiveTurn(Generic[E]):
         notify(worker.observer, PassBegan(holder.workflow, holder.token, delivery.attempt, delivery.lapses))
         outcome = await self._pass.outcome(body)
         if isinstance(outcome, Finished):
-            if unasked := self._pass.run.unasked:
-                log_unasked(holder.workflow, unasked)
+            log_unasked(holder.workflow, self._pass.run.unasked)
             return Finish(outcome.value, self._pass.run.seen, "began again" if isinstance(outcome.value, Again) else "completed")
         due = min((wait.due for wait in outcome if wait.due is not None), default=None)
         key, reason = self._pass.retrying or ("", None)

@@ -1,24 +1,20 @@
 """What an application does with workflows from outside: start one, read its result, answer it, open a store."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncGenerator, Callable
 from contextlib import AbstractAsyncContextManager
 from datetime import timedelta
-from typing import Protocol, TypeVar, overload
+from typing import Protocol, overload
 
 from durable_core import keys
 from durable_core._child import ending, parent_of, send_to_engine
 from durable_core._plain import plain
+from durable_core._report import log
 from durable_core._stream import streams_of
-from durable_core.contract import Catalog, Client, Durable, Failed, Finished, Listed, Published, Recorded
+from durable_core.contract import Catalog, Client, Durable, E, Failed, Finished, Listed, Published, Recorded, T
 from durable_core.errors import Misconfigured, NotAsked, shortened
 from durable_core.parsing import Parser, as_choice, check_parser, parsed
-
-T = TypeVar("T")
-E = TypeVar("E")
 
 ENTRY_POINTS = "durable.stores"
 _ZERO = timedelta(0)
@@ -38,8 +34,6 @@ async def start(client: Client, workflow: str, value: object = None, /) -> Recor
         raise Misconfigured(f"start() was given {shortened(client)} for a store: write start(store, 'order/42', value)")
     recorded = await client.arrive(workflow, keys.INPUT, value)
     if not recorded.first:
-        from durable_core.events import log  # it is rare
-
         log.warning("%s was started before with another input, which stands: take another id for another workflow", workflow)
     return recorded
 
@@ -117,8 +111,6 @@ async def result(
     while True:
         ended = await durable.result(workflow)
         if isinstance(ended, Failed) and wait and not has_waited:
-            from durable_core.events import log  # it is rare
-
             log.warning("%s had failed before, and does not run again until revive(store, %r)", workflow, workflow)
         if isinstance(ended, Finished):
             ended = ending(ended.value)

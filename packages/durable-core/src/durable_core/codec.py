@@ -1,7 +1,5 @@
 """How a value becomes what a store holds: `JsonCodec`, and `Coding`, through which every store uses a codec."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from json.scanner import make_scanner
@@ -43,7 +41,7 @@ class Coding(Generic[Encoded]):
 
     def __init__(self, codec: CheckpointCodec[Encoded] | None, *held: type) -> None:
         self.codec: CheckpointCodec[Encoded] = cast("CheckpointCodec[Encoded]", JsonCodec()) if codec is None else codec
-        self.is_json: bool = type(self.codec) is JsonCodec and issubclass(str, held)
+        self.is_json: bool = type(cast("object", self.codec)) is JsonCodec and issubclass(str, held)
         self._held = held
 
     def encode(self, workflow: str | None, key: str | None, value: object) -> tuple[Encoded, object]:

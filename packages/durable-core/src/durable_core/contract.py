@@ -18,14 +18,13 @@ A clause is a line that begins with its id in brackets. Ids are never reused or 
     frozen, the network is silent, or somebody else holds a lock.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Generic, Literal, Never, Protocol, TypeAlias, TypeVar, runtime_checkable
+from typing import TYPE_CHECKING, Generic, Literal, Never, Protocol, TypeAlias, TypeVar, dataclass_transform, runtime_checkable
 
 T = TypeVar("T")
+E = TypeVar("E")  # the effects that a store takes
 T_co = TypeVar("T_co", covariant=True)
 Encoded = TypeVar("Encoded")
 if TYPE_CHECKING:
@@ -39,8 +38,28 @@ Word: TypeAlias = Literal["yes", "no", "unknown"]
 State: TypeAlias = Literal["due", "running", "retrying", "sleeping", "waiting", "failed", "finished"]
 
 
-@dataclass(frozen=True, slots=True)
-class Pass:
+@dataclass_transform(frozen_default=True)
+class Value:
+    """Makes each of its subclasses a frozen dataclass.
+
+    Why not the decorator: it compiles the last three methods again for each class, and every import would wait for that.
+    """
+
+    def __init_subclass__(cls) -> None:
+        super().__init_subclass__()
+        dataclass(frozen=True, eq=False, repr=False)(cls)
+
+    def __eq__(self, other: object) -> bool:
+        return vars(self) == vars(other) if type(other) is type(self) else NotImplemented
+
+    def __hash__(self) -> int:
+        return hash(tuple(vars(self).values()))
+
+    def __repr__(self) -> str:
+        return f"{type(self).__qualname__}({', '.join(f'{name}={value!r}' for name, value in vars(self).items())})"
+
+
+class Pass(Value):
     """One granted attempt to advance a workflow: the holder of its claim.
 
     `token` is the fencing number; `at` is the store's clock when the claim was granted; `worker` names who holds it, as `claim`
@@ -53,8 +72,7 @@ class Pass:
     worker: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class Delivery:
+class Delivery(Value):
     """A wakeup that was taken and not yet answered.
 
     `receipt` names it for as long as it lives; `attempt` counts from one; `lapses` is how often in a row it was given out and
@@ -68,8 +86,7 @@ class Delivery:
     due: datetime
 
 
-@dataclass(frozen=True, slots=True)
-class Turn:
+class Turn(Value):
     """A delivery and the pass that was claimed for it.
 
     `records` decodes on access; `None` means that the history is large and the pass loads it.
@@ -80,24 +97,21 @@ class Turn:
     records: Mapping[str, object] | None
 
 
-@dataclass(frozen=True, slots=True)
-class Recorded:
+class Recorded(Value):
     """What the store holds under a key after a write; `first` says that this is what the write brought."""
 
     value: object
     first: bool
 
 
-@dataclass(frozen=True, slots=True)
-class Entry(Generic[T_co]):
+class Entry(Value, Generic[T_co]):
     """A message in a workflow's inbox, under the key that the store chose."""
 
     key: str
     value: T_co
 
 
-@dataclass(frozen=True, slots=True)
-class Written:
+class Written(Value):
     """A record's value, and how it came about. [CKP-HISTORY-TIME] [CKP-HISTORY-MAKER]
 
     `at` is the store's clock when it was written (UTC); `took` is how long its effect ran before that; `token` and `worker` are
@@ -111,30 +125,26 @@ class Written:
     worker: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class Torn:
+class Torn(Value):
     """Stands in a record's place where an effect failed after it had written and the store cannot undo."""
 
     reason: str
 
 
-@dataclass(frozen=True, slots=True)
-class Finished(Generic[T_co]):
+class Finished(Value, Generic[T_co]):
     """The workflow has an outcome."""
 
     value: T_co
 
 
-@dataclass(frozen=True, slots=True)
-class Failed:
+class Failed(Value):
     """The workflow was given up, or cancelled, and why."""
 
     reason: str
     cancelled: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class Description:
+class Description(Value):
     """What a store is, and what it promises as it is configured now.
 
     `survives_*` say what an acknowledged write survives: the kill of the server's (or, embedded, the application's) process, a
@@ -158,8 +168,7 @@ class Description:
     poll: timedelta
 
 
-@dataclass(frozen=True, slots=True)
-class Wait:
+class Wait(Value):
     """Something that a workflow waits for, until `due` where there is a time limit.
 
     `kind` says what: a "value" that somebody sends under the key, the next "message" of its inbox, a "time", or the end of a
@@ -173,8 +182,7 @@ class Wait:
     type: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class Listed:
+class Listed(Value):
     """One workflow as an operator sees it. What does not apply is `None` or empty.
 
     `worker` holds it until `held_until`. `waiting` is what the last pass waited for. `reason` is the last failure and `failed_at`
@@ -197,8 +205,7 @@ class Listed:
     moved: datetime | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class Failure:
+class Failure(Value):
     """The last failure of a workflow: what went wrong, when, and the traceback, empty where there is none."""
 
     reason: str
@@ -206,8 +213,7 @@ class Failure:
     trace: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class Published(Generic[T_co]):
+class Published(Value, Generic[T_co]):
     """One entry of a workflow's stream: its number, when it was written, by which step of which pass, and the value."""
 
     number: int
@@ -217,8 +223,7 @@ class Published(Generic[T_co]):
     value: T_co
 
 
-@dataclass(frozen=True, slots=True)
-class Minute:
+class Minute(Value):
     """How many workflows finished and how many failed in the minute that begins `at`."""
 
     at: datetime
@@ -226,8 +231,7 @@ class Minute:
     failed: int
 
 
-@dataclass(frozen=True, slots=True)
-class WorkerSeen:
+class WorkerSeen(Value):
     """A worker: when the store last heard of it, and how many workflows it holds."""
 
     worker: str

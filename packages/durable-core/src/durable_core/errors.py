@@ -12,8 +12,6 @@
 `Ended` lives in `durable_core.run`, because it alone needs asyncio.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import ClassVar, dataclass_transform
 

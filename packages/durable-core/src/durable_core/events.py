@@ -1,36 +1,15 @@
 """What a worker and its passes tell an observer: small events, and one callable that takes them."""
 
-from __future__ import annotations
-
-import logging
 from collections.abc import Callable
-from dataclasses import dataclass
 from datetime import timedelta
-from typing import TypeAlias, dataclass_transform
+from typing import TypeAlias
 
-log: logging.Logger = logging.getLogger("durable_core")  # no handler: Python prints warnings and errors where none is set up
-
-
-def _on_one_line(record: logging.LogRecord) -> bool:
-    """Escapes control characters: ids and messages come from outside, and must not look like lines of the log."""
-    if isinstance(record.args, tuple):
-        record.args = tuple(map(_escaped, record.args))
-    return True
+from durable_core._report import log as log
+from durable_core.contract import Value
 
 
-def _escaped(value: object) -> object:
-    return repr(value)[1:-1] if isinstance(value, str) and not value.isprintable() else value
-
-
-log.addFilter(_on_one_line)
-
-
-@dataclass_transform(frozen_default=True)
-class Event:
+class Event(Value):
     """Something that an observer is told. Each kind is a frozen dataclass."""
-
-    def __init_subclass__(cls) -> None:
-        dataclass(frozen=True)(cls)
 
 
 class OfPass(Event):

@@ -1,7 +1,5 @@
 """`Home`: where a store may be used. [ANY-HOME] `Opened`: how it is opened and closed."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from typing import Self
@@ -15,8 +13,6 @@ class Home:
     `what` is what messages call the store. With `moves` the store keeps nothing that belongs to its event loop: once that loop
     is closed, the store may go on in another one.
     """
-
-    __slots__ = ("_loop", "_moves", "_process", "_what")
 
     def __init__(self, what: str, *, moves: bool = False) -> None:
         self._what, self._moves = what, moves

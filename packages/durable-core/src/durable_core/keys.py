@@ -1,7 +1,5 @@
 """What an id, a key, a duration and an instant may be: one verdict for all stores. [ANY-VALID]"""
 
-from __future__ import annotations
-
 from collections.abc import Container, Sequence
 from datetime import UTC, datetime, timedelta
 
@@ -104,6 +102,8 @@ def check_open_key(workflow: str, key: str, *, allow_input: bool = False) -> Non
 
 def check_own_key(workflow: str, key: str, *, allow_input: bool = False) -> None:
     """Refuses what `check_open_key` does, of a workflow whose id was looked at before: every step asks."""
+    if type(key) is str and 0 < len(key) <= MAX_BYTES // 4 and key.isprintable() and ":" not in key and key != INPUT:
+        return None  # as nearly every key is
     if allow_input and type(key) is str and is_for_engine(key):
         return check_name(key, "the key", MAX_RESERVED_BYTES, workflow=workflow)
     check_name(key, "the key", workflow=workflow)

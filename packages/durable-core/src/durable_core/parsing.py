@@ -73,10 +73,11 @@ def _again(read: object, stored: object) -> object:
         return stored
 
 
-def check_parser(parse: object) -> None:
-    """Refuses, with `Misconfigured`, what cannot read a stored value."""
-    if type(parse) is not FunctionType or parse.__code__.co_flags & CO_COROUTINE:
+def check_parser(parse: T) -> T:
+    """Returns a parser. Raises: `Misconfigured` for what cannot read a stored value."""
+    if not isinstance(parse, FunctionType) or parse.__code__.co_flags & CO_COROUTINE:
         _form(parse)
+    return parse
 
 
 def returned_by(effect: object) -> object:
@@ -84,9 +85,13 @@ def returned_by(effect: object) -> object:
 
     Raises: `Misconfigured`, saying what to write, when it says none or when the annotation cannot be read.
     """
-    while isinstance(effect, partial):
-        effect = effect.func
-    return _annotated(effect.__func__ if isinstance(effect, MethodType) else effect)
+    function = function_of(effect)
+    return _annotated(function.__func__ if isinstance(function, MethodType) else function)
+
+
+def function_of(effect: object) -> object:
+    """Returns what an effect calls, without `functools.partial` around it."""
+    return function_of(effect.func) if isinstance(effect, partial) else effect
 
 
 @lru_cache(maxsize=1024)
@@ -108,10 +113,9 @@ def _annotated(effect: object) -> object:
     if get_origin(hint) in (Awaitable, Coroutine):  # it is a plain function that returns an awaitable
         hint = get_args(hint)[-1]
     try:
-        check_parser(hint)
+        return check_parser(hint)
     except Misconfigured as refused:
         raise Misconfigured(f"`{name}` returns {_name(hint)}, and {refused}") from None
-    return hint
 
 
 def type_stored(parse: object) -> str:
@@ -170,10 +174,8 @@ def _form_of_type(parse: object) -> _Form:
         return _Form(partial(_one_of, parts), parse)
     if origin in (typing.Union, UnionType):
         return _Form(_of_union(parts), parse)
-    if origin in (list, Sequence):
-        return _Form(partial(_items, list, _form(parts[0]).read), list)
-    if origin is tuple and parts[-1] is Ellipsis:
-        return _Form(partial(_items, tuple, _form(parts[0]).read), list)
+    if origin in (list, Sequence) or (origin is tuple and parts[-1] is Ellipsis):
+        return _Form(partial(_items, tuple if origin is tuple else list, _form(parts[0]).read), list)
     if origin is tuple:
         return _Form(partial(_in_order, tuple, [_form(part).read for part in parts]), list)
     if origin in (dict, Mapping) and parts[0] is str:
@@ -348,9 +350,7 @@ def _duration(value: object) -> timedelta:
 
 def _from_text(kind: Callable[[str], object], value: object) -> object:
     if type(value) is not str:
-        raise ValueError(
-            f"{shortened(value)} is of type {type(value).__name__}, and must be a {_name(kind)}, which is stored as text"
-        )
+        raise ValueError(f"{shortened(value)} is of type {type(value).__name__}, and must be a {_name(kind)}, stored as text")
     return _FROM_TEXT.get(kind, kind)(value)
 
 

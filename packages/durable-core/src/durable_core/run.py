@@ -1,31 +1,23 @@
 """What a workflow's body is handed: every effect, wait and clock of a pass goes through its `Run`."""
 
-from __future__ import annotations
-
-from dataclasses import dataclass
 from datetime import datetime, timedelta
 from functools import partial
-from typing import Final, Generic, TypeVar, cast, overload
+from typing import Generic, cast, overload
 
 from durable_core import keys
 from durable_core._calls import Call, Ended
 from durable_core._child import as_record, how_it_ended, start_child
 from durable_core._records import given_up, last_attempt, next_record
-from durable_core._run_steps import RunSteps, noted
+from durable_core._run_steps import NOTHING, RunSteps, noted
 from durable_core._step import failed
-from durable_core.contract import Durable, E_contra, Entry, Failed, Recorded, T_co, Wait
+from durable_core.contract import Durable, E_contra, Entry, Failed, Recorded, T, T_co, Value, Wait
 from durable_core.errors import Cancelled, Misconfigured, NotParsed
 from durable_core.parsing import Parser, check_parser, moment, optional, parsed, type_stored
 
 __all__ = ["Again", "Ended", "Run"]
 
-T = TypeVar("T")
 
-_NONE: Final = object()
-
-
-@dataclass(frozen=True, slots=True)
-class Again(Generic[T_co]):
+class Again(Value, Generic[T_co]):
     """What a body returns to begin again, under the same id and with another input: `return Again(value)`.
 
     [RUN-AGAIN] In one commit the records of this life go and the next one begins, so that a loop without an end stays as fast as
@@ -119,7 +111,7 @@ class Run(RunSteps[E_contra]):
     async def awaiting(self, key: str, returns: Parser[T], *, timeout: timedelta, default: object) -> T: ...
 
     @noted
-    async def awaiting(self, key: str, returns: Parser[T], *, timeout: timedelta | None = None, default: object = _NONE) -> T:
+    async def awaiting(self, key: str, returns: Parser[T], *, timeout: timedelta | None = None, default: object = NOTHING) -> T:
         """Waits until somebody supplies a value under the key, and returns it; or the default, once the timeout is over.
 
         [RUN-AWAIT-UNTIL] The deadline is recorded when the wait is first reached, and stands. At the deadline the pass records
@@ -131,26 +123,27 @@ class Run(RunSteps[E_contra]):
 
         Raises: `NotEncodable` and `NotParsed` for a default that could not be read back.
         """
-        if (timeout is None) is not (default is _NONE):
+        if (timeout is None) is not (default is NOTHING):
             raise TypeError(f"run.awaiting({key!r}, ...) takes timeout and default together, or neither")
         if timeout is not None:
             keys.check_duration(timeout, f"the timeout of {key!r}")
-        check_parser(returns)
-        return await self._recorded(key, key, returns, self._answered, returns, timeout, default)
+        return await self._recorded(key, key, check_parser(returns), self._answered, returns, timeout, default)
 
     @noted
     async def input(self, returns: Parser[T]) -> T:
         """Returns the value that the workflow was started with. [RUN-START]"""
-        check_parser(returns)
+        self._take(keys.INPUT, check_parser(returns), allow_input=True)  # a cancellation never holds this call
         try:
-            return await self._recorded(keys.INPUT, keys.INPUT, returns, self._answered, returns, None, None, allow_input=True)
+            if (stored := self._stored(keys.INPUT, keys.INPUT)) is NOTHING:
+                stored = (await self._do(keys.INPUT, keys.INPUT, self._answered, returns, None, None)).value
+            return parsed(self._workflow, keys.INPUT, returns, stored)
         except NotParsed as refused:
             if self._cancellation is not None and not self._calls.is_told:  # nothing has happened that a body could take back
                 self._calls.is_told = True
                 raise Cancelled(self._workflow, keys.INPUT, self._cancellation.reason) from refused
             if self._records[keys.INPUT] is None:
                 refused.advice = (
-                    f"It was started without an input: delete it, then write `start(store, {self._workflow!r}, value)`"
+                    f"It was started without an input: delete it, then call `start(store, {self._workflow!r}, value)`"
                 )
             raise
 

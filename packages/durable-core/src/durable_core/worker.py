@@ -1,14 +1,12 @@
 """The worker: takes what may run, lets the bodies run, and answers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import timedelta
 from signal import Signals
-from typing import Generic, Never, TypeVar
+from typing import Generic, Never
 
 from durable_core._backoff import Retry
 from durable_core._loop import Loop, Stage
@@ -17,14 +15,13 @@ from durable_core._processes import name_of_process
 from durable_core._signals import quiet_interrupt, signals_call
 from durable_core._turn import Body
 from durable_core.client import Store, monotonic_of, open
-from durable_core.contract import Durable
+from durable_core.contract import Durable, E
 from durable_core.errors import Misconfigured, shortened
 from durable_core.events import Observer
 from durable_core.keys import check_duration, check_limit, check_wait
 
 __all__ = ["Retry", "Worker", "serve"]
 
-E = TypeVar("E")
 
 _GRACE = timedelta(seconds=30)
 _RETRY = Retry()
@@ -55,8 +52,8 @@ class Worker(Generic[E]):
         application that always crashes within five leases of its start gives no workflow up.
     [RUN-WORK-UNKNOWN] A workflow whose name has no body is left to other workers, and never given up. The catalog shows it as one
         that is tried again, with the reason, unless it has failed before: then that reason stays. It comes back after a
-        moment, later after a minute, and at once when a worker begins that has the body. One whose last worker died only comes
-        back, and the log alone says why: its crashes count on.
+        moment, later after a minute, and as soon as a new worker that has the body has room. One whose last worker died only
+        comes back, and the log alone says why: its crashes count on.
     [RUN-WORK-LOG] Without any logging configured, the first failure of a kind prints the workflow, the attempt, the step, the
         error, its line and the next try, and the traceback without the frames of this library. A name without a body, a store
         that is away and a worker that ends are said as well. Values of steps never are.

@@ -391,5 +391,5 @@ def _(real: Callable[..., object], url: str, *bodies: object) -> object:
 
 
 @breaks("RUN-STORE", "durable_core._claim:Claim.insist", "a body is told that the store is away")
-async def _(_real: object, _claim: object, _key: object, ask: Effect, *arguments: object) -> object:
-    return await ask(*arguments)
+async def _(_real: object, _claim: object, _key: object, ask: Effect) -> object:
+    return await ask()
