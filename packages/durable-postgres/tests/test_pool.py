@@ -12,6 +12,7 @@ from psycopg import AsyncConnection, AsyncCursor, AsyncRawCursor
 from psycopg.rows import TupleRow, dict_row
 from psycopg_pool import AsyncConnectionPool, PoolClosed
 
+import durable_postgres
 from durable_conformance.passes import resume
 from durable_core.contract import Recorded
 from durable_core.errors import Misconfigured
@@ -69,24 +70,49 @@ async def test_pool_case_111_a_call_inside_an_effect(make_pool: MakePool, operat
     assert operator.execute("SELECT count(*) FROM done").fetchone() == (1,)
 
 
-async def test_pool_every_connection_is_configured_and_one_is_enough(url: str, operator: psycopg.Connection[TupleRow]) -> None:
-    """The store's own connection is made like the pool's, and calls in turn use the same one, which has planned them before."""
+async def test_pool_settings_hold_for_the_stores_own_connection(url: str, operator: psycopg.Connection[TupleRow]) -> None:
+    """What the pool's `configure` sets holds for records too, and again after their connection was lost."""
 
     async def configure(connection: AsyncConnection[TupleRow]) -> None:
         await connection.set_autocommit(True)
-        await connection.execute("SET application_name = 'configured'")
+        await connection.execute("SET synchronous_commit = remote_apply; SET ROLE pg_database_owner")
 
-    pool: Pool = AsyncConnectionPool(url, min_size=4, max_size=4, open=False, configure=configure)
-    async with pool, PostgresDurable.on(pool) as durable:
-        await pool.wait()
-        for _ in range(8):
-            await durable.checkpointer.load("w")
-            await durable.checkpointer.supply("v", "k", 1)
-        rows = operator.execute(
-            "SELECT application_name, count(*) FILTER (WHERE query LIKE '%ORDER BY position%') FROM pg_stat_activity"
-            " WHERE datname = current_database() AND pid <> pg_backend_pid() GROUP BY 1"
-        ).fetchall()
-    assert rows == [("configured", 1)]
+    async def address() -> str:
+        return url
+
+    operator.execute(f'GRANT CREATE ON DATABASE "{operator.info.dbname}" TO pg_database_owner'.encode())
+    pool: Pool = AsyncConnectionPool(address, min_size=1, open=False, configure=configure)
+    async with pool, PostgresDurable.on(pool, schema="public") as durable:
+        operator.execute(
+            "ALTER TABLE workflow_checkpoint ADD how text DEFAULT concat(current_setting('role'), ' ', "
+            "current_setting('synchronous_commit'))"
+        )
+        for key in "abc":
+            await durable.checkpointer.supply("w", key, 1)
+            operator.execute(
+                "SELECT pg_terminate_backend(pid) FROM pg_stat_activity"
+                " WHERE datname = current_database() AND pid <> pg_backend_pid()"
+            )
+    assert operator.execute("SELECT how FROM workflow_checkpoint").fetchall() == [("pg_database_owner remote_apply",)] * 3
+
+
+async def test_pool_of_a_url_lends_one_connection_to_calls_in_turn(url: str) -> None:
+    """Also after many calls at once have made it larger."""
+    together = asyncio.Barrier(3)
+
+    async def process(cursor: AsyncCursor[TupleRow]) -> int:
+        return cursor.connection.info.backend_pid
+
+    async def meet(_: object) -> int:
+        return await together.wait()
+
+    async with durable_postgres.open(url, connections=3) as durable:
+        holder = await durable.checkpointer.claim("w", LONG, LONG)
+        assert holder is not None
+        async with asyncio.TaskGroup() as group:
+            for key in "abcdef":
+                group.create_task(durable.checkpointer.transact(holder, key, meet))
+        assert len({await durable.checkpointer.transact(holder, key, process) for key in "uvwxyz"}) == 1
 
 
 async def test_pool_connections_go_back_as_they_were(url: str) -> None:

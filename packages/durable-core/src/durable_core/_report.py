@@ -134,7 +134,7 @@ def is_final(error: BaseException, give_up_on: tuple[type[BaseException], ...]) 
 
 def _is_misuse(error: BaseException) -> bool:
     """Says whether this library raised it itself because of what it was given: `run.sleep("x", 5)` will not get better."""
-    if type(error) is TypeError and str(error).startswith("Run."):  # Python raised it where `run.input()` stands
+    if type(error) is TypeError and str(error).startswith(("Run.", "RunSteps.")):  # Python raised it at the call
         return True
     files = [frame.f_code.co_filename for frame, _ in traceback.walk_tb(error.__traceback__)]
     return isinstance(error, (TypeError, ValueError)) and bool(files) and files[-1].startswith(_CORE)

@@ -7,8 +7,7 @@ import sys
 from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterable, Sequence
 from datetime import timedelta
 from functools import partial, wraps
-from inspect import CORO_CREATED, getcoroutinestate
-from types import CoroutineType
+from inspect import CORO_CREATED, getcoroutinelocals, getcoroutinestate
 from typing import Generic, Literal, TypeAlias, TypeVar, TypeVarTuple, Unpack, cast, overload
 
 from durable_core import keys
@@ -37,7 +36,7 @@ _SAVED = (
 )
 
 
-class Unawaited(Coroutine[object, object, T]):
+class Unawaited(Coroutine[object, object, object]):
     """A call of the run that is to be awaited. It is a coroutine, but refuses to be taken for what it would give. [RUN-AWAIT]
 
     Why: `if run.awaiting("approved", bool):` without an `await` would always be true, and the body would go on to the payment.
@@ -45,10 +44,11 @@ class Unawaited(Coroutine[object, object, T]):
 
     __slots__ = ("coroutine",)
 
-    def __init__(self, coroutine: CoroutineType[object, object, T]) -> None:
+    def __init__(self, not_begun: dict[str, Unawaited], key: object, coroutine: Coroutine[object, object, object]) -> None:
         self.coroutine = coroutine
+        not_begun[key if type(key) is str else keys.INPUT] = self
 
-    def __await__(self) -> Generator[object, None, T]:
+    def __await__(self) -> Generator[object, None, object]:
         return self.coroutine.__await__()
 
     def send(self, value: object) -> object:
@@ -79,9 +79,8 @@ class Unawaited(Coroutine[object, object, T]):
 
     def forgotten(self, did: str) -> Misconfigured:
         """Closes the call, and returns what is wrong: the body forgot to await it."""
-        frame = self.coroutine.cr_frame
-        key = None if frame is None else frame.f_locals.get("key")
-        said = f"run.{self.coroutine.__name__}({'' if key is None else f'{key!r}, '}...)"
+        key = getcoroutinelocals(self.coroutine).get("key")
+        said = f"run.{str(self.__name__).lstrip('_')}({'' if key is None else f'{key!r}, '}...)"
         self.close()
         return Misconfigured(f"the body {did} {said}, and never awaited it: write `await {said}`")
 
@@ -89,14 +88,9 @@ class Unawaited(Coroutine[object, object, T]):
 def noted(method: Method) -> Method:
     """Has the pass fail when its body calls this method and forgets to await it: nothing would happen. [RUN-AWAIT]"""
 
-    begin = cast("Callable[..., CoroutineType[object, object, object]]", method)  # it is an `async def`
-
     @wraps(method)
     def called(run: RunSteps[E_contra], *args: object, **options: object) -> object:
-        call = Unawaited(begin(run, *args, **options))
-        key = args[0] if args else options.get("key")
-        run.not_begun[key if type(key) is str else keys.INPUT] = call
-        return call
+        return Unawaited(run.not_begun, args[0] if args else options.get("key"), method(run, *args, **options))
 
     return cast("Method", called)  # it takes and gives the same
 
@@ -110,7 +104,7 @@ class RunSteps(Generic[E_contra]):
         keys.check_workflow(self._workflow)
         self._names: dict[str, tuple[object, ...] | None] = {}  # what was called, and how many had failed; `None` if it is free
         self._failures = 0  # calls that recorded nothing, after which a body may repeat what it did
-        self.not_begun: dict[str, Unawaited[object]] = {}  # calls that were made, and not awaited yet
+        self.not_begun: dict[str, Unawaited] = {}  # calls that were made, and not awaited yet
         self._entrances: dict[Limiting, Entrance] = {}
         self._cancellation = Cancellation(calls, records) if keys.CANCEL in records else None
         self._given_up: set[str] = set()  # steps that failed for good, while the body asks for nothing more
@@ -145,16 +139,9 @@ class RunSteps(Generic[E_contra]):
         self, key: str, effect: Effect[*Ts, object], /, *args: *Ts, returns: Parser[T], **options: Unpack[Options]
     ) -> T: ...
 
-    @noted
-    async def step(
-        self,
-        key: str,
-        effect: Effect[*Ts, object],
-        /,
-        *args: *Ts,
-        returns: Parser[object] | None = None,
-        **options: Unpack[Options],
-    ) -> object:
+    def step(
+        self, key: str, effect: Effect[*Ts, object], /, *args: *Ts, returns: Parser[T] | None = None, **options: Unpack[Options]
+    ) -> Awaitable[object]:
         """Calls `effect(*args)` unless its result is recorded, and returns what the store holds.
 
         What the effect returns is read from its annotation, or from `returns`. `within` is how long the effect may take: the
@@ -193,13 +180,17 @@ class RunSteps(Generic[E_contra]):
         Raises: `StepFailed`, `OutcomeUnknown`, `EffectTorn`, `NotEncodable`, `Misconfigured` for an effect that is not an async
         function.
         """
+        # A pass may replay many thousands of steps. So this does without `noted` and `_recorded`, which pass arguments on.
+        return Unawaited(self.not_begun, key, self._step(key, effect, args, returns, options))
+
+    async def _step(self, key: str, effect: Effect[*Ts, T], args: tuple[*Ts], returns: Parser[A] | None, how: Options) -> object:
         parse = parser_of(self._workflow, key, effect, returns)
         if self._take(key, effect, args):
             await self._do(key, key, self._told)
-        try:  # this is `_recorded`, written out: a pass may replay many thousands of steps
+        try:
             if (stored := self._stored(key, key)) is not NOTHING:
                 return parsed(self._workflow, key, parse, stored)
-            recorded = await self._do(key, key, self._stepped, effect, args, options)
+            recorded = await self._do(key, key, self._stepped, effect, args, how)
             return parsed(self._workflow, key, parse, recorded.value, fresh=recorded.first)
         except NotParsed as refused:  # why not before the record: the effect has run, and would run again
             if (refused.workflow, refused.key) == (self._workflow, key):

@@ -207,7 +207,7 @@ def parser_of(workflow: str, key: str, effect: object, returns: Parser[object] |
     if type(effect) is not types.FunctionType or not effect.__code__.co_flags & inspect.CO_COROUTINE:
         _refuse_effect(key, effect)
     try:
-        return cast("Parser[object]", returned_by(effect)) if returns is None else check_parser(returns)
+        return returned_by(effect) if returns is None else check_parser(returns)
     except Misconfigured as refused:
         raise Misconfigured(f"step {key!r} of workflow {workflow!r}: {refused}") from None
 

@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
 from json.scanner import make_scanner
 from typing import Generic, NoReturn, cast
 
@@ -78,9 +79,12 @@ class Coding(Generic[Encoded]):
         except Exception as refused:
             raise NotParsed(workflow, key, shortened(encoded), f"{type(refused).__name__}: {refused}") from refused
 
-    def decode_all(self, workflow: str, records: Iterable[tuple[str, Encoded]]) -> dict[str, object]:
+    def decode_all(self, workflow: str, records: Mapping[str, Encoded]) -> dict[str, object]:
         """Returns the value under each key. Raises: `NotParsed`."""
-        return {key: self.decode(workflow, key, encoded) for key, encoded in records}
+        if self.is_json:
+            with suppress(Exception):  # one text for all is decoded faster. If that fails, the way below says which one is wrong
+                return dict(zip(records, _decoder.decode(f"[{','.join(cast('Iterable[str]', records.values()))}]"), strict=True))
+        return {key: self.decode(workflow, key, encoded) for key, encoded in records.items()}
 
     def recorded(self, workflow: str, key: str, value: object, other: Encoded | None) -> Recorded:
         """Returns the answer to a write of `value`. `other` is what the store held instead, if anything. [CKP-RECORD-FIRST]"""

@@ -40,14 +40,15 @@ State: TypeAlias = Literal["due", "running", "retrying", "sleeping", "waiting", 
 
 @dataclass_transform(frozen_default=True)
 class Value:
-    """Makes each of its subclasses a frozen dataclass.
+    """Makes each of its subclasses in this package a frozen dataclass.
 
     Why not the decorator: it compiles the last three methods again for each class, and every import would wait for that.
     """
 
     def __init_subclass__(cls) -> None:
         super().__init_subclass__()
-        dataclass(frozen=True, eq=False, repr=False)(cls)
+        if cls.__module__.startswith("durable_core"):  # others use the decorator, which refuses to work twice
+            dataclass(frozen=True, eq=False, repr=False)(cls)
 
     def __eq__(self, other: object) -> bool:
         return vars(self) == vars(other) if type(other) is type(self) else NotImplemented

@@ -55,7 +55,7 @@ def parsed(workflow: str, key: str, parse: Parser[T], stored: object, *, fresh: 
         return stored  # pyright: ignore[reportReturnType]
     try:
         if type(parse) is FunctionType:  # which most other parsers are
-            return cast("Callable[[object], T]", parse)(stored)
+            return parse(stored)
         read, is_type = (form := _form(parse)).read(stored), form.stored is not None
         if fresh and is_type and read != stored and (again := _again(read, stored)) != stored:
             raise ValueError(f"{_name(parse)} makes {shortened(again)} of it")
@@ -80,7 +80,7 @@ def check_parser(parse: T) -> T:
     return parse
 
 
-def returned_by(effect: object) -> object:
+def returned_by(effect: object) -> Parser[object]:
     """Returns the type that an effect's own annotation says it returns.
 
     Raises: `Misconfigured`, saying what to write, when it says none or when the annotation cannot be read.
@@ -95,11 +95,11 @@ def function_of(effect: object) -> object:
 
 
 @lru_cache(maxsize=1024)
-def _annotated(effect: object) -> object:
+def _annotated(effect: object) -> Parser[object]:
     function = unwrap(effect if isinstance(effect, FunctionType) else type(effect).__call__)
     name = getattr(function, "__qualname__", repr(function))
     try:
-        hint = cast("object", typing.get_type_hints(function)["return"])
+        hint = cast("Parser[object]", typing.get_type_hints(function)["return"])
     except (KeyError, TypeError):
         raise Misconfigured(
             f"{name} does not say what it returns: write `async def {name.rpartition('.')[2]}(...) -> str:`, or whatever it "

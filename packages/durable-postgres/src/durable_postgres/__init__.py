@@ -1,75 +1,9 @@
 """Durable workflows on Postgres."""
 
-from __future__ import annotations
-
-from collections.abc import AsyncGenerator, Awaitable, Callable
-from contextlib import asynccontextmanager
-from datetime import timedelta
-from typing import Self, cast
-
-from psycopg import AsyncConnection, ProgrammingError
-from psycopg.conninfo import conninfo_to_dict
-from psycopg.rows import TupleRow
-from psycopg_pool import AsyncConnectionPool
-
-from durable_core.contract import CheckpointCodec
-from durable_core.errors import Misconfigured
-from durable_core.keys import check_url
-from durable_postgres._bell import is_pooled
+from durable_postgres._open import open
 from durable_postgres.checkpointer import PostgresCheckpointer
 from durable_postgres.durable import PostgresDurable
 from durable_postgres.effect import SqlEffect
-from durable_postgres.scheduler import LEASE, PostgresScheduler
+from durable_postgres.scheduler import PostgresScheduler
 
 __all__ = ["PostgresCheckpointer", "PostgresDurable", "PostgresScheduler", "SqlEffect", "open"]
-
-
-class _Connection(AsyncConnection[TupleRow]):
-    """Prepares no statements behind a pooler: there another client may be next on the same process of the server."""
-
-    @classmethod
-    async def connect(cls, conninfo: str = "", **options: object) -> Self:
-        """Connects, and looks who answers."""
-        connect = cast("Callable[..., Awaitable[Self]]", super().connect)  # the options are the pool's
-        made = await connect(conninfo, **options)
-        try:
-            if await is_pooled(made):
-                made.prepare_threshold = None
-            return made
-        except BaseException:
-            await made.close()
-            raise
-
-
-@asynccontextmanager
-async def open(
-    url: str,
-    *,
-    schema: str | None = None,
-    queue: str = "default",
-    lease: timedelta = LEASE,
-    codec: CheckpointCodec[str] | None = None,
-    create: bool = True,
-    connections: int = 8,
-) -> AsyncGenerator[PostgresDurable]:
-    """Opens the store at a URL, with a pool of its own: `async with durable_postgres.open("postgresql://…") as durable: …`.
-
-    `connections` is the size of the pool; `create=False` verifies the schema and issues no DDL. An application that has a pool
-    gives it to `PostgresDurable.on(pool)` instead.
-    """
-    check_url(url)
-    try:
-        conninfo_to_dict(url)
-    except ProgrammingError:  # its text repeats the address, and with it the password
-        raise Misconfigured("the address of the database cannot be read: write postgresql://user:password@host/name") from None
-    pool: AsyncConnectionPool[AsyncConnection[TupleRow]] = AsyncConnectionPool(
-        url,
-        connection_class=_Connection,
-        min_size=1,
-        max_size=connections,
-        open=False,
-        kwargs={"autocommit": True},
-        reconnect_timeout=2.0,
-    )
-    async with pool, PostgresDurable.on(pool, schema=schema, queue=queue, lease=lease, codec=codec, create=create) as durable:
-        yield durable

@@ -3,29 +3,40 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
+import json
 import select
 import socket
 import time
-from collections.abc import AsyncGenerator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
-from typing import TypeAlias
+from typing import TypeAlias, cast
 
 import psycopg
 from psycopg import AsyncConnection, AsyncCursor, IsolationLevel
-from psycopg.errors import DeadlockDetected, LockNotAvailable, PipelineAborted, ReadOnlySqlTransaction, UniqueViolation
+from psycopg.errors import (
+    DeadlockDetected,
+    InvalidSqlStatementName,
+    LockNotAvailable,
+    PipelineAborted,
+    ReadOnlySqlTransaction,
+    UniqueViolation,
+)
 from psycopg.pq import TransactionStatus
+from psycopg.pq.abc import PGresult
 from psycopg.rows import TupleRow, tuple_row
 from psycopg_pool import AsyncConnectionPool, PoolClosed, PoolTimeout
 
 from durable_core.errors import Misconfigured, SchemaMismatch
 from durable_core.home import Home
 from durable_postgres import sql
+from durable_postgres._libpq import answer_of
 
 Connection: TypeAlias = AsyncConnection[TupleRow]
 Pool: TypeAlias = AsyncConnectionPool[Connection]
 Params: TypeAlias = Sequence[object] | Mapping[str, object]
 Rows: TypeAlias = list[tuple[object, ...]]
-_Waiting: TypeAlias = tuple[str, Params, asyncio.Future[Rows | None]]
+_Waiting: TypeAlias = tuple[Params, asyncio.Future[Rows | None]]
 
 NOT_READ_COMMITTED = "DU001"
 UNREACHABLE = (psycopg.OperationalError, psycopg.InterfaceError, PoolTimeout)
@@ -39,6 +50,7 @@ READING = 25.0  # seconds that it may take to send many records
 PATIENCE = 30.0  # seconds that a call asks again while somebody else holds its workflow
 OPENING = 5.0  # seconds that a store that is being opened asks for a connection
 FIRST_PAUSE, LONGEST_PAUSE = 0.01, 1.0  # seconds between two such tries: meanwhile others have the connection
+_RECORD = b"durable_record"  # the name of a prepared statement
 _GROUP = 50  # claims and ends of passes in one commit at most
 _FREE = 0.1  # seconds in which the pool must have a connection: else the call takes the store's own
 _AGAIN, _CONNECTING = 0.5, 5.0  # seconds between two tries to connect, and for each
@@ -62,9 +74,12 @@ class Connections:
         self._own_is_used = asyncio.Lock()
         self._refused: tuple[float, str] = 0.0, ""
         self._calls: set[asyncio.Task[Rows]] = set()
-        self._waiting: dict[bool, list[_Waiting]] = {False: [], True: []}  # for the pool, and for the store's own connection
-        self._committing: dict[bool, asyncio.Task[None]] = {}
-        self._wrapped = False
+        self._waiting: dict[str, list[_Waiting]] = {text: [] for text in sql.GROUPED}
+        self._committing: dict[str, asyncio.Task[None]] = {}
+        self._prepared: Connection | None = None  # which knows the statement of `record`
+        self._settings: tuple[int | None, Rows] | None = None  # of the pool's connections: when they prepare, and what was SET
+        self._is_like_pool = False  # whether the store's own connection has these settings
+        self._wrapped = self._met_standby = False
 
     def __repr__(self) -> str:
         return f"<Connections of {self.pool.name!r}{'' if self.schema is None else f', schema {self.schema!r}'}>"
@@ -75,13 +90,12 @@ class Connections:
         params: Params = (),
         *,
         own: bool = False,
-        grouped: bool = False,
         patience: float | None = None,
         answer: float | None = None,
     ) -> Rows:
         """Runs a statement of `sql` and returns its rows. When the caller is cancelled, the statement still runs to its end.
 
-        Those that are `grouped` and wait together go in one commit.
+        Calls of one statement of `sql.GROUPED` that wait together go in one commit.
 
         Raises: `Misconfigured`, `LockNotAvailable` when somebody held the workflow all the time, and the driver's errors.
         """
@@ -89,7 +103,7 @@ class Connections:
         patience = PATIENCE if patience is None else patience
         made = (
             self._grouped(text, params, own, patience)
-            if grouped
+            if text in sql.GROUPED
             else self._patiently(text, params, own, patience, answer or ANSWER)
         )
         task = asyncio.get_running_loop().create_task(made)
@@ -111,45 +125,40 @@ class Connections:
     async def _grouped(self, text: str, params: Params, own: bool, patience: float) -> Rows:
         """Runs a statement together with others, or by itself where the group was undone."""
         done: asyncio.Future[Rows | None] = asyncio.get_running_loop().create_future()
-        self._waiting[own].append((text, params, done))
-        if own not in self._committing or self._committing[own].done():
-            self._committing[own] = asyncio.get_running_loop().create_task(self._commit(own))
+        self._waiting[text].append((params, done))
+        if text not in self._committing or self._committing[text].done():
+            self._committing[text] = asyncio.get_running_loop().create_task(self._commit(text, own))
         rows = await done
         return await self._patiently(text, params, own, patience, ANSWER) if rows is None else rows
 
-    async def _commit(self, own: bool) -> None:
+    async def _commit(self, text: str, own: bool) -> None:
         """Runs what is waiting, one group at a time; a lone statement is not delayed for company."""
-        waiting, group = self._waiting[own], list[_Waiting]()
+        waiting, group = self._waiting[text], list[_Waiting]()
         try:
             while waiting:
                 group, waiting[:_GROUP] = waiting[:_GROUP], []
                 try:
-                    answers = await self._in_one_commit(group, own)
+                    answers = await self._in_one_commit(text, group, own)
                 except Exception as error:
-                    for *_, done in group:
+                    for _, done in group:
                         if not done.done():
                             done.set_exception(error)
                 else:
-                    for (*_, done), rows in zip(group, answers, strict=True):
+                    for (_, done), rows in zip(group, answers, strict=True):
                         if not done.done():
                             done.set_result(rows)
         finally:
-            for *_, done in group + waiting:  # only when this task itself was cancelled, with its loop
+            for _, done in group + waiting:  # only when this task itself was cancelled, with its loop
                 done.cancel()
             waiting.clear()
 
-    async def _in_one_commit(self, group: Sequence[_Waiting], own: bool) -> Sequence[Rows | None]:
+    async def _in_one_commit(self, text: str, group: Sequence[_Waiting], own: bool) -> Sequence[Rows | None]:
         """Returns the rows of each, or `None` for each when nothing was written and they had better go one by one."""
         apart = [None] * len(group)
         try:
-            if len(group) == 1:
-                text, params, _ = group[0]
-                return [await (self.write(text, params) if own else self._pooled(text, params, ANSWER))]
-            calls = [(await self.statement(text), params) for text, params, _ in group]
-            async with self._of_its_own() if own else self._free() as connection:
-                async with self.answering(connection, ANSWER, f"{len(group)} calls at once"):
-                    return await _in_read_committed(connection, calls)
-        except (*HELD, PoolTimeout, PipelineAborted):
+            text, params = together(text, [params for params, _ in group])
+            return [[row] for row in await (self.write(text, params) if own else self._pooled(text, params, ANSWER))]
+        except HELD:
             return apart
         except psycopg.Error as error:
             if len(group) == 1 or isinstance(error, psycopg.OperationalError):
@@ -177,11 +186,40 @@ class Connections:
         finally:
             await self._put(connection, switched)
 
-    @asynccontextmanager
-    async def _of_its_own(self) -> AsyncGenerator[Connection]:
-        """Lends the store's own connection."""
+    @property
+    def can_record(self) -> bool:
+        """Whether `record` may be called: the store's own connection is there and free, and may prepare statements."""
+        if self._own is None or self._wrapped or not self._is_like_pool or self._own_is_used.locked():
+            return False
+        return self._own.connection.prepare_threshold is not None
+
+    async def record(self, *params: str | None) -> str | None:
+        """Writes one record on the shortest way, and returns what `workflow_record_v1` gives. It tries only once."""
         async with self._own_is_used:
-            yield (await self._connected(time.monotonic() + self.pool.timeout)).connection
+            if self._own is None or not self._is_like_pool:  # whoever had it before has lost it
+                raise psycopg.OperationalError("the connection is closed")
+            connection = self._own.connection
+            if self._prepared is not connection:
+                connection.pgconn.send_prepare(_RECORD, await self.statement(sql.RECORD_PREPARED) % ())
+                await self.answer(connection, "record")
+                self._prepared = connection
+            connection.pgconn.send_query_prepared(_RECORD, [None if one is None else one.encode() for one in params])
+            try:
+                said = (await self.answer(connection, "record")).get_value(0, 0)
+            except InvalidSqlStatementName:  # the driver drops all prepared statements now and then
+                self._prepared = None
+                raise
+            return None if said is None else said.decode()
+
+    async def answer(self, connection: Connection, what: str) -> PGresult:
+        """Waits for the answer to what was sent without a cursor, for as long as `answering` does."""
+        timer = asyncio.get_running_loop().call_later(ANSWER, _hang_up, connection)
+        try:
+            return await answer_of(connection.pgconn)
+        except psycopg.Error as error:
+            raise await self._said(connection, error, timer, ANSWER, what) from None
+        finally:
+            timer.cancel()
 
     async def write(self, text: str, params: Params, *, answer: float | None = None, repeat: bool = True) -> Rows:
         """Runs a statement on the store's own connection; when that is lost, once more on a new one if `repeat` allows it."""
@@ -190,11 +228,22 @@ class Connections:
             while True:
                 cursor = await self._connected(until)
                 try:
+                    if not self._is_like_pool:
+                        await self._make_like_pool(cursor)
                     return await self._made(cursor, statement, params, answer or ANSWER)
                 except psycopg.Error:
                     if not repeat or not cursor.connection.closed:
                         raise
                     repeat = False
+
+    async def _make_like_pool(self, cursor: AsyncCursor[TupleRow]) -> None:
+        """Gives the store's own connection the role and the settings that the pool's `configure` gave to its connections."""
+        assert self._settings is not None  # `statement` has read them
+        cursor.connection.prepare_threshold, changed = self._settings
+        for name, value, _ in changed:
+            if name != "client_encoding":
+                await self._made(cursor, sql.CHANGE.encode(), (name, value), ANSWER)
+        self._is_like_pool = True
 
     async def _made(self, cursor: AsyncCursor[TupleRow], statement: bytes, params: Params, answer: float) -> Rows:
         """Runs a statement. Once the server has refused the default isolation, this and all later ones run in READ COMMITTED."""
@@ -208,7 +257,7 @@ class Connections:
                     if error.sqlstate != NOT_READ_COMMITTED:
                         raise
                     self._wrapped = True
-            return (await _in_read_committed(cursor.connection, [(statement, params)]))[0]
+            return await _in_read_committed(cursor, statement, params)
         except psycopg.Error as error:
             raise await self._said(cursor.connection, error, timer, answer, statement, params) from None
         finally:
@@ -236,6 +285,7 @@ class Connections:
     ) -> psycopg.Error:
         """Returns the error or, when time was up, one that says so."""
         if isinstance(error, ReadOnlySqlTransaction):  # after a failover this may lead to a standby, where nobody may stay
+            self._met_standby = True
             await connection.close()
         if timer.when() > asyncio.get_running_loop().time():
             return error
@@ -267,7 +317,7 @@ class Connections:
             if time.monotonic() > until and time.monotonic() < at + _AGAIN:  # who waited behind others need not try as well
                 raise psycopg.OperationalError(said)
             try:
-                self._own = AsyncCursor(await _new(self.pool), row_factory=tuple_row)
+                self._own, self._is_like_pool = AsyncCursor(await _new(self.pool), row_factory=tuple_row), False
                 return self._own
             except psycopg.OperationalError as error:
                 self._refused = time.monotonic(), str(error)
@@ -285,6 +335,9 @@ class Connections:
 
     async def located(self) -> str:
         """Returns the schema: the one that was named, or where the search path found the tables first, or else its first."""
+        if self._settings is None:  # now, before the first call: later, effects may hold the whole pool
+            async with self.connection() as connection, self.answering(connection, ANSWER, "a look at its settings"):
+                self._settings = connection.prepare_threshold, await fetched(connection, sql.CHANGED.encode(), ())
         if self.schema is None:
             async with self.connection() as connection:
                 ((found, first),) = await fetched(connection, sql.WHERE.encode(), ())
@@ -337,12 +390,11 @@ class Connections:
                         await connection.close()
 
     async def _taken(self, patience: float) -> Connection:
-        """Takes a connection that the server has not closed while it lay there: to see that takes no round trip.
-
-        It is the one that came back last. The pool would hand them out in turn, and then each of them plans each statement.
-        """
+        """Takes a connection that the server has not closed while it lay there: to see that takes no round trip."""
+        if self._met_standby:  # the others probably lead there too. Not sooner: new ones would have led there again
+            self._met_standby = False
+            await self.pool.drain()
         while True:
-            self.pool._pool.rotate(1)  # pyright: ignore[reportPrivateUsage]
             connection = await self.pool.getconn(patience)
             if not _heard_from(connection):
                 return connection
@@ -366,11 +418,22 @@ class Connections:
 
 
 async def _new(pool: Pool) -> Connection:
-    """Connects as the pool does, with its `configure`. It has no public method for a connection that is not to be its own."""
-    connection = await pool._connect(_CONNECTING)  # pyright: ignore[reportPrivateUsage]
-    connection._pool = None  # pyright: ignore[reportPrivateUsage]
-    await connection.set_autocommit(True)
-    return connection
+    """Connects to where the pool does, with its options."""
+    connect = cast("Callable[..., Awaitable[Connection]]", pool.connection_class.connect)
+    options = cast("dict[str, object]", await _given(pool.kwargs) or {})  # as the pool takes them
+    ours = {"autocommit": True, "connect_timeout": max(round(_CONNECTING), 1), "client_encoding": "UTF8"}
+    return await connect(await _given(pool.conninfo) or "", **(options | ours))
+
+
+async def _given(setting: object) -> object:
+    """Returns a setting of the pool, which may be a function or an async one: a password may change."""
+    value = setting() if callable(setting) else setting
+    return await value if inspect.isawaitable(value) else value
+
+
+def together(text: str, calls: Sequence[Params]) -> tuple[str, Params]:
+    """Returns one statement and its parameters for some calls of a statement of `sql.GROUPED`. It gives one row for each."""
+    return (text, calls[0]) if len(calls) == 1 else (sql.GROUPED[text], (json.dumps(calls, default=str),))
 
 
 def _hang_up(connection: Connection) -> None:
@@ -380,22 +443,21 @@ def _hang_up(connection: Connection) -> None:
         wire.detach()  # it is still the driver's to close
 
 
-async def _in_read_committed(connection: Connection, calls: Sequence[tuple[bytes, Params]]) -> list[Rows]:
-    """Runs statements in one flight and one commit."""
-    cursors = [AsyncCursor(connection, row_factory=tuple_row) for _ in calls]
+async def _in_read_committed(cursor: AsyncCursor[TupleRow], statement: bytes, params: Params) -> Rows:
+    """Runs a statement in a transaction at READ COMMITTED, in one round trip."""
+    connection = cursor.connection
     refused: psycopg.Error | None = None
     try:
         async with connection.pipeline():
             try:
                 await connection.execute(sql.READ_COMMITTED)
-                for cursor, (statement, params) in zip(cursors, calls, strict=True):
-                    await cursor.execute(statement, params, binary=True)
+                await cursor.execute(statement, params, binary=True)
                 await connection.execute(sql.COMMIT)
             except psycopg.Error as error:
                 refused = error  # the driver would log a warning for those that did not run after it
         if refused is not None:
             raise refused
-        return [await cursor.fetchall() for cursor in cursors]  # only now: within the pipeline it would be a flight of its own
+        return await cursor.fetchall()  # only now: within the pipeline it would be a flight of its own
     except psycopg.Error as error:
         await undone(connection)
         if refused is None and isinstance(error, PipelineAborted) and isinstance(error.__context__, psycopg.Error):
@@ -447,7 +509,8 @@ def _named(statement: str | bytes, params: Params) -> str:
     """Names a call by its function and its workflow."""
     called = statement.decode() if isinstance(statement, bytes) else statement
     name = called.partition("workflow_")[2].partition("_v1")[0].partition(" ")[0] or called
-    first = params[0] if isinstance(params, Sequence) and params else ""
+    is_group = "jsonb_array_elements" in called  # its parameter holds values, which no message may show
+    first = params[0] if isinstance(params, Sequence) and params and not is_group else ""
     return f"{name!r} of {first!r}" if isinstance(first, str) and first else repr(name)
 
 

@@ -9,12 +9,11 @@ from dataclasses import dataclass
 from datetime import timedelta
 
 import psycopg
-from psycopg.types.numeric import Int8
 
 from durable_core.errors import Fenced
 from durable_postgres import sql
 from durable_postgres._coding import span, text
-from durable_postgres._connections import FIRST_PAUSE, HELD, LONGEST_PAUSE, PATIENCE, Connections, held
+from durable_postgres._connections import FIRST_PAUSE, HELD, LONGEST_PAUSE, PATIENCE, Connections, held, together
 
 _GROUP = 256  # records in one statement at most,
 _SIZE = 1_000_000  # and so many characters of values, but for a single one
@@ -22,7 +21,7 @@ _SIZE = 1_000_000  # and so many characters of values, but for a single one
 
 @dataclass(slots=True)
 class _Record:
-    """One record on its way; `token` is `None` for a supply, and the future gets what is stored instead, or `None`."""
+    """One record on its way; `token` is `None` for a supply, and the future gets what `workflow_record_v1` said."""
 
     workflow: str
     token: int | None
@@ -31,6 +30,7 @@ class _Record:
     took: str | None
     done: asyncio.Future[str | None]
     until: float
+    was_sent: bool
     pause: float = FIRST_PAUSE
 
     @property
@@ -44,6 +44,7 @@ class Records:
     def __init__(self, connections: Connections) -> None:
         self._connections = connections
         self._waiting: list[_Record] = []
+        self._came_alone = False  # whether the last statement had one record: then the next one probably has no company either
         self._held: set[str] = set()
         self._writing: asyncio.Task[None] | None = None
 
@@ -55,10 +56,16 @@ class Records:
 
         Raises: `Fenced`, and the driver's errors.
         """
-        self._connections.home.check()
-        done: asyncio.Future[str | None] = asyncio.get_running_loop().create_future()
-        self._put(_Record(workflow, token, key, value, None if took is None else span(took), done, time.monotonic() + PATIENCE))
-        return await done
+        loop, lasted = self._connections.home.check(), None if took is None else span(took)
+        if at_once := self._came_alone and not (self._waiting or self._held) and self._connections.can_record:
+            try:
+                said = await self._connections.record(workflow, None if token is None else str(token), key, value, lasted)
+                return _stored_instead(workflow, token, key, said)
+            except psycopg.Error:
+                pass  # to repeat it does no harm, and the usual way knows what to do about each error
+        done: asyncio.Future[str | None] = loop.create_future()
+        self._put(_Record(workflow, token, key, value, lasted, done, time.monotonic() + PATIENCE, at_once))
+        return _stored_instead(workflow, token, key, await done)
 
     def _put(self, record: _Record) -> None:
         self._waiting.append(record)
@@ -85,18 +92,13 @@ class Records:
             if record.workflow in self._held:
                 break
         group, self._waiting = self._waiting[:count], self._waiting[count:]
+        self._came_alone = count == 1
         return group
 
     async def _write_group(self, group: Sequence[_Record]) -> None:
         try:
-            if len(group) == 1:  # lists would take the driver longer
-                rows = await self._connections.write(sql.RECORD, group[0].params)
-            else:
-                workflows, tokens, keys, values, took = zip(*(record.params for record in group), strict=True)
-                numbers = [None if token is None else Int8(token) for token in tokens]
-                rows = await self._connections.write(
-                    sql.RECORD_GROUP, (list(workflows), numbers, list(keys), list(values), list(took))
-                )
+            statement, params = together(sql.RECORD, [record.params for record in group])
+            rows = await self._connections.write(statement, params, repeat=len(group) > 1 or not group[0].was_sent)
         except HELD:
             if len(group) == 1:
                 self._again(group[0])
@@ -126,13 +128,8 @@ class Records:
             self._apart([record])
             return
         self._held.discard(record.workflow)
-        if record.done.done():
-            return
-        if said == "!":
-            assert record.token is not None
-            record.done.set_exception(Fenced(record.workflow, record.token, record.key))
-        else:
-            record.done.set_result(said[1:] if said.startswith(":") else None)
+        if not record.done.done():
+            record.done.set_result(said)
 
     def _again(self, record: _Record) -> None:
         """Tries again after a pause, in which others have the connection."""
@@ -143,6 +140,14 @@ class Records:
             self._held.add(record.workflow)
             asyncio.get_running_loop().call_later(record.pause, self._put, record)
             record.pause = min(record.pause * 2, LONGEST_PAUSE)
+
+
+def _stored_instead(workflow: str, token: int | None, key: str, said: str | None) -> str | None:
+    """Returns the other value that the function found under the key, if any. Raises: `Fenced`."""
+    if said == "!":
+        assert token is not None
+        raise Fenced(workflow, token, key)
+    return said[1:] if said is not None and said.startswith(":") else None
 
 
 def _fail(group: Sequence[_Record], error: BaseException) -> None:

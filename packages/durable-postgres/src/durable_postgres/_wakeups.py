@@ -93,7 +93,7 @@ class Wakeups:
         given_up, reason = (None if text is None else storable(text) for text in (given_up, reason))
         after = None if delay is None else span(delay)
         params = workflow, token, queue, receipt, due, after, attempt, lapses, given_up, said, reason, storable(trace)
-        ((again,),) = await self._connections.call(sql.END, params, grouped=True)
+        ((again,),) = await self._connections.call(sql.END, params)
         if again:
             self._bell.ready()
         if given_up is not None:

@@ -81,7 +81,7 @@ class PostgresCheckpointer:
         check_workflow(workflow)
         check_skip(skip)
         rows = await self._read(sql.LOAD, workflow, skip)
-        return self.coding.decode_all(workflow, cast("list[tuple[str, str]]", rows))  # both columns are text
+        return self.coding.decode_all(workflow, dict(cast("list[tuple[str, str]]", rows)))  # both columns are text
 
     async def _read(self, statement: str, workflow: str, skip: int) -> Rows:
         """Reads in parts, since each answer may take only so long.
@@ -144,7 +144,7 @@ class PostgresCheckpointer:
         worker = storable(worker)
         params = workflow, span(budget), span(alive), worker
         try:
-            ((token, at),) = await self.connections.call(sql.CLAIM, params, grouped=True, patience=_COMMITS)
+            ((token, at),) = await self.connections.call(sql.CLAIM, params, patience=_COMMITS)
         except LockNotAvailable:
             return None
         return None if token is None else Pass(workflow, number(token), instant(at), worker)
@@ -162,7 +162,7 @@ class PostgresCheckpointer:
         check_workflow(holder.workflow)
         check_duration(alive, "alive")
         params = holder.workflow, holder.token, budget, span(alive)
-        return bool((await self.connections.call(sql.RENEW, params, own=True, grouped=True))[0][0])
+        return bool((await self.connections.call(sql.RENEW, params, own=True))[0][0])
 
     async def release(self, holder: Pass, /) -> None:
         """Gives the claim back. [CKP-RELEASE-FREE] [CKP-RELEASE-FINAL]"""

@@ -174,7 +174,7 @@ class PostgresDurable(PostgresClient, PostgresCatalog, Opened):
         answer = self._of(turn)
         stored, value = self._coding.encode(workflow, OUTCOME, value)
         try:
-            ((other, met),) = await self._connections.call(sql.FINISH, (*answer, stored, seen), grouped=True)
+            ((other, met),) = await self._connections.call(sql.FINISH, (*answer, stored, seen))
         except psycopg.Error as error:
             if error.sqlstate == _UNREAD:
                 raise Unread(workflow) from None

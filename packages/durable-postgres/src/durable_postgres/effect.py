@@ -14,6 +14,7 @@ import psycopg
 from psycopg import AsyncClientCursor, AsyncConnection, AsyncCursor
 from psycopg.abc import PQGen
 from psycopg.adapt import AdaptersMap
+from psycopg.pq import Escaping
 from psycopg.rows import TupleRow, tuple_row
 
 from durable_core.codec import Coding
@@ -33,7 +34,7 @@ CONSTRAINTS ALL IMMEDIATE. Where it catches an error of the database it needs a 
 
 RV = TypeVar("RV")
 FENCED, _ENDED, _RECORDED = "DU002", "DU003", "DU004"
-_GO_ON, _THERE = range(2)
+_GO_ON, _THERE = "0", "1"
 _COMMIT = 30.0  # seconds that the commit may take, with the locks that it waits for: else the work of the effect is lost
 
 
@@ -84,13 +85,14 @@ async def transact(connections: Connections, coding: Coding[str], holder: Pass, 
     if not callable(effect):
         raise Misconfigured(f"transact on Postgres takes an async function of a cursor, and not {type(effect).__name__}")
     workflow, token = holder.workflow, holder.token
+    await connections.located()  # the first time this needs a connection, and the pool may have only one
     try:
         async with connections.connection() as connection:
             try:
                 state, stored, role = await _begin(connections, connection, (workflow, token, key))
                 if state == _THERE:
                     await connection.commit()  # it was a sign of life
-                    return coding.decode(workflow, key, text(stored))
+                    return coding.decode(workflow, key, stored)
                 if state != _GO_ON:
                     raise Fenced(workflow, token, key)
                 with _explained(workflow, key):
@@ -112,13 +114,13 @@ async def transact(connections: Connections, coding: Coding[str], holder: Pass, 
     raise Fenced(workflow, token, key)
 
 
-async def _begin(connections: Connections, connection: Connection, params: tuple[object, ...]) -> tuple[object, ...]:
+async def _begin(connections: Connections, connection: Connection, params: tuple[object, ...]) -> tuple[str, ...]:
     """Begins the transaction and asks for the fence and for what is recorded, in one message."""
+    encoding, quote = connection.info.encoding, Escaping(connection.pgconn).escape_literal
     statement = await connections.statement(sql.TRANSACT)
-    async with connections.answering(connection, ANSWER, "transact"):
-        cursor = await AsyncClientCursor(connection, row_factory=tuple_row).execute(statement, params)
-        cursor.nextset()
-        return (await cursor.fetchall())[0]
+    connection.pgconn.send_query(statement % tuple(quote(str(one).encode(encoding)) for one in params))
+    result = await connections.answer(connection, "transact")
+    return tuple((result.get_value(0, column) or b"").decode(encoding) for column in range(3))
 
 
 async def _commit(connections: Connections, connection: Connection, params: tuple[object, ...]) -> None:

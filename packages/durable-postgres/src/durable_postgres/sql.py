@@ -10,11 +10,7 @@ from __future__ import annotations
 
 LOAD = "SELECT key, value FROM {schema}workflow_checkpoint WHERE workflow = %s AND position > %s ORDER BY position LIMIT %s"
 RECORD = "SELECT {schema}workflow_record_v1(%s, %s, %s, %s, %s, true)"
-RECORD_GROUP = """
-SELECT {schema}workflow_record_v1(w, t, k, val, took, false)
-FROM unnest(%s::text[], %s::bigint[], %s::text[], %s::text[], %s::interval[]) WITH ORDINALITY AS i (w, t, k, val, took, place)
-ORDER BY place
-"""
+RECORD_PREPARED = "SELECT {schema}workflow_record_v1($1, $2, $3, $4, $5, true)"
 RECORDED = """
 SELECT value FROM {schema}workflow_checkpoint p JOIN {schema}workflow_claim c ON c.workflow = p.workflow
 WHERE p.workflow = %s AND p.key = %s AND c.token = %s
@@ -67,6 +63,24 @@ SELECT (SELECT value FROM {schema}workflow_checkpoint WHERE workflow = %(workflo
        (SELECT reason FROM {schema}workflow_queue WHERE workflow = %(workflow)s AND queue = %(queue)s)
 """
 
+# ---------------------------------------------------------------------------------------------- many calls in one statement
+
+
+def _for_each(columns: str, function: str, types: str, more: str = "") -> str:
+    """Returns a statement that calls a function once for each list in a JSON list. The driver would take longer over arrays."""
+    arguments = ", ".join(f"(one ->> {number})::{type_}" for number, type_ in enumerate(types.split()))
+    calls = "jsonb_array_elements(%s::jsonb) WITH ORDINALITY AS calls (one, place)"
+    return f"SELECT {columns} FROM {calls}, {{schema}}workflow_{function}_v1({arguments}{more}) AS given ORDER BY place"
+
+
+GROUPED = {
+    RECORD: _for_each("given", "record", "text bigint text text interval", ", false"),
+    CLAIM: _for_each("token, at AT TIME ZONE 'UTC'", "claim", "text interval interval text"),
+    RENEW: _for_each("given", "renew", "text bigint interval interval"),
+    FINISH: _for_each("stored, met", "finish", "text bigint text bigint text text"),
+    END: _for_each("given", "end", "text bigint text bigint timestamptz interval bigint bigint text jsonb text text"),
+}
+
 # ------------------------------------------------------------------------------------------------------------ Catalog
 
 _LISTED = """
@@ -110,6 +124,15 @@ SETTINGS = """
 SELECT current_setting('server_version'), current_setting('fsync'), current_setting('synchronous_commit'),
        current_setting('full_page_writes'), current_setting('synchronous_standby_names')
 """
+# What was changed with SET on a connection. Who it acts as comes last: the rest may need the rights of who logged in.
+CHANGED = """
+SELECT name, current_setting(name), 0 FROM pg_settings WHERE source = 'session' AND NOT starts_with(name, 'transaction_')
+UNION ALL SELECT 'session_authorization', session_user, 1 FROM pg_stat_get_activity(pg_backend_pid())
+    WHERE pg_get_userbyid(usesysid) <> session_user
+UNION ALL SELECT 'role', current_setting('role'), 2 WHERE current_setting('role') <> 'none'
+ORDER BY 3
+"""
+CHANGE = "SELECT set_config(%s, %s, false)"
 NOTIFY = "SELECT pg_notify(%s, %s)"
 WHERE = """
 SELECT (SELECT n.nspname FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import NamedTuple, TypeAlias, cast
 
@@ -101,19 +102,15 @@ class RedisCoding:
 
     def values(self, workflow: str, reply: Reply) -> dict[str, object]:
         """Returns the value of each record of a list, or `Torn`. Raises: `NotParsed`. [CKP-LOAD-ORDER]"""
-        records = _split(reply)
+        records = cast("Sequence[bytes]", parts(reply))
         if self.is_json and records:
-            # One text for all of them is decoded three times as fast.
-            try:
-                values = self._coding.codec.decode("[" + b",".join([encoding for _, _, encoding in records]).decode() + "]")
-            except ValueError:
-                values = None  # one of them is torn, or not JSON: which one is said below
-            if isinstance(values, list) and len(values) == len(records):  # pyright: ignore[reportUnknownArgumentType]
-                names = b"\0".join([key for key, _, _ in records]).decode().split("\0")
-                if {about[0] for _, about, _ in records} == set(_TEXT):
-                    return dict(zip(names, cast("list[object]", values), strict=True))
+            # One text for all of them is split faster. JSON has no NUL, so each record has three parts.
+            with suppress(UnicodeDecodeError):  # which one it is, is said below
+                split = b"\0".join(records).decode().split("\0")
+                if len(split) == 3 * len(records) and {about[0] for about in split[1::3]} == {" "}:
+                    return self._coding.decode_all(workflow, dict(zip(split[::3], split[2::3], strict=True)))
         found = dict[str, object]()
-        for key, about, encoding in records:
+        for key, about, encoding in _split(reply):
             name = key.decode()
             found[name] = self.decode(workflow, name, about[:1] + encoding)
         return found

@@ -16,9 +16,11 @@ from redis.exceptions import RedisError
 from redis.exceptions import TimeoutError as RedisTimeoutError
 
 Argument: TypeAlias = bytes | str | int
+Keys: TypeAlias = tuple[bytes, ...]  # of a script; the first one says where on a cluster they are
 Reply: TypeAlias = "bytes | int | Sequence[Reply] | None"
 
 _TIME_LIMIT = 5.0  # seconds that a server may be silent, where the client has no socket timeout
+_TOGETHER = 10  # calls are sent at once: the server works on them while this process makes the next ones
 _UNFINISHED = object()
 _error = cast("Callable[[str], Exception]", DefaultParser.parse_error)  # pyright: ignore[reportUnknownMemberType]
 
@@ -63,8 +65,8 @@ class SharedConnection(asyncio.Protocol):
             self._silent_since = self._loop.time()
         self._unsent.append(command)
         self._unanswered.append(answer)
-        if len(self._unanswered) == 1:
-            self._flush()  # a single call does not wait for company
+        if len(self._unanswered) == 1 or len(self._unsent) == _TOGETHER:  # a single call does not wait for company
+            self._flush()
         elif len(self._unsent) == 1:
             self._loop.call_soon(self._flush)
         return answer
@@ -188,28 +190,4 @@ def settle(answer: asyncio.Future[Reply], reply: Reply | Exception) -> None:
 
 def packed(*command: Argument) -> bytes:
     """Returns a command as it is sent."""
-    return b"*%d\r\n" % len(command) + packed_parts(*command)
-
-
-def packed_parts(*parts: Argument) -> bytes:
-    """Returns parts of a command as they are sent."""
-    packed = b""
-    for part in parts:
-        if type(part) is not bytes:
-            part = str(part).encode()
-        packed += b"$%d\r\n%b\r\n" % (len(part), part)
-    return packed
-
-
-class Keys:
-    """The keys of a script, as they are sent; `first` says where on a cluster they are."""
-
-    __slots__ = ("count", "first", "packed")
-
-    def __init__(self, *keys: bytes) -> None:
-        self.count: int = len(keys)
-        self.first: bytes = keys[0]
-        self.packed: bytes = packed_parts(len(keys), *keys)
-
-    def __repr__(self) -> str:
-        return f"<{self.count} keys, the first is {self.first!r}>"
+    return hiredis.pack_command(command)

@@ -10,7 +10,6 @@ from redis.exceptions import NoPermissionError, ResponseError
 from durable_core.contract import Description, Word
 from durable_core.errors import Misconfigured
 from durable_redis._coding import parts, text
-from durable_redis._connection import Keys
 from durable_redis._keys import Layout
 from durable_redis._server import Server
 
@@ -30,7 +29,7 @@ async def prepare(server: Server, layout: Layout, *, retention: bool = False, ev
         )
     wanted, kind = f"partitions {layout.partitions}", "stream" if layout.stream else "set"
     for keys in layout.written:
-        found, found_kind = parts(await server.run("prepare", Keys(*keys), wanted, layout.queue, kind, keys[0] + b":probe"))
+        found, found_kind = parts(await server.run("prepare", keys, wanted, layout.queue, kind, keys[0] + b":probe"))
         if text(found) != wanted:
             raise Misconfigured(
                 f"namespace {layout.namespace!r} was laid out with {text(found)}, and this store was opened with {wanted}: it "

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import zlib
-from collections.abc import Callable, Sequence
-from functools import lru_cache
+from collections.abc import Sequence
 
 from redis.asyncio.cluster import RedisCluster
 from redis.crc import key_slot
@@ -53,8 +52,6 @@ class Layout:
             (f"{tag}:layout".encode(), f"{tag}:queues".encode()) for tag in dict.fromkeys([f"{{{name}}}", *self._tags])
         ]
         self._shared = [self._shared_keys(tag) for tag in self._tags]
-        # A pass calls for the same workflow again and again.
-        self.of: Callable[..., Keys] = lru_cache(1_000)(self._of)
 
     def __repr__(self) -> str:
         return f"namespace={self.namespace!r}, partitions={self.partitions}, queue={self.queue!r}"
@@ -74,22 +71,22 @@ class Layout:
         base, name = self._tags[partition].encode(), workflow.encode()
         return (base + b":r:" + name, base + b":l:" + name, base + b":c:" + name, base + b":t:" + name, *self._shared[partition])
 
-    def _of(self, workflow: str, count: int | None = None) -> Keys:
+    def of(self, workflow: str, count: int | None = None) -> Keys:
         """Returns the first `count` keys of a workflow, or all: see `names`."""
-        return Keys(*self.names(workflow)[:count])
+        return self.names(workflow)[:count]
 
     def of_partition(self, partition: int, *more: bytes) -> Keys:
         """Returns the keys for a script that picks workflows itself, and adds their ids to names that end without one."""
-        return Keys(*self.names("", partition), *more)
+        return (*self.names("", partition), *more)
 
     def of_stream(self, workflow: str) -> Keys:
         """Returns the keys of what a workflow publishes: its claim, its stream, and the calls that were made lately."""
         base = self._tags[self.partition_of(workflow)].encode()
-        return Keys(*self.names(workflow)[2:4], base + b":p:" + workflow.encode())
+        return (*self.names(workflow)[2:4], base + b":p:" + workflow.encode())
 
     def of_places(self, name: str) -> Keys:
         """Returns the key of the places under the name of a limit. Its partition is found as that of a workflow."""
-        return Keys(f"{self._tags[self.partition_of(name)]}:e:{name}".encode())
+        return (f"{self._tags[self.partition_of(name)]}:e:{name}".encode(),)
 
     def queues(self, partition: int) -> bytes:
         """Returns the key under which a partition has the names of its queues."""

@@ -9,7 +9,7 @@ from datetime import timedelta
 from durable_core.contract import Pass
 from durable_core.errors import Fenced
 from durable_redis._coding import micros, number, parts
-from durable_redis._connection import Argument, Keys
+from durable_redis._connection import Argument
 from durable_redis._keys import Layout
 from durable_redis._server import Server
 
@@ -56,7 +56,7 @@ async def _left(server: Server, layout: Layout, holders: Sequence[tuple[str, int
     for at, (workflow, _) in enumerate(holders):
         by_partition[layout.partition_of(workflow)].append(at)
     for places in by_partition.values():
-        claims = Keys(*(layout.names(holders[at][0])[2] for at in places))
+        claims = tuple(layout.names(holders[at][0])[2] for at in places)
         reply = parts(await server.run("holding", claims, *(str(holders[at][1]) for at in places)))
         for at, left in zip(places, reply, strict=True):
             found[at] = number(left)

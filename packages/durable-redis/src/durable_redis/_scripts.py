@@ -7,18 +7,14 @@ from functools import cache
 from importlib.resources import files
 from typing import NamedTuple
 
-from durable_redis._connection import packed_parts
-
 _INCLUDE = "--@include "
 
 
 class Script(NamedTuple):
-    """A script, its SHA-1, by which a server knows it, and how a call by either of them begins."""
+    """A script and its SHA-1, by which a server knows it."""
 
     text: bytes
     sha: bytes
-    by_text: bytes
-    by_sha: bytes
 
 
 @cache
@@ -29,7 +25,7 @@ def script(name: str, *, old: bool = False) -> Script:
         lines += _read(f"include/{line.removeprefix(_INCLUDE)}.lua") if line.startswith(_INCLUDE) else [line]
     text = "\n".join(lines).encode()
     sha = hashlib.sha1(text, usedforsecurity=False).hexdigest().encode()
-    return Script(text, sha, packed_parts("EVAL", text), packed_parts("EVALSHA", sha))
+    return Script(text, sha)
 
 
 def _read(path: str) -> list[str]:

@@ -27,7 +27,7 @@ from redis.exceptions import TimeoutError as RedisTimeoutError
 
 from durable_core.errors import Misconfigured
 from durable_core.home import Home
-from durable_redis._connection import Argument, ConfirmedConnection, Keys, Reply, SharedConnection, packed, packed_parts
+from durable_redis._connection import Argument, ConfirmedConnection, Keys, Reply, SharedConnection, packed
 from durable_redis._scripts import script
 
 Client: TypeAlias = "Redis | RedisCluster"
@@ -97,13 +97,12 @@ class Server:
         """Runs the script of an operation. A repetition gives the same answer. [ANY-REPEAT]"""
         self._home.check()
         purpose = "lasting" if self._is_lasting and name in _LASTING else "long" if name in _LONG else "short"
-        rest, count = keys.packed + packed_parts(*arguments), 3 + keys.count + len(arguments)
-        return await self._ask(purpose, keys.first, rest, name, count)
+        return await self._ask(purpose, keys[0], (len(keys), *keys, *arguments), name)
 
     async def read(self, command: str, key: bytes, *arguments: Argument) -> Reply:
         """Sends a command that only reads."""
         self._home.check()
-        return await self._ask("long", key, packed(command, key, *arguments))
+        return await self._ask("long", key, (command, key, *arguments))
 
     async def listen(self, stream: bytes, after: int, seconds: float) -> None:
         """Returns when a stream has an entry after a number, when time is up, or sooner. Whoever waits has a connection alone."""
@@ -127,11 +126,12 @@ class Server:
     async def ask(self, *command: str) -> Reply:
         """Asks a server about itself; on a cluster any one of them, since they are taken to be alike."""
         self._home.check()
-        return _flat(await self._ask("short", b"", packed(*command)))
+        return _flat(await self._ask("short", b"", command))
 
-    async def _ask(self, purpose: str, key: bytes, command: bytes, name: str = "", count: int = 0) -> Reply:
+    async def _ask(self, purpose: str, key: bytes, command: tuple[Argument, ...], name: str = "") -> Reply:
         """Sends a command, or what follows the name of a script, until there is an answer or time is up."""
-        if purpose == "short" and len(command) > _LARGE:
+        data = packed(b"EVALSHA", script(name, old=self._is_old).sha, *command) if name else packed(*command)
+        if purpose == "short" and len(data) > _LARGE:
             purpose = "long"
         loop = asyncio.get_running_loop()
         last, pause, tries = loop.time() + (0.0 if name in _LOOKING else PATIENCE), _FIRST_PAUSE, 0
@@ -140,7 +140,9 @@ class Server:
             try:
                 node = await self._node(key) if self._is_cluster else None
                 connection = self._connection(purpose, node, key)
-                data = self._call(connection, name, count) + command if name else command
+                if name and name not in connection.known_scripts:
+                    connection.known_scripts.add(name)
+                    data = packed(b"EVAL", script(name, old=self._is_old).text, *command)
                 if isinstance(connection, ConfirmedConnection):
                     return await self._confirmed(connection, data)
                 return await connection.send(data)
@@ -166,14 +168,6 @@ class Server:
             return False
         connection.known_scripts.discard(name)
         return True
-
-    def _call(self, connection: SharedConnection, name: str, count: int) -> bytes:
-        """Returns how the call of a script begins: with its text when this connection has not sent it before."""
-        made = script(name, old=self._is_old)
-        if name in connection.known_scripts:
-            return b"*%d\r\n%b" % (count, made.by_sha)
-        connection.known_scripts.add(name)
-        return b"*%d\r\n%b" % (count, made.by_text)
 
     async def _confirmed(self, connection: ConfirmedConnection, data: bytes) -> Reply:
         small_write, waited = connection.confirmed()

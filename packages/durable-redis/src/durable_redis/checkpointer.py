@@ -30,7 +30,7 @@ from durable_core.keys import (
 )
 from durable_redis import _places, effect
 from durable_redis._coding import RedisCodec, RedisCoding, micros, moment, number, parts
-from durable_redis._connection import Argument, Keys, Reply
+from durable_redis._connection import Argument, Reply
 from durable_redis._describe import describe, prepare
 from durable_redis._keys import OF_WORKFLOW, Layout
 from durable_redis._server import LISTENING, Client, Server, nonce
@@ -132,7 +132,7 @@ class RedisCheckpointer:
         self._layout.check_effect_keys(workflow, keys)
         reply = await self._server.run(
             "transact",
-            Keys(*self._layout.names(workflow)[:OF_WORKFLOW], *keys),
+            (*self._layout.names(workflow)[:OF_WORKFLOW], *keys),
             workflow,
             key,
             self._coding.encode(workflow, key, None).marked,

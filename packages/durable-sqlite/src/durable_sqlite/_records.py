@@ -12,9 +12,9 @@ from durable_sqlite._tx import Tx
 _REMEMBERED = 86_400_000_000  # microseconds for which the sender of a message that went with a restart is known
 
 
-def load(tx: Tx, workflow: str, skip: int) -> list[tuple[str, Stored]]:
+def load(tx: Tx, workflow: str, skip: int) -> dict[str, Stored]:
     """Returns the records in order, but for the first `skip`. [CKP-LOAD-ORDER] [CKP-LOAD-PREFIX] [CKP-LOAD-SKIP]"""
-    return tx.execute(sql.LOAD, (workflow, skip)).fetchall()
+    return dict(tx.execute(sql.LOAD, (workflow, skip)))
 
 
 def load_some(tx: Tx, workflow: str, records: int, size: int) -> dict[str, Stored] | None:

@@ -41,28 +41,32 @@ CREATE FUNCTION @schema@.workflow_record_v1(w text, t bigint, k text, val text, 
 DECLARE
     moment timestamptz;
     maker text;
-    late boolean;
+    is_held boolean;
+    seen_ timestamptz;
+    window_ interval;
     stored text;
     last integer;
 BEGIN
     IF current_setting('transaction_isolation') <> 'read committed' THEN
         PERFORM @schema@.workflow_check_v1(true);
     END IF;
-    IF patient THEN
+    IF NOT pg_try_advisory_xact_lock(hashtextextended(w, @lock@)) THEN  -- a condition costs the server less than a PERFORM
+        IF NOT patient THEN
+            RETURN '?';
+        END IF;
         PERFORM pg_advisory_xact_lock(hashtextextended(w, @lock@));
-    ELSIF NOT pg_try_advisory_xact_lock(hashtextextended(w, @lock@)) THEN
-        RETURN '?';
     END IF;
     moment := clock_timestamp();
     IF t IS NOT NULL THEN
-        SELECT c.worker, c.held AND c.seen NOT BETWEEN moment - c.alive / 3 AND moment INTO maker, late
+        SELECT c.worker, c.held, c.seen, c.alive INTO maker, is_held, seen_, window_
         FROM @schema@.workflow_claim c WHERE c.workflow = w AND c.token = t;
         IF NOT FOUND THEN
             RETURN '!';
-        ELSIF late THEN
+        ELSIF is_held AND seen_ NOT BETWEEN moment - window_ / 3 AND moment THEN
             UPDATE @schema@.workflow_claim c SET seen = moment WHERE c.workflow = w AND c.token = t AND c.held;
         END IF;
     END IF;
+    -- Why not ON CONFLICT: each record would write more to the server's log.
     SELECT p.value INTO stored FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.key = k;
     IF FOUND THEN
         RETURN CASE WHEN stored = val THEN '=' ELSE ':' || stored END;
