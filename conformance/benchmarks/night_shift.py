@@ -10,6 +10,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import os
+import re
 import resource
 import sqlite3
 import subprocess
@@ -123,6 +124,7 @@ def copy_sqlite(path: str, copies: Mapping[str, int]) -> None:
         for table in (*TABLES, "workflow_open"):
             names = [str(row[1]) for row in connection.execute(f"PRAGMA table_info({table})")]
             made = ", ".join(f"{name} - n * 100000" if name in TIMES else name for name in names).replace("workflow", NEW, 1)
+            made = re.sub("^id", "id + (n * 16 << 28)", made)  # each copy has a number of its own
             into = f"{numbers} INSERT INTO {table} ({', '.join(names)})"
             copy = f"{into} SELECT {made} FROM {table}, copy WHERE workflow = :body || '/1'"
             for body, count in copies.items():

@@ -40,7 +40,7 @@ UNFINISHED: Mapping[State, int] = {
     "finished": 9,
 }
 HOUR = 3_600_000_000
-RECORD = "INSERT INTO workflow_checkpoint (workflow, position, key, at, value) VALUES (?, ?, ?, ?, '1')"
+RECORD = "INSERT INTO workflow_checkpoint (workflow, id, key, at, value) VALUES (?, ?, ?, ?, '1')"
 OPEN = "INSERT INTO workflow_open VALUES (?)"
 CLAIM = """
 INSERT INTO workflow_claim
@@ -71,7 +71,9 @@ def fill(path: Path, count: int, shares: Mapping[State, int]) -> None:
         for token, (workflow, state, place) in enumerate(workflows(count, shares), 1):
             at, held, failed = now - (count - place) * 100_000, state == "running", state in ("failed", "retrying")
             keys = ["input", "a", "b", "c", *(["outcome:"] if state == "finished" else [])]
-            connection.executemany(RECORD, [(workflow, number, key, at + number) for number, key in enumerate(keys)])
+            connection.executemany(
+                RECORD, [(workflow, (place + 1 << 28) + number, key, at + number) for number, key in enumerate(keys)]
+            )
             said = (at, "it broke", "traceback") if failed else (None, None, None)
             worker = f"host:{token % 20}"
             connection.execute(CLAIM, (workflow, token, held, now + HOUR, HOUR, now, worker, at, None if held else at + 9, *said))

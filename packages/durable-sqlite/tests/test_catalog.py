@@ -134,8 +134,8 @@ async def test_sweep_works_in_batches(durable: SqliteDurable, statements: list[s
         lambda tx: (
             tx.execute(
                 "WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 500) "
-                "INSERT INTO workflow_checkpoint (workflow, position, key, value, at) "
-                "SELECT 'v/' || i, 0, 'outcome:', '1', 5 FROM n"
+                "INSERT INTO workflow_checkpoint (workflow, id, key, value, at) "
+                "SELECT 'v/' || i, (1000 + i) << 28, 'outcome:', '1', 5 FROM n"
             ).rowcount
         )
     )

@@ -111,7 +111,7 @@ async def test_the_frame_of_a_workflow_is_three_commits(durable: SqliteDurable, 
 
     dead, look, taken = "SELECT", "SELECT", "SELECT UPDATE INSERT SELECT UPDATE"  # the first only once in a few seconds
     assert await costs.of(begin()) == (f"{dead} {look} BEGIN {taken} COMMIT", 1)
-    assert await costs.of(durable.finish(turns[0], 1)) == ("BEGIN SELECT INSERT DELETE UPDATE SELECT DELETE COMMIT", 1)
+    assert await costs.of(durable.finish(turns[0], 1)) == ("BEGIN SELECT INSERT DELETE UPDATE DELETE COMMIT", 1)
 
 
 async def test_a_renewal_and_a_pause_are_one_commit(durable: SqliteDurable, costs: Costs) -> None:

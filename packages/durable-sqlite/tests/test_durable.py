@@ -185,8 +185,8 @@ async def test_begin_all_finds_what_can_run_behind_what_cannot(durable: SqliteDu
         lambda tx: (
             tx.execute(
                 "WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 2500) "
-                "INSERT INTO workflow_checkpoint (workflow, position, key, value, at) "
-                "SELECT 'old' || i, 0, 'outcome:', '1', 5 FROM n"
+                "INSERT INTO workflow_checkpoint (workflow, id, key, value, at) "
+                "SELECT 'old' || i, (1000 + i) << 28, 'outcome:', '1', 5 FROM n"
             ).rowcount
         )
     )

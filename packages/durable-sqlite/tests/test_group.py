@@ -48,6 +48,18 @@ async def test_calls_that_come_together_after_a_lone_one_share_one_commit(durabl
     assert commits(statements) == 1
 
 
+async def test_calls_share_their_commits_again_after_a_long_chain(durable: SqliteDurable, statements: list[str]) -> None:
+    """In a chain no call waits for company. When many come after all, only the first one goes alone, and only once."""
+    for number in range(10):
+        await durable.checkpointer.supply("w", f"lone {number}", 0)
+    for expected in 2, 1:
+        statements.clear()
+        async with asyncio.TaskGroup() as group:
+            for number in range(50):
+                group.create_task(durable.checkpointer.supply("w", f"{expected} {number}", number))
+        assert expected == commits(statements)
+
+
 async def test_fifty_workflows_share_their_commits(durable: SqliteDurable, statements: list[str]) -> None:
     """Fifty workflows of ten steps pay for far fewer than five hundred commits."""
     holders = [await claimed(durable.checkpointer, f"w/{number}") for number in range(50)]
@@ -163,7 +175,7 @@ async def test_step_ten_thousand_costs_what_the_first_cost(durable: SqliteDurabl
     first = await steps(0)
     with sqlite3.connect(checkpointer.connection.path) as connection:
         connection.executemany(
-            "INSERT INTO workflow_checkpoint (workflow, position, key, value, at) VALUES ('w', ?, ?, '1', 0)",
+            "INSERT INTO workflow_checkpoint (workflow, id, key, value, at) VALUES ('w', (1 << 28) + ?, ?, '1', 0)",
             [(number, f"s{number}") for number in range(100, 9_900)],
         )
     connection.close()
@@ -270,7 +282,7 @@ def test_reads_of_a_closed_event_loop_take_none_of_the_next(path: Path) -> None:
 async def test_a_read_does_not_wait_for_a_long_one_that_came_after_it(durable: SqliteDurable) -> None:
     """Answers go out together only where they are there."""
     connection, over = durable.checkpointer.connection, threading.Event()
-    short = asyncio.create_task(connection.read(lambda _: "short"))
+    short = asyncio.create_task(connection.read(lambda _: "short", is_short=True))
     long = asyncio.create_task(connection.read(lambda _: over.wait(30)))
     async with asyncio.timeout(10):
         assert await short == "short"

@@ -114,7 +114,7 @@ def test_schema_prints_what_a_file_lacks(path: Path, monkeypatch: pytest.MonkeyP
 def test_schema_numbers_are_explicit(path: Path) -> None:
     """Case 73: the order of records is a declared key, which SQLite promises to keep; the files are numbered as the code says."""
     assert len(schema.migrations()) == schema.VERSION
-    assert "PRIMARY KEY (workflow, position)" in schema.migrations()[0]
+    assert "UNIQUE (workflow, key)" in schema.migrations()[0]
 
 
 @pytest.mark.slow

@@ -141,6 +141,8 @@ def _uri(path: str, create: bool, writable: bool) -> str:
 def _set_up(connection: sqlite3.Connection, path: str, synchronous: str, create: bool, writable: bool) -> None:
     connection.execute(sql.SYNCHRONOUS[synchronous])
     connection.execute(sql.CACHE_SIZE)
+    if synchronous == "NORMAL":  # it waits for the disk only when the log is copied into the file, so do that less often
+        connection.execute(sql.LONGER_LOG)
     if writable:
         mode: str = connection.execute(sql.JOURNAL_MODE).fetchall()[0][0]
         if mode != "wal":

@@ -77,8 +77,7 @@ def done(tx: Tx, workflow: str, queue: str, receipt: int) -> None:
 
 def finish(tx: Tx, workflow: str, queue: str, receipt: int) -> None:
     """Answers for a workflow that has ended, whatever has arrived since. [DUR-FINISH]"""
-    if _newer(tx, workflow, queue, receipt) is not None:
-        tx.execute(sql.DONE, (workflow, queue))
+    tx.execute(sql.ANSWERED, (workflow, queue, receipt))
 
 
 def give_up(tx: Tx, workflow: str, queue: str, receipt: int, reason: str) -> None:

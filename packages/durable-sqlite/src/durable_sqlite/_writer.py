@@ -6,8 +6,8 @@ import asyncio
 import contextvars
 import time
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from functools import partial
+from operator import attrgetter
 from typing import Generic, TypeVar, cast
 
 from durable_core.errors import DurableError, Interruption
@@ -19,7 +19,9 @@ from durable_sqlite._tx import Tx
 
 T_co = TypeVar("T_co", covariant=True)
 
+_ASKED = attrgetter("asked")
 _GROUP = 256  # calls in one transaction at most
+_CHAIN = 3  # after so many transactions of one call each, the next call does not wait for company
 _TURNS = 3  # of the event loop, from the answer to a step until the body has asked for the next one
 
 
@@ -30,8 +32,9 @@ class Job(Generic[T_co]):
     nobody was there to hear.
     """
 
-    value: T_co | None
-    error: BaseException | None
+    value: T_co | None = None
+    error: BaseException | None = None
+    done: bool = False
 
     def __init__(
         self,
@@ -43,7 +46,6 @@ class Job(Generic[T_co]):
         self.work, self.take_back, self.context = work, take_back, context
         self.future: asyncio.Future[None] = loop.create_future()  # set when there is an answer
         self.asked = time.monotonic()
-        self.again()
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.work}>"
@@ -109,6 +111,7 @@ class Writer:
         self._jobs: list[Job[object]] = []
         self._waits: list[Wait[object]] = []
         self._working = self._gathering = self._look = False
+        self._lone = 0  # how many transactions in a row had one call
         self._bell = Bell(database.path)
         self._timer: asyncio.TimerHandle | None = None
         self._idle: asyncio.Event | None = None
@@ -128,7 +131,8 @@ class Writer:
         else:
             self._jobs.append(job)
         if not self._working and not self._gathering:
-            self._send_after(1)  # others that were woken with this one are about to ask too
+            # Others that were woken with this one may be about to ask too.
+            self._send_after(int(self._lone < _CHAIN))
 
     def look(self) -> None:
         """Lets those that wait look again."""
@@ -152,8 +156,9 @@ class Writer:
     def _send(self) -> None:
         if self._working or self._gathering or not (self._jobs or (self._look and self._waits)):
             return
-        alone = next((number for number, job in enumerate(self._jobs) if job.context is not None), _GROUP)
-        count = min(max(alone, 1), _GROUP)  # up to the first that wants a transaction of its own, or that one
+        count = 1
+        if len(self._jobs) > 1:  # up to the first that wants a transaction of its own, or that one
+            count = next((number for number, job in enumerate(self._jobs[:_GROUP]) if job.context is not None), _GROUP) or 1
         jobs, self._jobs = self._jobs[:count], self._jobs[count:]
         look, self._look, self._working = self._look, False, True
         self._thread.call(partial(self._work, self._loop, jobs, tuple(self._waits), look))
@@ -161,7 +166,9 @@ class Writer:
     def _answer(self, jobs: Sequence[Job[object]], looked: bool) -> None:
         """Wakes the callers, and goes on with what has come meanwhile."""
         self._working = False
-        for job in (*jobs, *self._over()) if self._waits else jobs:
+        over = self._over() if self._waits else ()  # one of these may have been given many workflows
+        self._lone = 0 if over or len(jobs) > 1 else self._lone + len(jobs)
+        for job in (*jobs, *over):
             if job.future.cancelled():
                 self.unheard(job)
             else:
@@ -241,8 +248,10 @@ class Writer:
             for job in (*jobs, *waits):
                 if not job.done:
                     job.fail(another(error, self._database.path))
-        with suppress(RuntimeError):  # the loop is closed, and nobody hears; what they took comes back with its lease
+        try:
             loop.call_soon_threadsafe(self._answer, jobs, look or changed)
+        except RuntimeError:
+            pass  # the loop is closed, and nobody hears; what they took comes back with its lease
 
     def _due(self, waits: Sequence[Wait[object]]) -> list[Wait[object]]:
         """Returns those for which there may be something now, and notes for the others when."""
@@ -258,7 +267,7 @@ class Writer:
     def _together(self, jobs: Sequence[Job[object]], waits: Sequence[Wait[object]]) -> bool:
         """Makes calls in one transaction, and serves in it those that wait for what they do; says whether others should look."""
         begun = False
-        self._database.asked = max(job.asked for job in jobs)  # so nobody waits longer than twice the busy timeout [ANY-ENDS]
+        self._database.asked = max(map(_ASKED, jobs))  # so nobody waits longer than twice the busy timeout [ANY-ENDS]
         try:
             with self._database as tx:
                 begun = True

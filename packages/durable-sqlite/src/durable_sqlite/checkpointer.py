@@ -57,7 +57,7 @@ class SqliteCheckpointer:
         """Returns every record but the first `skip`, which cost nothing. Raises: `NotParsed`. [CKP-LOAD-ORDER] [CKP-LOAD-SKIP]"""
         check_workflow(workflow)
         check_skip(skip)
-        return self.coding.decode_all(workflow, await self.connection.read(_records.load, workflow, skip))
+        return self.coding.decode_all(workflow, await self.connection.read(_records.load, workflow, skip, is_short=True))
 
     async def record(self, holder: Pass, key: str, value: object, /, *, took: timedelta | None = None) -> Recorded:
         """Records as the holder. Raises: `Fenced`, `NotEncodable`. [CKP-RECORD-ONCE] [CKP-RECORD-FENCED] [CKP-RECORD-DURABLE]"""

@@ -8,7 +8,6 @@ import os
 import sqlite3
 import time
 import weakref
-from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import datetime, timedelta
@@ -29,6 +28,7 @@ T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
 
 Synchronous: TypeAlias = Literal["NORMAL", "FULL", "EXTRA"]
+_Read: TypeAlias = tuple[asyncio.Future[object], Callable[[], object]]
 BUSY_TIMEOUT = timedelta(seconds=5)
 
 
@@ -70,7 +70,7 @@ class SqliteConnection(Opened):
         self._reader = FileThread(self._reads, f"reads {self.path}")
         self._thread = FileThread(writes, f"writes {self.path}")
         self._writer = Writer(writes, self._thread)
-        self._answers: deque[Callable[[], None]] = deque()
+        self._asked: list[_Read] = []  # in this turn of the event loop
         for thread in (self._reader, self._thread):
             weakref.finalize(self, thread.stop)
 
@@ -86,7 +86,7 @@ class SqliteConnection(Opened):
 
     async def aclose(self) -> None:
         """Does what was asked for, then closes the file. Calls that wait end as if their wait were over; later are refused."""
-        self._check_home()
+        self._send_reads(self._check_home())
         if not self._closed:
             self._closed = True
             await self._writer.end()
@@ -134,16 +134,29 @@ class SqliteConnection(Opened):
         loop = self._home.check()
         if loop is not self._loop:
             self._writer.moved(loop)
-            self._answers = deque()  # the thread may still answer those of the closed loop
+            self._asked = []
             self._loop = loop
         return loop
 
-    async def read(self, work: Callable[[Tx, *Ts], T], *args: *Ts) -> T:
-        """Returns what a read gives; it is one statement, and waits for no writer."""
+    async def read(self, work: Callable[[Tx, *Ts], T], *args: *Ts, is_short: bool = False) -> T:
+        """Returns what a read gives; it is one statement, and waits for no writer. Short ones are answered together."""
         loop = self.check()
-        future: asyncio.Future[T] = loop.create_future()
-        self._reader.call(partial(_read, self._reads, loop, self._answers, future, work, args))
-        return await future
+        future: asyncio.Future[object] = loop.create_future()
+        read = future, partial(self._reads.read, work, *args)
+        if is_short:
+            if not self._asked:
+                loop.call_soon(self._send_reads, loop)
+            self._asked.append(read)
+        else:
+            self._send_reads(loop)  # those came first
+            self._reader.call(partial(_read, self._reads, loop, [read]))
+        return cast("T", await future)  # what `work` gave
+
+    def _send_reads(self, loop: asyncio.AbstractEventLoop) -> None:
+        """Hands reads over together: one by one, the thread and the event loop would be in each other's way all the time."""
+        asked, self._asked = self._asked, []
+        if asked:
+            self._reader.call(partial(_read, self._reads, loop, asked))
 
     async def write(self, work: Callable[[Tx, *Ts], T], *args: *Ts, take_back: Callable[[Tx, T], object] | None = None) -> T:
         """Returns what a write gives once it is committed; it refuses before it writes, and is made again where it was undone."""
@@ -179,27 +192,20 @@ def _nothing(_tx: Tx) -> None:
     return None
 
 
-def _read(
-    database: Database,
-    loop: asyncio.AbstractEventLoop,
-    answers: deque[Callable[[], None]],
-    future: asyncio.Future[T],
-    work: Callable[[Tx, *Ts], T],
-    args: tuple[*Ts],
-) -> None:
-    """Runs in the thread that reads. To wake the event loop takes longer than many a read, so it wakes once for what gathers."""
-    settle: Callable[[], None]
-    try:
-        settle = partial(future.set_result, database.read(work, *args))
-    except Exception as error:
-        database.doubt(error)
-        settle = partial(future.set_exception, another(error, database.path))
-    answers.append(lambda: None if future.cancelled() else settle())
-    if len(answers) == 1:  # else it is awake, or about to be
-        with suppress(RuntimeError):  # the loop is closed, and nobody hears
-            loop.call_soon_threadsafe(_settle, answers)
+def _read(database: Database, loop: asyncio.AbstractEventLoop, asked: list[_Read]) -> None:
+    """Runs in the thread that reads. To wake the event loop takes longer than many a read, so it wakes it once."""
+    answers: list[_Read] = []
+    for future, read in asked:
+        try:
+            answers.append((future, partial(future.set_result, read())))
+        except Exception as error:
+            database.doubt(error)
+            answers.append((future, partial(future.set_exception, another(error, database.path))))
+    with suppress(RuntimeError):  # the loop is closed, and nobody hears
+        loop.call_soon_threadsafe(_settle, answers)
 
 
-def _settle(answers: deque[Callable[[], None]]) -> None:
-    while answers:
-        answers.popleft()()
+def _settle(answers: list[_Read]) -> None:
+    for future, settle in answers:
+        if not future.cancelled():
+            settle()

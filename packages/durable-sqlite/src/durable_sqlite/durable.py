@@ -229,7 +229,7 @@ class SqliteDurable(ClientHalf, Opened):
     async def result(self, workflow: str, /) -> Finished[object] | Failed | None:
         """Returns how the workflow ended, or `None`. Raises: `NotParsed`. [DUR-RESULT]"""
         check_workflow(workflow)
-        outcome, reason = await self._connection.read(_turns.result, self._queue, workflow)
+        outcome, reason = await self._connection.read(_turns.result, self._queue, workflow, is_short=True)
         if outcome is not None:
             return Finished(self._coding.decode(workflow, OUTCOME, outcome))
         return None if reason is None else Failed(reason)

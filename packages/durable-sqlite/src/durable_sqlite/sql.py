@@ -13,6 +13,7 @@ ROLLBACK = "ROLLBACK" + _OURS
 JOURNAL_MODE = "PRAGMA journal_mode = WAL"
 CACHE_SIZE = "PRAGMA cache_size = -32000"  # KiB at most: ids are random, so a deep queue is read all over
 SYNCHRONOUS = {level: f"PRAGMA synchronous = {level}" for level in ("NORMAL", "FULL", "EXTRA")}
+LONGER_LOG = "PRAGMA wal_autocheckpoint = 4000"  # pages
 EMPTY_LOG = "PRAGMA wal_checkpoint(TRUNCATE)"
 
 # ------------------------------------------------------------------------------------------------------------- schema
@@ -22,11 +23,18 @@ SCHEMA_VERSION = "SELECT version, oldest FROM workflow_schema ORDER BY version D
 
 # ------------------------------------------------------------------------------------------------------- Checkpointer
 
-LOAD = "SELECT key, value FROM workflow_checkpoint WHERE workflow = ? AND position >= ? ORDER BY position"
+# The lowest and the highest id that a record of the workflow can have, by any one of them: see the schema.
+_LOWEST = "(SELECT id & ~0xFFFFFFF FROM workflow_checkpoint WHERE workflow = ?1)"
+_HIGHEST = "(SELECT id | 0xFFFFFFF FROM workflow_checkpoint WHERE workflow = ?1)"
+_LAST = f"(SELECT max(id) FROM workflow_checkpoint WHERE id <= {_HIGHEST})"
+_NEW = "(SELECT ifnull(max(id), 0) | 0xFFFFFFF FROM workflow_checkpoint)"
+_IN_ORDER = f"FROM workflow_checkpoint WHERE id BETWEEN {_LOWEST} AND {_HIGHEST} ORDER BY id"
 
-RECORD = """
-INSERT INTO workflow_checkpoint (workflow, position, key, value, at, took, token, worker, once)
-VALUES (?1, (SELECT ifnull(max(position) + 1, 0) FROM workflow_checkpoint WHERE workflow = ?1), ?2, ?3, ?4, ?5, ?6, ?7, ?8)
+LOAD = f"SELECT key, value FROM workflow_checkpoint WHERE id BETWEEN {_LOWEST} + ?2 AND {_HIGHEST} ORDER BY id"
+
+RECORD = f"""
+INSERT INTO workflow_checkpoint (id, workflow, key, value, at, took, token, worker, once)
+VALUES (ifnull({_LAST}, {_NEW}) + 1, ?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)
 ON CONFLICT (workflow, key) DO NOTHING
 """
 # With a record from outside, and with the first one of a pass that found none. [CAT-COUNTS]
@@ -85,7 +93,7 @@ DEAD_CLAIMS = "UPDATE workflow_claim SET until = 0, process = '' WHERE held = 1 
 HOLDS = "SELECT 1 FROM workflow_claim WHERE held = 1 AND process = ? LIMIT 1"
 LEAVE_CLAIMS = "UPDATE workflow_claim SET process = '' WHERE held = 1 AND process = ?"
 
-HISTORY = "SELECT key, value, at, took, token, worker FROM workflow_checkpoint WHERE workflow = ? ORDER BY position"
+HISTORY = f"SELECT key, value, at, took, token, worker {_IN_ORDER}"
 
 DISCARD = "DELETE FROM workflow_checkpoint WHERE workflow = ?"
 DISCARD_CLAIM = "DELETE FROM workflow_claim WHERE workflow = ?"
@@ -165,6 +173,7 @@ UPDATE workflow_queue SET due = ?, look = ?, attempt = ?, lapses = ?, receipt = 
 WHERE workflow = ? AND queue = ?
 """
 DONE = "DELETE FROM workflow_queue WHERE workflow = ? AND queue = ?"
+ANSWERED = DONE + " AND receipt = ?"
 GIVE_UP = "UPDATE workflow_queue SET reason = ?, look = due, receipt = NULL WHERE workflow = ? AND queue = ? AND receipt = ?"
 GIVEN_UP = "SELECT reason FROM workflow_queue WHERE workflow = ? AND queue = ?"
 
@@ -177,7 +186,7 @@ SELECT workflow, due, attempt, lapses, receipt,
        (SELECT min(seen + alive, until) FROM workflow_claim AS claim WHERE claim.workflow = queue.workflow AND held = 1)
 FROM workflow_queue AS queue WHERE queue = ? AND look <= ? AND reason IS NULL ORDER BY look LIMIT ?
 """
-LOAD_SOME = "SELECT key, value FROM workflow_checkpoint WHERE workflow = ? ORDER BY position LIMIT ?"
+LOAD_SOME = f"SELECT key, value {_IN_ORDER} LIMIT ?2"
 PUT_OFF = "UPDATE workflow_queue SET look = ? WHERE workflow = ? AND queue = ?"
 WANTED = "UPDATE workflow_claim SET wanted = 1 WHERE workflow = ?"
 # For wakeups that were put off because of a claim, which is gone now; in all queues. [DUR-BEGIN]
@@ -201,7 +210,7 @@ DATABASES = "PRAGMA database_list"
 SNAPSHOT = "BEGIN" + _OURS  # of what several statements read
 
 # One workflow as operators see it; of wakeups in several queues the one with the first state that applies. [CAT-LIST]
-FIND = """
+FIND = f"""
 SELECT state, records, first, last, due, held_until, attempt, reason, failed, waiting, worker, moved
 FROM (
     SELECT first.at AS first, last.at AS last, ifnull(last.position + 1, 0) AS records,
@@ -215,9 +224,8 @@ FROM (
                 WHEN queue.due > :now THEN iif(claim.reason IS NULL, 'sleeping', 'retrying')
                 WHEN last.at IS NOT NULL THEN 'waiting' END AS state
     FROM (SELECT :workflow AS workflow) AS found
-    LEFT JOIN workflow_checkpoint AS first ON first.workflow = found.workflow AND first.position = 0
-    LEFT JOIN workflow_checkpoint AS last ON last.workflow = found.workflow
-        AND last.position = (SELECT max(position) FROM workflow_checkpoint WHERE workflow = found.workflow)
+    LEFT JOIN workflow_checkpoint AS first ON first.id = {_LOWEST.replace("?1", ":workflow")}
+    LEFT JOIN workflow_checkpoint AS last ON last.id = {_LAST.replace("?1", ":workflow")}
     LEFT JOIN workflow_checkpoint AS outcome ON outcome.workflow = found.workflow AND outcome.key = 'outcome:'
     LEFT JOIN workflow_claim AS claim ON claim.workflow = found.workflow
     LEFT JOIN (SELECT workflow, worker, min(seen + alive, until) AS until FROM workflow_claim WHERE held = 1) AS held

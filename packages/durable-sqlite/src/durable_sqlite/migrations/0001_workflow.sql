@@ -17,11 +17,14 @@ CREATE TABLE workflow_counter (
 ) STRICT;
 INSERT INTO workflow_counter (one, last, at) VALUES (1, 0, 0);
 
--- The records of a workflow, at the positions 0, 1, 2 and so on. They lie together in the file, in their order. The value comes last, so
--- that a long one is not read for what stands before it. [CKP-LOAD-ORDER] [CKP-LOAD-SKIP]
+-- The records of a workflow, at the positions 0, 1, 2 and so on. The low 28 bits of `id` are the position, and the others are a number that
+-- the workflow got with its first record. Why not (workflow, position): ids are random, so a commit for fifty workflows would write pages all
+-- over the file. Like this, those that began together lie together. The value comes last, so that a long one is not read for what stands
+-- before it. [CKP-LOAD-ORDER] [CKP-LOAD-SKIP]
 CREATE TABLE workflow_checkpoint (
+    id INTEGER PRIMARY KEY CONSTRAINT "too many records" CHECK (id > 0 AND id & 0xFFFFFFF < 0xFFFFFFF),
     workflow TEXT NOT NULL,
-    position INTEGER NOT NULL,
+    position INTEGER AS (id & 0xFFFFFFF),
     key TEXT NOT NULL,
     at INTEGER NOT NULL,
     took INTEGER, -- how long the effect ran
@@ -29,9 +32,8 @@ CREATE TABLE workflow_checkpoint (
     worker TEXT,
     once TEXT, -- the sender's id of an inbox entry [CKP-APPEND-ONCE]
     value ANY NOT NULL, -- what the codec gave: text, or a blob
-    PRIMARY KEY (workflow, position),
     UNIQUE (workflow, key)
-) STRICT, WITHOUT ROWID;
+) STRICT;
 CREATE UNIQUE INDEX workflow_checkpoint_once ON workflow_checkpoint (workflow, once) WHERE once IS NOT NULL;
 CREATE INDEX workflow_checkpoint_outcome ON workflow_checkpoint (at, key) WHERE key = 'outcome:'; -- with `key` it is all that a count reads
 
