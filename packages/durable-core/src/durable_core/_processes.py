@@ -5,7 +5,7 @@ Unless the log says the one, and somebody wakes the other, a program that was re
 
 import asyncio
 import os
-import platform
+import socket
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 
@@ -23,9 +23,9 @@ def name_of_process() -> str:
     from importlib.metadata import PackageNotFoundError, version  # costs more than the rest of this module
 
     try:
-        return f"{platform.node()}:{os.getpid()}@{version('durable-core')}"
+        return f"{socket.gethostname()}:{os.getpid()}@{version('durable-core')}"
     except PackageNotFoundError:  # it runs from a folder, without being installed
-        return f"{platform.node()}:{os.getpid()}"
+        return f"{socket.gethostname()}:{os.getpid()}"
 
 
 async def look_around(store: Durable[E], body_of: Callable[[str], object], own: Collection[str]) -> None:
@@ -55,7 +55,7 @@ def tell_what_is_held(others: Sequence[Listed]) -> None:
 
 def _has_ended(worker: str) -> bool:
     host, _, process = worker.partition("@")[0].rpartition(":")
-    if os.name != "posix" or host != platform.node() or not process.isdecimal():
+    if os.name != "posix" or host != socket.gethostname() or not process.isdecimal():
         return False
     if int(process) == os.getpid():  # after a restart of its container a program has the same number again
         return os.getpid() not in _looked

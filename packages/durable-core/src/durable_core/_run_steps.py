@@ -140,7 +140,13 @@ class RunSteps(Generic[E_contra]):
     ) -> T: ...
 
     def step(
-        self, key: str, effect: Effect[*Ts, object], /, *args: *Ts, returns: Parser[T] | None = None, **options: Unpack[Options]
+        self,
+        key: str,
+        effect: Effect[*Ts, object],
+        /,
+        *args: *Ts,
+        returns: Parser[object] | None = None,
+        **options: Unpack[Options],
     ) -> Awaitable[object]:
         """Calls `effect(*args)` unless its result is recorded, and returns what the store holds.
 

@@ -100,6 +100,9 @@ class Decoded(Mapping[str, object], Generic[Encoded]):
     def __init__(self, decode: Callable[[str, str, Encoded], object], workflow: str, stored: Mapping[str, Encoded]) -> None:
         self._decode, self._workflow, self._stored = decode, workflow, stored
 
+    def __repr__(self) -> str:
+        return f"<{len(self)} records of {self._workflow!r}>"
+
     def __getitem__(self, key: str) -> object:
         return self._decode(self._workflow, key, self._stored[key])
 

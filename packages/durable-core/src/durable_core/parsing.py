@@ -55,7 +55,7 @@ def parsed(workflow: str, key: str, parse: Parser[T], stored: object, *, fresh: 
         return stored  # pyright: ignore[reportReturnType]
     try:
         if type(parse) is FunctionType:  # which most other parsers are
-            return parse(stored)
+            return cast("Callable[[object], T]", parse)(stored)
         read, is_type = (form := _form(parse)).read(stored), form.stored is not None
         if fresh and is_type and read != stored and (again := _again(read, stored)) != stored:
             raise ValueError(f"{_name(parse)} makes {shortened(again)} of it")

@@ -13,7 +13,8 @@ import psycopg
 from psycopg_pool import PoolTimeout
 
 from durable_postgres import sql
-from durable_postgres._connections import Connection, Connections, fetched
+from durable_postgres._connections import Connections
+from durable_postgres._driver import Connection, fetched
 
 TOLD_POLL, UNTOLD_POLL = 5.0, 0.5  # seconds between two looks, where hints arrive and where they do not
 _PROBE = 2.0  # seconds that the first hint to ourselves may take

@@ -3,26 +3,24 @@
 from __future__ import annotations
 
 import asyncio
-import inspect
 import json
-import select
-import socket
+import sys
 import time
-from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
-from contextlib import asynccontextmanager
-from typing import TypeAlias, cast
+from collections.abc import AsyncGenerator, Sequence
+from contextlib import asynccontextmanager, suppress
+from functools import partial
+from typing import TypeAlias
 
 import psycopg
-from psycopg import AsyncConnection, AsyncCursor, IsolationLevel
+from psycopg import AsyncCursor, IsolationLevel
 from psycopg.errors import (
     DeadlockDetected,
     InvalidSqlStatementName,
     LockNotAvailable,
-    PipelineAborted,
     ReadOnlySqlTransaction,
     UniqueViolation,
 )
-from psycopg.pq import TransactionStatus
+from psycopg.pq import Escaping, TransactionStatus
 from psycopg.pq.abc import PGresult
 from psycopg.rows import TupleRow, tuple_row
 from psycopg_pool import AsyncConnectionPool, PoolClosed, PoolTimeout
@@ -30,12 +28,22 @@ from psycopg_pool import AsyncConnectionPool, PoolClosed, PoolTimeout
 from durable_core.errors import Misconfigured, SchemaMismatch
 from durable_core.home import Home
 from durable_postgres import sql
-from durable_postgres._libpq import answer_of
+from durable_postgres._driver import (
+    Connection,
+    Params,
+    Pool,
+    Rows,
+    answers_of,
+    connect_like,
+    fetched,
+    hang_up,
+    heard_from,
+    idle,
+    in_read_committed,
+    undone,
+)
+from durable_postgres._libpq import Answers
 
-Connection: TypeAlias = AsyncConnection[TupleRow]
-Pool: TypeAlias = AsyncConnectionPool[Connection]
-Params: TypeAlias = Sequence[object] | Mapping[str, object]
-Rows: TypeAlias = list[tuple[object, ...]]
 _Waiting: TypeAlias = tuple[Params, asyncio.Future[Rows | None]]
 
 NOT_READ_COMMITTED = "DU001"
@@ -54,6 +62,11 @@ _RECORD = b"durable_record"  # the name of a prepared statement
 _GROUP = 50  # claims and ends of passes in one commit at most
 _FREE = 0.1  # seconds in which the pool must have a connection: else the call takes the store's own
 _AGAIN, _CONNECTING = 0.5, 5.0  # seconds between two tries to connect, and for each
+
+if sys.version_info >= (3, 12):  # a task that waits for nothing then takes no turn of the event loop
+    _start_task = partial(asyncio.Task, eager_start=True)
+else:
+    _start_task = asyncio.Task
 
 
 class Connections:
@@ -76,7 +89,7 @@ class Connections:
         self._calls: set[asyncio.Task[Rows]] = set()
         self._waiting: dict[str, list[_Waiting]] = {text: [] for text in sql.GROUPED}
         self._committing: dict[str, asyncio.Task[None]] = {}
-        self._prepared: Connection | None = None  # which knows the statement of `record`
+        self._answers: Answers | None = None  # of the own connection, once it knows the statement of `record`
         self._settings: tuple[int | None, Rows] | None = None  # of the pool's connections: when they prepare, and what was SET
         self._is_like_pool = False  # whether the store's own connection has these settings
         self._wrapped = self._met_standby = False
@@ -198,28 +211,39 @@ class Connections:
         async with self._own_is_used:
             if self._own is None or not self._is_like_pool:  # whoever had it before has lost it
                 raise psycopg.OperationalError("the connection is closed")
-            connection = self._own.connection
-            if self._prepared is not connection:
-                connection.pgconn.send_prepare(_RECORD, await self.statement(sql.RECORD_PREPARED) % ())
-                await self.answer(connection, "record")
-                self._prepared = connection
-            connection.pgconn.send_query_prepared(_RECORD, [None if one is None else one.encode() for one in params])
+            connection, answers = self._own.connection, self._answers or answers_of(self._own.connection, ANSWER)
             try:
-                said = (await self.answer(connection, "record")).get_value(0, 0)
-            except InvalidSqlStatementName:  # the driver drops all prepared statements now and then
-                self._prepared = None
-                raise
+                if self._answers is None:
+                    connection.pgconn.send_prepare(_RECORD, await self.statement(sql.RECORD_PREPARED) % ())
+                    await answers.next()
+                    self._answers = answers
+                connection.pgconn.send_query_prepared(_RECORD, [None if one is None else one.encode() for one in params])
+                said = (await answers.next()).get_value(0, 0)
+            except psycopg.Error as error:
+                answers.stop()
+                if isinstance(error, InvalidSqlStatementName):  # the driver drops all prepared statements now and then
+                    self._answers = None
+                raise await self._said(connection, error, answers.deadline, ANSWER, "record") from None
             return None if said is None else said.decode()
 
-    async def answer(self, connection: Connection, what: str) -> PGresult:
-        """Waits for the answer to what was sent without a cursor, for as long as `answering` does."""
-        timer = asyncio.get_running_loop().call_later(ANSWER, _hang_up, connection)
+    async def ask(self, connection: Connection, text: str, params: Sequence[object], seconds: float) -> PGresult:
+        """Runs several statements of `sql` in one message, without a cursor, and returns the result of the last one."""
+        encoding, quote = connection.info.encoding, Escaping(connection.pgconn).escape_literal
+        statements = await self.statement(text) % tuple(quote(str(one).encode(encoding)) for one in params)
+        answers = answers_of(connection, seconds)
         try:
-            return await answer_of(connection.pgconn)
+            connection.pgconn.send_query(statements)
+            return await answers.next()
         except psycopg.Error as error:
-            raise await self._said(connection, error, timer, ANSWER, what) from None
+            raise await self._said(connection, error, answers.deadline, seconds, text) from None
+        except asyncio.CancelledError:
+            if connection.pgconn.transaction_status == TransactionStatus.ACTIVE:  # nothing may commit after its caller has left
+                with suppress(psycopg.Error):
+                    await connection.cancel_safe(timeout=_CONNECTING)
+                    await answers.next()
+            raise
         finally:
-            timer.cancel()
+            answers.stop()
 
     async def write(self, text: str, params: Params, *, answer: float | None = None, repeat: bool = True) -> Rows:
         """Runs a statement on the store's own connection; when that is lost, once more on a new one if `repeat` allows it."""
@@ -247,7 +271,7 @@ class Connections:
 
     async def _made(self, cursor: AsyncCursor[TupleRow], statement: bytes, params: Params, answer: float) -> Rows:
         """Runs a statement. Once the server has refused the default isolation, this and all later ones run in READ COMMITTED."""
-        timer = asyncio.get_running_loop().call_later(answer, _hang_up, cursor.connection)
+        timer = asyncio.get_running_loop().call_later(answer, hang_up, cursor.connection)
         try:
             if not self._wrapped:
                 try:
@@ -257,20 +281,20 @@ class Connections:
                     if error.sqlstate != NOT_READ_COMMITTED:
                         raise
                     self._wrapped = True
-            return await _in_read_committed(cursor, statement, params)
+            return await in_read_committed(cursor, statement, params)
         except psycopg.Error as error:
-            raise await self._said(cursor.connection, error, timer, answer, statement, params) from None
+            raise await self._said(cursor.connection, error, timer.when(), answer, statement, params) from None
         finally:
             timer.cancel()
 
     @asynccontextmanager
     async def answering(self, connection: Connection, seconds: float, what: str) -> AsyncGenerator[None]:
         """Gives the server so long for its answer, and then hangs up: to cancel a statement would need another answer."""
-        timer = asyncio.get_running_loop().call_later(seconds, _hang_up, connection)
+        timer = asyncio.get_running_loop().call_later(seconds, hang_up, connection)
         try:
             yield
         except psycopg.Error as error:
-            raise await self._said(connection, error, timer, seconds, what) from None
+            raise await self._said(connection, error, timer.when(), seconds, what) from None
         finally:
             timer.cancel()
 
@@ -278,7 +302,7 @@ class Connections:
         self,
         connection: Connection,
         error: psycopg.Error,
-        timer: asyncio.TimerHandle,
+        deadline: float,
         seconds: float,
         what: str | bytes,
         params: Params = (),
@@ -287,7 +311,7 @@ class Connections:
         if isinstance(error, ReadOnlySqlTransaction):  # after a failover this may lead to a standby, where nobody may stay
             self._met_standby = True
             await connection.close()
-        if timer.when() > asyncio.get_running_loop().time():
+        if deadline > asyncio.get_running_loop().time():
             return error
         await self.pool.drain()  # those that lie in the pool are probably as silent
         return psycopg.OperationalError(f"Postgres gave no answer for {seconds:.0f} s to {_named(what, params)}")
@@ -305,11 +329,11 @@ class Connections:
 
     async def _connected(self, until: float) -> AsyncCursor[TupleRow]:
         """Returns a cursor on the store's own connection, on a new one where the last was lost."""
-        if self._own is not None:
-            if idle(self._own.connection) and not _heard_from(self._own.connection):
-                return self._own
-            await self._own.connection.close()
-            self._own = None
+        if self._answers is not None:
+            self._answers.stop()
+        if self._own is not None and idle(self._own.connection) and not heard_from(self._own.connection):
+            return self._own
+        await self._close_own()
         while True:
             if self.pool.closed:
                 raise PoolClosed(f"the pool {self.pool.name!r} is not open")
@@ -317,7 +341,10 @@ class Connections:
             if time.monotonic() > until and time.monotonic() < at + _AGAIN:  # who waited behind others need not try as well
                 raise psycopg.OperationalError(said)
             try:
-                self._own, self._is_like_pool = AsyncCursor(await _new(self.pool), row_factory=tuple_row), False
+                self._own, self._is_like_pool = (
+                    AsyncCursor(await connect_like(self.pool, _CONNECTING), row_factory=tuple_row),
+                    False,
+                )
                 return self._own
             except psycopg.OperationalError as error:
                 self._refused = time.monotonic(), str(error)
@@ -363,7 +390,7 @@ class Connections:
                 await connection.set_autocommit(True)
             yield connection
         finally:  # though the caller be cancelled again: else the pool would be one short for ever
-            await asyncio.shield(asyncio.get_running_loop().create_task(self._put(connection, switched)))
+            await asyncio.shield(_start_task(self._put(connection, switched), loop=asyncio.get_running_loop()))
 
     @asynccontextmanager
     async def transaction(self) -> AsyncGenerator[Connection]:
@@ -396,7 +423,7 @@ class Connections:
             await self.pool.drain()
         while True:
             connection = await self.pool.getconn(patience)
-            if not _heard_from(connection):
+            if not heard_from(connection):
                 return connection
             await connection.close()
             await self.pool.putconn(connection)
@@ -412,90 +439,22 @@ class Connections:
         """Waits for what is under way, and closes the store's own connection."""
         if self._calls:
             await asyncio.wait(tuple(self._calls), timeout=ANSWER)
-        if self._own is not None:
-            await self._own.connection.close()
-            self._own = None
+        with suppress(TimeoutError):
+            async with asyncio.timeout(ANSWER), self._own_is_used:
+                pass  # a record that is under way ends first
+        await self._close_own()
 
-
-async def _new(pool: Pool) -> Connection:
-    """Connects to where the pool does, with its options."""
-    connect = cast("Callable[..., Awaitable[Connection]]", pool.connection_class.connect)
-    options = cast("dict[str, object]", await _given(pool.kwargs) or {})  # as the pool takes them
-    ours = {"autocommit": True, "connect_timeout": max(round(_CONNECTING), 1), "client_encoding": "UTF8"}
-    return await connect(await _given(pool.conninfo) or "", **(options | ours))
-
-
-async def _given(setting: object) -> object:
-    """Returns a setting of the pool, which may be a function or an async one: a password may change."""
-    value = setting() if callable(setting) else setting
-    return await value if inspect.isawaitable(value) else value
+    async def _close_own(self) -> None:
+        own, answers, self._own, self._answers = self._own, self._answers, None, None
+        if answers is not None:
+            answers.stop()
+        if own is not None:
+            await own.connection.close()
 
 
 def together(text: str, calls: Sequence[Params]) -> tuple[str, Params]:
     """Returns one statement and its parameters for some calls of a statement of `sql.GROUPED`. It gives one row for each."""
     return (text, calls[0]) if len(calls) == 1 else (sql.GROUPED[text], (json.dumps(calls, default=str),))
-
-
-def _hang_up(connection: Connection) -> None:
-    if not connection.closed:
-        wire = socket.socket(fileno=connection.fileno())
-        wire.shutdown(socket.SHUT_RDWR)
-        wire.detach()  # it is still the driver's to close
-
-
-async def _in_read_committed(cursor: AsyncCursor[TupleRow], statement: bytes, params: Params) -> Rows:
-    """Runs a statement in a transaction at READ COMMITTED, in one round trip."""
-    connection = cursor.connection
-    refused: psycopg.Error | None = None
-    try:
-        async with connection.pipeline():
-            try:
-                await connection.execute(sql.READ_COMMITTED)
-                await cursor.execute(statement, params, binary=True)
-                await connection.execute(sql.COMMIT)
-            except psycopg.Error as error:
-                refused = error  # the driver would log a warning for those that did not run after it
-        if refused is not None:
-            raise refused
-        return await cursor.fetchall()  # only now: within the pipeline it would be a flight of its own
-    except psycopg.Error as error:
-        await undone(connection)
-        if refused is None and isinstance(error, PipelineAborted) and isinstance(error.__context__, psycopg.Error):
-            refused = error.__context__  # what came first says why
-        raise refused or error from None
-    except BaseException:
-        await undone(connection)
-        raise
-
-
-async def fetched(connection: Connection, statement: bytes, params: Params) -> Rows:
-    """Executes a statement and returns its rows, whatever cursors and rows the application's connections are set to."""
-    async with AsyncCursor(connection, row_factory=tuple_row) as cursor:
-        await cursor.execute(statement, params, binary=True)
-        return await cursor.fetchall()
-
-
-async def undone(connection: Connection) -> None:
-    """Leaves no transaction open, unless the connection is gone."""
-    if not connection.closed and not idle(connection):
-        try:
-            await connection.rollback()
-        except psycopg.Error:
-            await connection.close()
-
-
-def idle(connection: Connection) -> bool:
-    """Says whether a connection is open and outside a transaction."""
-    return connection.pgconn.transaction_status == TransactionStatus.IDLE  # it is unknown once the connection is closed
-
-
-def _heard_from(connection: Connection) -> bool:
-    """Says whether there is something to read on a connection that nobody uses: mostly that the server has closed it."""
-    if connection.closed or not hasattr(select, "poll"):
-        return connection.closed
-    wire = select.poll()
-    wire.register(connection.fileno(), select.POLLIN)
-    return bool(wire.poll(0))
 
 
 def held(text: str, params: Params, patience: float) -> LockNotAvailable:

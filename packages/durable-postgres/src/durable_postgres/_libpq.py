@@ -6,50 +6,90 @@ Why not a cursor: it costs as much as the server needs for a record. So the stat
 from __future__ import annotations
 
 import asyncio
+import math
+from collections.abc import Callable
 from contextlib import suppress
 
-from psycopg.errors import error_from_result
+from psycopg.errors import OperationalError, error_from_result
 from psycopg.pq import ExecStatus
 from psycopg.pq.abc import PGconn, PGresult
 
 
-async def answer_of(wire: PGconn) -> PGresult:
-    """Returns the result of the last statement that was sent. After a cancellation the connection has to be closed.
+class Answers:
+    """Reads the answers of one connection. It listens between them too: call `stop` before anything else uses it.
 
-    Raises: the driver's errors.
+    `when_silent` is called when an answer takes longer than `patience` seconds, and has to hang up.
     """
-    loop, socket, results = asyncio.get_running_loop(), wire.socket, list[PGresult]()
-    done: asyncio.Future[None] = loop.create_future()
 
-    def go_on() -> None:
-        if done.done():
-            return
+    def __init__(self, wire: PGconn, patience: float, when_silent: Callable[[], object]) -> None:
+        self._wire, self._patience, self._when_silent = wire, patience, when_silent
+        self._loop, self._socket = asyncio.get_running_loop(), wire.socket
+        self._timer: asyncio.TimerHandle | None = None  # while it listens
+        self._done: asyncio.Future[None] | None = None
+        self._results: list[PGresult] = []
+        self._is_sending = False
+        self.deadline: float = math.inf
+
+    async def next(self) -> PGresult:
+        """Returns the result of the last statement that was sent. After a cancellation the statement goes on.
+
+        Raises: the driver's errors.
+        """
+        self._done, self.deadline = self._loop.create_future(), self._loop.time() + self._patience
         try:
-            if is_sending and not wire.flush():
-                loop.remove_writer(socket)
-            wire.consume_input()
-            while not wire.is_busy():
-                if (result := wire.get_result()) is None:
-                    return done.set_result(None)
-                results.append(result)
-        except Exception as error:
-            stop()  # at once: libpq has closed the socket, and the next one that is opened may get its number
-            done.set_exception(error)
+            if self._timer is None:
+                self._loop.add_reader(self._socket, self._go_on)
+                self._timer = self._loop.call_at(self.deadline, self._look)
+            if self._wire.flush():
+                self._is_sending = True
+                self._loop.add_writer(self._socket, self._go_on)
+            await self._done
+            result, self._results = self._results[-1], []
+            if result.status == ExecStatus.FATAL_ERROR:
+                raise error_from_result(result)
+            self.deadline = math.inf
+            return result
+        except BaseException:
+            self.stop()
+            raise
 
-    def stop() -> None:
-        while undo:
+    def stop(self) -> None:
+        """Listens no more. Whoever still waits gets an error."""
+        if self._done is not None and not self._done.done():
+            self._done.set_exception(OperationalError("the connection was closed before the answer came"))
+            self._done.exception()  # so that asyncio logs nothing when nobody waits
+        self._stop_sending()
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+            self._loop.remove_reader(self._socket)
+
+    def _stop_sending(self) -> None:
+        if self._is_sending:
+            self._is_sending = False
             with suppress(OSError):  # the socket is closed
-                undo.pop()(socket)
+                self._loop.remove_writer(self._socket)
 
-    is_sending, undo = wire.flush(), [loop.remove_reader]
-    loop.add_reader(socket, go_on)
-    if is_sending:
-        loop.add_writer(socket, go_on)
-        undo.append(loop.remove_writer)
-    try:
-        await done
-    finally:
-        stop()
-    if results[-1].status == ExecStatus.FATAL_ERROR:
-        raise error_from_result(results[-1])
-    return results[-1]
+    def _go_on(self) -> None:
+        if self._done is None or self._done.done():
+            return self.stop()  # nobody asked: mostly the server has hung up, which the next call finds out
+        try:
+            if self._is_sending and not self._wire.flush():
+                self._stop_sending()
+            self._wire.consume_input()
+            while not self._wire.is_busy():
+                if (result := self._wire.get_result()) is None:
+                    return self._done.set_result(None)
+                self._results.append(result)
+        except Exception as error:
+            self._done.set_exception(error)
+            self.stop()  # at once: libpq has closed the socket, and the next one that is opened may get its number
+
+    def _look(self) -> None:
+        """One timer serves many statements: to set one for each takes too long."""
+        if self._done is None or self._done.done():
+            self.stop()
+        elif self._loop.time() < self.deadline:
+            self._timer = self._loop.call_at(self.deadline, self._look)
+        else:
+            self._when_silent()

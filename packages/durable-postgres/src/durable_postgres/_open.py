@@ -16,7 +16,7 @@ from durable_core.contract import CheckpointCodec
 from durable_core.errors import Misconfigured
 from durable_core.keys import check_url
 from durable_postgres._bell import is_pooled
-from durable_postgres._connections import Connection, idle
+from durable_postgres._driver import Connection, idle
 from durable_postgres.durable import PostgresDurable
 from durable_postgres.scheduler import LEASE
 

@@ -43,8 +43,9 @@ from durable_core.keys import (
 from durable_postgres import effect, sql
 from durable_postgres._bell import Bell, stream_of
 from durable_postgres._coding import instant, number, span, text
-from durable_postgres._connections import READING, Connections, Pool, Rows
+from durable_postgres._connections import READING, Connections
 from durable_postgres._describe import describe
+from durable_postgres._driver import Pool, Rows
 from durable_postgres._records import Records
 from durable_postgres._wakeups import Look, Wakeups
 from durable_postgres.effect import FENCED, SqlEffect

@@ -40,7 +40,7 @@ from durable_postgres._bell import topic_of
 from durable_postgres._catalog import PostgresCatalog
 from durable_postgres._client import JoinedClient, PostgresClient
 from durable_postgres._coding import instant, number, span, text
-from durable_postgres._connections import Connection, Pool
+from durable_postgres._driver import Connection, Pool
 from durable_postgres._wakeups import Look, seconds_until, waits_as_json
 from durable_postgres.checkpointer import PostgresCheckpointer
 from durable_postgres.effect import FENCED, SqlEffect

@@ -11,18 +11,18 @@ from datetime import timedelta
 from typing import TypeAlias, TypeVar
 
 import psycopg
-from psycopg import AsyncClientCursor, AsyncConnection, AsyncCursor
+from psycopg import AsyncConnection, AsyncCursor
 from psycopg.abc import PQGen
 from psycopg.adapt import AdaptersMap
-from psycopg.pq import Escaping
 from psycopg.rows import TupleRow, tuple_row
 
 from durable_core.codec import Coding
 from durable_core.contract import Pass
 from durable_core.errors import Fenced, Misconfigured
 from durable_postgres import sql
-from durable_postgres._coding import text
-from durable_postgres._connections import ANSWER, Connection, Connections, undone
+from durable_postgres._coding import span, text
+from durable_postgres._connections import ANSWER, Connections
+from durable_postgres._driver import Connection, undone
 
 SqlEffect: TypeAlias = Callable[[AsyncCursor[TupleRow]], Awaitable[object]]
 """An async function that is handed a cursor in an open transaction, and gives what is recorded.
@@ -74,8 +74,9 @@ async def _lent(connection: Connection) -> AsyncGenerator[AsyncCursor[TupleRow]]
     finally:
         guest.over = True
         try:
-            async with asyncio.timeout(ANSWER), guest.lock:
-                pass  # a statement that is under way ends first
+            if guest.lock.locked():
+                async with asyncio.timeout(ANSWER), guest.lock:
+                    pass  # a statement that is under way ends first
         except TimeoutError:
             await connection.close()
 
@@ -101,7 +102,8 @@ async def transact(connections: Connections, coding: Coding[str], holder: Pass, 
                         value = await _applied(effect, cursor)
                     took = timedelta(seconds=time.monotonic() - began)
                     encoded, value = coding.encode(workflow, key, value)
-                    await _commit(connections, connection, (role, workflow, token, key, encoded, took))
+                    # Record and commit are one message, in the role that the effect found.
+                    await connections.ask(connection, sql.TRANSACTED, (role, workflow, token, key, encoded, span(took)), _COMMIT)
                 return value
             finally:
                 await undone(connection)
@@ -116,18 +118,8 @@ async def transact(connections: Connections, coding: Coding[str], holder: Pass, 
 
 async def _begin(connections: Connections, connection: Connection, params: tuple[object, ...]) -> tuple[str, ...]:
     """Begins the transaction and asks for the fence and for what is recorded, in one message."""
-    encoding, quote = connection.info.encoding, Escaping(connection.pgconn).escape_literal
-    statement = await connections.statement(sql.TRANSACT)
-    connection.pgconn.send_query(statement % tuple(quote(str(one).encode(encoding)) for one in params))
-    result = await connections.answer(connection, "transact")
+    result, encoding = await connections.ask(connection, sql.TRANSACT, params, ANSWER), connection.info.encoding
     return tuple((result.get_value(0, column) or b"").decode(encoding) for column in range(3))
-
-
-async def _commit(connections: Connections, connection: Connection, params: tuple[object, ...]) -> None:
-    """Records and commits in one message, in the role that the effect found."""
-    statement = await connections.statement(sql.TRANSACTED)
-    async with connections.answering(connection, _COMMIT, "the commit of an effect"):
-        await AsyncClientCursor(connection).execute(statement, params)
 
 
 async def _applied(effect: SqlEffect, cursor: AsyncCursor[TupleRow]) -> object:

@@ -20,7 +20,7 @@ BEGIN ISOLATION LEVEL READ COMMITTED;
 SELECT state, stored, current_setting('role') FROM {schema}workflow_transact_v1(%s, %s, %s)
 """
 TRANSACTED = """
-SELECT pg_catalog.set_config('role', %s, true);
+SET LOCAL role = %s;
 SELECT {schema}workflow_transacted_v1(%s, %s, %s, %s, %s);
 COMMIT
 """

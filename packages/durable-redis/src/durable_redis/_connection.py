@@ -22,6 +22,7 @@ Reply: TypeAlias = "bytes | int | Sequence[Reply] | None"
 _TIME_LIMIT = 5.0  # seconds that a server may be silent, where the client has no socket timeout
 _TOGETHER = 10  # calls are sent at once: the server works on them while this process makes the next ones
 _UNFINISHED = object()
+_pack = cast("Callable[[tuple[Argument, ...]], bytes]", hiredis.pack_command)  # pyright: ignore[reportUnknownMemberType]
 _error = cast("Callable[[str], Exception]", DefaultParser.parse_error)  # pyright: ignore[reportUnknownMemberType]
 
 
@@ -190,4 +191,4 @@ def settle(answer: asyncio.Future[Reply], reply: Reply | Exception) -> None:
 
 def packed(*command: Argument) -> bytes:
     """Returns a command as it is sent."""
-    return hiredis.pack_command(command)
+    return _pack(command)

@@ -1,0 +1,109 @@
+"""What is done with one connection of psycopg: to make it, to look at it, to hang up."""
+
+from __future__ import annotations
+
+import inspect
+import select
+import socket
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import partial
+from typing import TypeAlias, cast
+
+import psycopg
+from psycopg import AsyncConnection, AsyncCursor
+from psycopg.errors import (
+    PipelineAborted,
+)
+from psycopg.pq import TransactionStatus
+from psycopg.rows import TupleRow, tuple_row
+from psycopg_pool import AsyncConnectionPool
+
+from durable_postgres import sql
+from durable_postgres._libpq import Answers
+
+Connection: TypeAlias = AsyncConnection[TupleRow]
+Pool: TypeAlias = AsyncConnectionPool[Connection]
+Params: TypeAlias = Sequence[object] | Mapping[str, object]
+Rows: TypeAlias = list[tuple[object, ...]]
+
+
+async def connect_like(pool: Pool, seconds: float) -> Connection:
+    """Connects to where the pool does, with its options."""
+    connect = cast("Callable[..., Awaitable[Connection]]", pool.connection_class.connect)
+    options = cast("dict[str, object]", await _given(pool.kwargs) or {})  # as the pool takes them
+    ours = {"autocommit": True, "connect_timeout": max(round(seconds), 1), "client_encoding": "UTF8"}
+    return await connect(await _given(pool.conninfo) or "", **(options | ours))
+
+
+async def _given(setting: object) -> object:
+    """Returns a setting of the pool, which may be a function or an async one: a password may change."""
+    value = setting() if callable(setting) else setting
+    return await value if inspect.isawaitable(value) else value
+
+
+def answers_of(connection: Connection, seconds: float) -> Answers:
+    """Returns what reads answers without a cursor, and hangs up when one takes too long."""
+    return Answers(connection.pgconn, seconds, partial(hang_up, connection))
+
+
+def hang_up(connection: Connection) -> None:
+    """Cuts a connection, so that whoever waits for an answer on it gets an error."""
+    if not connection.closed:
+        wire = socket.socket(fileno=connection.fileno())
+        wire.shutdown(socket.SHUT_RDWR)
+        wire.detach()  # it is still the driver's to close
+
+
+async def in_read_committed(cursor: AsyncCursor[TupleRow], statement: bytes, params: Params) -> Rows:
+    """Runs a statement in a transaction at READ COMMITTED, in one round trip."""
+    connection = cursor.connection
+    refused: psycopg.Error | None = None
+    try:
+        async with connection.pipeline():
+            try:
+                await connection.execute(sql.READ_COMMITTED)
+                await cursor.execute(statement, params, binary=True)
+                await connection.execute(sql.COMMIT)
+            except psycopg.Error as error:
+                refused = error  # the driver would log a warning for those that did not run after it
+        if refused is not None:
+            raise refused
+        return await cursor.fetchall()  # only now: within the pipeline it would be a flight of its own
+    except psycopg.Error as error:
+        await undone(connection)
+        if refused is None and isinstance(error, PipelineAborted) and isinstance(error.__context__, psycopg.Error):
+            refused = error.__context__  # what came first says why
+        raise refused or error from None
+    except BaseException:
+        await undone(connection)
+        raise
+
+
+async def fetched(connection: Connection, statement: bytes, params: Params) -> Rows:
+    """Executes a statement and returns its rows, whatever cursors and rows the application's connections are set to."""
+    async with AsyncCursor(connection, row_factory=tuple_row) as cursor:
+        await cursor.execute(statement, params, binary=True)
+        return await cursor.fetchall()
+
+
+async def undone(connection: Connection) -> None:
+    """Leaves no transaction open, unless the connection is gone."""
+    if not connection.closed and not idle(connection):
+        try:
+            await connection.rollback()
+        except psycopg.Error:
+            await connection.close()
+
+
+def idle(connection: Connection) -> bool:
+    """Says whether a connection is open and outside a transaction."""
+    return connection.pgconn.transaction_status == TransactionStatus.IDLE  # it is unknown once the connection is closed
+
+
+def heard_from(connection: Connection) -> bool:
+    """Says whether there is something to read on a connection that nobody uses: mostly that the server has closed it."""
+    if connection.closed or not hasattr(select, "poll"):
+        return connection.closed
+    wire = select.poll()
+    wire.register(connection.fileno(), select.POLLIN)
+    return bool(wire.poll(0))
