@@ -10,7 +10,7 @@ import pytest
 
 import durable_core
 
-OUTER = ["worker", "_loop", "_turn", "_pass"]
+OUTER = ["worker", "_loop", "_turn", "_pass", "events"]
 
 
 def loaded(program: str) -> set[str]:
@@ -35,14 +35,14 @@ def test_the_contract_and_its_helpers_load_no_asyncio(module: str) -> None:
 
 
 def test_the_inner_ring_does_not_load_the_outer_one() -> None:
-    """`import durable_core` is what a body and a handler need, and no more."""
-    assert not {f"durable_core.{module}" for module in OUTER} & loaded("import durable_core")
+    """A body and a handler load what they need, and no more."""
+    assert not {f"durable_core.{module}" for module in OUTER} & loaded("from durable_core import Retry, Run, start")
 
 
 @pytest.mark.parametrize("module", ["importlib.metadata", "graphlib", "decimal", "urllib.parse", "sqlite3", "typing_extensions"])
 def test_the_inner_ring_loads_nothing_dear(module: str) -> None:
     """What only some programs need is imported when they ask for it."""
-    assert module not in loaded("import durable_core")
+    assert module not in loaded("from durable_core import Run, start")
 
 
 @pytest.mark.parametrize("module", ["durable_core", "durable_core.worker"])

@@ -3,10 +3,10 @@
 Everything else is imported by module: `durable_core.contract` and `.errors` (the whole of both), `.events`.
 """
 
+from importlib import import_module
 from typing import TYPE_CHECKING
 
 from durable_core._stream import tell
-from durable_core._thread import in_thread
 from durable_core.client import Store, answer, cancel, delete, joined, open, result, revive, send, start, status, told
 from durable_core.codec import JsonCodec
 from durable_core.contract import Catalog, Checkpointer, Client, Durable, Entry, Failed, Finished, Listed, Recorded, Scheduler
@@ -24,9 +24,10 @@ from durable_core.errors import (
     Suspended,
 )
 from durable_core.parsing import optional
-from durable_core.run import Again, Run
 
 if TYPE_CHECKING:
+    from durable_core._thread import in_thread
+    from durable_core.run import Again, Run
     from durable_core.worker import Retry, Worker, serve
 
 # What a workflow is written with, and what runs it
@@ -40,11 +41,11 @@ __all__ += ["OutcomeUnknown", "StepFailed", "Suspended"]
 # What a store is
 __all__ += ["Catalog", "Checkpointer", "Client", "Durable", "Scheduler", "Store"]
 
+_ENGINE = {"Again": "run", "Run": "run", "in_thread": "_thread", "Retry": "_backoff", "Worker": "worker", "serve": "worker"}
+
 
 def __getattr__(name: str) -> object:
-    """Loads the worker when it is asked for: a web handler that only starts workflows does without it."""
-    if name not in ("Retry", "Worker", "serve"):
+    """Loads the engine when it is asked for: a web handler that only starts workflows does without it."""
+    if name not in _ENGINE:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    from durable_core import worker
-
-    return getattr(worker, name)
+    return getattr(import_module(f"{__name__}.{_ENGINE[name]}"), name)

@@ -15,7 +15,7 @@ from durable_core._branches import is_library
 from durable_core._calls import Call, Calls, gate
 from durable_core._cancel import Cancellation
 from durable_core._records import Records, given_up, next_attempt, next_record
-from durable_core._step import EachOptions, Options, Step, check_options, failed, parser_of
+from durable_core._step import EachOptions, Options, Returns, Step, check_options, failed, parser_of
 from durable_core._stream import tell
 from durable_core.contract import Durable, E_contra, Recorded, T, Torn, Wait
 from durable_core.errors import Cancelled, DuplicateStep, EffectTorn, Misconfigured, NotParsed, StepFailed, Suspended
@@ -140,13 +140,7 @@ class RunSteps(Generic[E_contra]):
     ) -> T: ...
 
     def step(
-        self,
-        key: str,
-        effect: Effect[*Ts, object],
-        /,
-        *args: *Ts,
-        returns: Parser[object] | None = None,
-        **options: Unpack[Options],
+        self, key: str, effect: Effect[*Ts, object], /, *args: *Ts, returns: Returns = None, **options: Unpack[Options]
     ) -> Awaitable[object]:
         """Calls `effect(*args)` unless its result is recorded, and returns what the store holds.
 
@@ -189,14 +183,14 @@ class RunSteps(Generic[E_contra]):
         # A pass may replay many thousands of steps. So this does without `noted` and `_recorded`, which pass arguments on.
         return Unawaited(self.not_begun, key, self._step(key, effect, args, returns, options))
 
-    async def _step(self, key: str, effect: Effect[*Ts, T], args: tuple[*Ts], returns: Parser[A] | None, how: Options) -> object:
+    async def _step(self, key: str, effect: Effect[*Ts, T], args: tuple[*Ts], returns: Returns, options: Options) -> object:
         parse = parser_of(self._workflow, key, effect, returns)
         if self._take(key, effect, args):
             await self._do(key, key, self._told)
         try:
             if (stored := self._stored(key, key)) is not NOTHING:
                 return parsed(self._workflow, key, parse, stored)
-            recorded = await self._do(key, key, self._stepped, effect, args, how)
+            recorded = await self._do(key, key, self._stepped, effect, args, options)
             return parsed(self._workflow, key, parse, recorded.value, fresh=recorded.first)
         except NotParsed as refused:  # why not before the record: the effect has run, and would run again
             if (refused.workflow, refused.key) == (self._workflow, key):

@@ -9,7 +9,7 @@ import sys
 import types
 from collections.abc import Awaitable, Callable, Coroutine
 from datetime import timedelta
-from typing import TYPE_CHECKING, Generic, TypedDict, cast
+from typing import TYPE_CHECKING, Generic, TypeAlias, TypedDict, cast
 
 from durable_core._branches import scope
 from durable_core._calls import Call, Calls, until_done
@@ -24,6 +24,8 @@ from durable_core.parsing import Parser, check_parser, function_of, returned_by
 if TYPE_CHECKING:
     from durable_core._backoff import Retry
     from durable_core.limiting import Limiting
+
+Returns: TypeAlias = Parser[object] | None  # without one, the annotation of the effect says what it returns
 
 
 class Options(TypedDict, total=False):
@@ -202,7 +204,7 @@ def failed(workflow: str, key: str, stored: object) -> StepFailed:
             return StepFailed(workflow, key, "unknown", repr(stored))
 
 
-def parser_of(workflow: str, key: str, effect: object, returns: Parser[object] | None) -> Parser[object]:
+def parser_of(workflow: str, key: str, effect: object, returns: Returns) -> Parser[object]:
     """Returns what reads the result of a step. Raises: `Misconfigured` for a wrong effect or parser."""
     if type(effect) is not types.FunctionType or not effect.__code__.co_flags & inspect.CO_COROUTINE:
         _refuse_effect(key, effect)
