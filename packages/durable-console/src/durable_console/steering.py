@@ -14,6 +14,7 @@ from durable_core import cancel, keys
 from durable_core import delete as forget
 from durable_flow.fork import fork
 
+_TOGETHER = 100  # workflows are revived at once, so that the store needs few commits
 _REPORTED = 2.0  # seconds after which long work says how far it is
 _TEXT = click.option("--text", "is_text", is_flag=True, help="Take the value as text, and not as JSON.")
 _YES = click.option("--yes", is_flag=True, help="Do not ask.")
@@ -132,10 +133,14 @@ async def revive(store: look.Store, workflow: str | None, reason: str, text: str
         _ask(f"Run {words.count(len(chosen), 'workflow')} again?")
     done = 0
     try:
-        with click.progressbar(chosen, label="running again", file=sys.stderr) as bar:
-            for one in bar:
-                await store.scheduler.make_due(one, revive=True)
-                done += 1
+        with click.progressbar(length=len(chosen), label="running again", file=sys.stderr) as bar:
+            for first in range(0, len(chosen), _TOGETHER):
+                calls = [store.scheduler.make_due(one, revive=True) for one in chosen[first : first + _TOGETHER]]
+                ended = await asyncio.gather(*calls, return_exceptions=True)  # noqa: TID251 - so all that were done are counted
+                done += ended.count(None)
+                bar.update(len(ended))
+                if errors := [error for error in ended if error is not None]:
+                    raise errors[0]
     finally:  # also when it is interrupted: the same command then goes on with the rest
         click.echo(f"{words.count(done, 'workflow runs', 'workflows run')} again")
 

@@ -77,6 +77,7 @@ GROUPED = {
     RECORD: _for_each("given", "record", "text bigint text text interval", ", false"),
     CLAIM: _for_each("token, at AT TIME ZONE 'UTC'", "claim", "text interval interval text"),
     RENEW: _for_each("given", "renew", "text bigint interval interval"),
+    MAKE_DUE: _for_each("true", "make_due", "text text boolean interval", ", true"),
     FINISH: _for_each("stored, met", "finish", "text bigint text bigint text text"),
     END: _for_each("given", "end", "text bigint text bigint timestamptz interval bigint bigint text jsonb text text"),
 }
