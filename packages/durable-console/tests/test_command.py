@@ -46,6 +46,30 @@ def test_a_state_has_the_name_that_it_has_in_python(shop: str) -> None:
     assert re.search(r"^failed +invoice/3 ", durable(shop, "list", "--state", "failed").output, re.M)
 
 
+def test_a_workflow_of_another_queue_is_not_said_to_run_again(tmp_path: Path) -> None:
+    url = f"sqlite:///{tmp_path}/shop.db"
+
+    async def broken(_: Run) -> None:
+        raise durable_core.GiveUp("broken")
+
+    async def work(queue: str, count: int) -> None:
+        async with durable_core.open(url, queue=queue) as store:
+            for number in range(count):
+                await start(store, f"{queue}/{number}")
+            await Worker(store).settle(broken)
+
+    asyncio.run(work("gpu", 1))
+    asyncio.run(work("default", 101))
+    assert "in the queue gpu: broken" in durable(url, "list", "gpu").output
+    for command in ["revive", "gpu/0"], ["delete", "gpu/0", "--yes"], ["revive", "--reason", "broken", "--yes"]:
+        refused = durable(url, *command)
+        assert refused.exit_code == 1
+        assert "gpu/0 is in the queue gpu: start the command with --queue gpu" in refused.output
+    assert "101  due" in durable(url, "stats").output
+    assert "1 workflow runs again" in durable(url, "revive", "gpu/0", "--queue", "gpu").output
+    assert "102  due" in durable(url, "stats").output
+
+
 def test_what_failed_for_one_reason_runs_again(shop: str) -> None:
     refused = durable(shop, "revive", "--reason", "mailbox", "--since", "1h", answer="n\n")
     assert (refused.exit_code, "Run 3 workflows again?" in refused.output) == (1, True)

@@ -12,7 +12,7 @@ from urllib.parse import quote
 from starlette.datastructures import FormData
 
 from durable_console import look, words
-from durable_core import answer, cancel, delete
+from durable_core import answer, cancel, delete, status
 from durable_flow.fork import fork
 
 
@@ -51,13 +51,18 @@ class Acts:
             raise ValueError(f"{key!r} was answered before, with {words.shortened(words.as_text(recorded.value), 200)}")
         return page_of(workflow)
 
+    async def _own(self, form: FormData) -> str:
+        """Returns the workflow of a form, unless it belongs to another queue."""
+        look.check_queue(await status(self._store, workflow := _text(form, "workflow")))
+        return workflow
+
     async def _fork(self, form: FormData) -> str:
         new = _text(form, "new")
-        await fork(self._store, _text(form, "workflow"), new, before=_text(form, "step"))
+        await fork(self._store, await self._own(form), new, before=_text(form, "step"))
         return page_of(new)
 
     async def _revive(self, form: FormData) -> str:
-        workflow = _text(form, "workflow")
+        workflow = await self._own(form)
         await self._store.scheduler.make_due(workflow, revive=True)
         return page_of(workflow)
 
@@ -67,7 +72,9 @@ class Acts:
         groups = await look.broken(self._store, since, str(form.get("text", "")))
         chosen = [group for group in groups if (group.body, group.reason) == name]
         if chosen and name not in self.jobs:
-            ids = [one.workflow for one in chosen[0].workflows]
+            ids = [one.workflow for one in chosen[0].workflows if not one.other_queue]
+            if not ids:
+                look.check_queue(*chosen[0].workflows)
             job = self.jobs[name] = Job(chosen[0].reason, len(ids))
             task = asyncio.create_task(self._revive_all(job, name, ids))
             self._tasks.add(task)
@@ -89,7 +96,7 @@ class Acts:
         return page_of(workflow)
 
     async def _delete(self, form: FormData) -> str:
-        await delete(self._store, _text(form, "workflow"))
+        await delete(self._store, await self._own(form))
         return "list"
 
 

@@ -202,6 +202,14 @@ async def late(store: Store, *, limit: int) -> Sequence[Listed]:
     return await store.due(await store.scheduler.now() - LATE, limit=limit)
 
 
+def check_queue(*chosen: Listed | None) -> None:
+    """Refuses, with `ValueError`, workflows of another queue: their workers would hear nothing of what is done in this one."""
+    for one in chosen:
+        if one is not None and one.other_queue and one.state != "finished":
+            queue = words.spelled(one.other_queue)
+            raise ValueError(f"{words.spelled(one.workflow)} is in the queue {queue}: start the command with --queue {queue}")
+
+
 def awaited(one: Listed) -> Wait | None:
     """Returns the first thing that somebody else has to send, an answer or a message; otherwise the first child."""
     coming = [wait for wait in one.waiting if wait.kind != "time"]

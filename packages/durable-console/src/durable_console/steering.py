@@ -65,6 +65,7 @@ async def wake(store: look.Store, workflow: str) -> None:
 
     A sleep that is not over stays."""
     one = await known(store, workflow)
+    look.check_queue(one)
     if one.state in ("finished", "failed"):
         raise Trouble(f"{workflow} has {'finished' if one.state == 'finished' else 'failed: use revive'}")
     await store.scheduler.make_due(workflow)
@@ -98,6 +99,7 @@ async def delete(store: look.Store, workflow: str, yes: bool) -> None:
 
     It does not clean up after itself. This cannot be undone."""
     one = await known(store, workflow)
+    look.check_queue(one)
     if not yes:
         _ask(f"Forget {words.spelled(workflow)} and its {words.count(one.records, 'record')}?")
     click.echo(f"forgot {words.count(await forget(store, workflow), 'record')}")
@@ -117,16 +119,18 @@ async def revive(store: look.Store, workflow: str | None, reason: str, text: str
     stands: each goes on from where it stopped.
     """
     if workflow is not None:
-        if (await known(store, workflow)).state not in look.FAILING:
+        failures = [await known(store, workflow)]
+        look.check_queue(*failures)
+        if failures[0].state not in look.FAILING:
             raise Trouble(f"{workflow} has not failed")
-        chosen = [workflow]
     elif reason or text or prefix:
         since = await look.moment(store, text)
         failures = await look.failed(store, prefix=prefix, since=since, reason=reason, states=look.FAILING)
-        chosen = [one.workflow for one in failures]
     else:
         raise click.UsageError("name a workflow, or select with --reason, --since or --prefix")
+    chosen = [one.workflow for one in failures if not one.other_queue]
     if not chosen:
+        look.check_queue(*failures)
         click.echo("nothing failed like that")
         return
     if workflow is None and not yes:
@@ -143,6 +147,7 @@ async def revive(store: look.Store, workflow: str | None, reason: str, text: str
                     raise errors[0]
     finally:  # also when it is interrupted: the same command then goes on with the rest
         click.echo(f"{words.count(done, 'workflow runs', 'workflows run')} again")
+    look.check_queue(*failures)
 
 
 @click.command()
@@ -156,6 +161,7 @@ async def supply(store: look.Store, workflow: str, step: str, value: str, is_tex
 
     For OutcomeUnknown, once you have found out that the STEP was done. WORKFLOW then goes on from there."""
     one, records = await known(store, workflow), await store.checkpointer.load(workflow)
+    look.check_queue(one)
     if one.state != "failed" or keys.START + step not in records or step in records or keys.FAILED + step in records:
         raise Trouble(f"{workflow} has not failed because nobody knows how {step!r} ended")
     await store.checkpointer.supply(workflow, step, value if is_text else words.value_of(value))
@@ -172,6 +178,7 @@ async def fork_(store: look.Store, workflow: str, new: str, before: str) -> None
     """Run again from a step, under a new id.
 
     NEW begins with what WORKFLOW had recorded before the step. WORKFLOW stays as it is."""
+    look.check_queue(await known(store, workflow))
     await fork(store, workflow, new, before=before)
     click.echo(f"{words.spelled(new)} goes on from {words.spelled(before)}")
 

@@ -6,6 +6,7 @@ import shlex
 import shutil
 import sys
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from datetime import datetime, timedelta
 from types import MappingProxyType
 from typing import TYPE_CHECKING
@@ -58,6 +59,8 @@ def workflows(found: Sequence[Listed], results: Mapping[str, look.Result], now: 
 
 def doing(one: Listed, now: datetime, children: Mapping[str, str] = MappingProxyType({})) -> str:
     """Returns in a few words what a workflow does, waits for, or died of. `children` has the ids by the names of their calls."""
+    if one.other_queue and one.state != "finished":
+        return f"in the queue {one.other_queue}: {doing(replace(one, other_queue=''), now, children)}"
     due = "" if one.due is None else words.relative(one.due, now)
     match one.state:
         case "failed":

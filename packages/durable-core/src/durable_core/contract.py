@@ -188,7 +188,7 @@ class Listed(Value):
 
     `worker` holds it until `held_until`. `waiting` is what the last pass waited for. `reason` is the last failure and `failed_at`
     its time, while the workflow is tried again and when it has failed. `moved` is when its last pass began or, if that has
-    ended, when it ended.
+    ended, when it ended. `other_queue` is its queue, if that is not the one that this store was opened for.
     """
 
     workflow: str
@@ -204,6 +204,7 @@ class Listed(Value):
     waiting: tuple[Wait, ...] = ()
     worker: str = ""
     moved: datetime | None = None
+    other_queue: str = ""
 
 
 class Failure(Value):
@@ -767,6 +768,8 @@ class Catalog(Protocol):
         [CAT-LIST] It MUST read only, and show of each the first state that applies of: finished, failed, running, due,
             retrying (it waits to be tried again after a failure), sleeping, waiting. With a whole id as the prefix that workflow
             MUST come first.
+        [CAT-QUEUE] `other_queue` MUST name the queue of a workflow that has paused or failed in another one than the caller's:
+            only there it can be revived, made due or deleted. It is empty for one of the caller's own.
         """
         ...
 

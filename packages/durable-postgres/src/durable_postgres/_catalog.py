@@ -23,8 +23,8 @@ _LAST = "\U0010ffff" * (MAX_BYTES // 4)  # no id is beyond a prefix and this
 class PostgresCatalog:
     """A `Catalog` of all queues of a schema."""
 
-    def __init__(self, connections: Connections) -> None:
-        self._connections = connections
+    def __init__(self, connections: Connections, queue: str) -> None:
+        self._connections, self._queue = connections, queue
 
     async def workflows(
         self, /, *, prefix: str = "", state: State | None = None, after: str | None = None, limit: int = 100
@@ -32,7 +32,7 @@ class PostgresCatalog:
         """Returns a page of workflows in the order of their ids, by code point. [CAT-LIST]"""
         check_limit(limit)
         params = state, after or "", prefix, prefix + _LAST, limit
-        return [_listed(row) for row in await self._connections.call(sql.WORKFLOWS, params, answer=READING)]
+        return [_listed(row, self._queue) for row in await self._connections.call(sql.WORKFLOWS, params, answer=READING)]
 
     async def counts(self, /) -> Mapping[State, int]:
         """Returns how many workflows are in each state. [CAT-COUNTS]"""
@@ -43,13 +43,16 @@ class PostgresCatalog:
         """Returns the workflows whose last pass began or ended latest. [CAT-RECENT]"""
         check_limit(limit)
         at, workflow = (None, "") if before is None else (check_moment(before[0], "before"), before[1])
-        return [_listed(row) for row in await self._connections.call(sql.RECENT, (at, workflow, limit), answer=READING)]
+        return [
+            _listed(row, self._queue) for row in await self._connections.call(sql.RECENT, (at, workflow, limit), answer=READING)
+        ]
 
     async def due(self, before: datetime, /, *, limit: int = 100) -> Sequence[Listed]:
         """Returns the workflows that have been due since an instant or longer. [CAT-DUE]"""
         check_limit(limit)
         return [
-            _listed(row) for row in await self._connections.call(sql.DUE, (check_moment(before, "before"), limit), answer=READING)
+            _listed(row, self._queue)
+            for row in await self._connections.call(sql.DUE, (check_moment(before, "before"), limit), answer=READING)
         ]
 
     async def ended(self, since: datetime, /) -> Sequence[Minute]:
@@ -81,8 +84,8 @@ class PostgresCatalog:
             place = moment(rows[-1][0]), rows[-1][1]
 
 
-def _listed(row: tuple[object, ...]) -> Listed:
-    workflow, state, records, first, last, due, until, attempt, reason, failed_at, waiting, worker, moved = row
+def _listed(row: tuple[object, ...], own: str) -> Listed:
+    workflow, state, records, first, last, due, until, attempt, reason, failed_at, waiting, worker, moved, queue = row
     return Listed(
         workflow=text(workflow),
         state=cast("State", state),  # the view names no other
@@ -100,6 +103,7 @@ def _listed(row: tuple[object, ...]) -> Listed:
         ),
         worker=cast("str | None", worker) or "",
         moved=moment(moved),
+        other_queue="" if queue in (None, own) else text(queue),
     )
 
 

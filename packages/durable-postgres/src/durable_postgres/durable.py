@@ -68,7 +68,7 @@ class PostgresDurable(PostgresClient, PostgresCatalog, Opened):
                 "give both the same, or compose them with durable_split.SplitDurable"
             )
         PostgresClient.__init__(self, checkpointer, scheduler.queue)
-        PostgresCatalog.__init__(self, checkpointer.connections)
+        PostgresCatalog.__init__(self, checkpointer.connections, scheduler.queue)
         self._scheduler, self._create, self._coding = scheduler, create, checkpointer.coding
         self._asked: dict[str, float] = {}
         self._bell, self._wakeups = checkpointer.bell, checkpointer.wakeups

@@ -86,7 +86,8 @@ GROUPED = {
 
 _LISTED = """
 SELECT workflow, state, records, first AT TIME ZONE 'UTC', last AT TIME ZONE 'UTC', due AT TIME ZONE 'UTC',
-       held_until AT TIME ZONE 'UTC', attempt, reason, failed_at AT TIME ZONE 'UTC', waiting, worker, moved AT TIME ZONE 'UTC'
+       held_until AT TIME ZONE 'UTC', attempt, reason, failed_at AT TIME ZONE 'UTC', waiting, worker, moved AT TIME ZONE 'UTC',
+       queue
 """
 WORKFLOWS = _LISTED + "FROM {schema}workflow_page_v1(%s, %s, %s, %s, %s)"
 RECENT = _LISTED + "FROM {schema}workflow_recent_v1(coalesce(%s, 'infinity'::timestamptz), %s, %s)"

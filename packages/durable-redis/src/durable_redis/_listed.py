@@ -18,7 +18,7 @@ Kind: TypeAlias = Literal["value", "message", "time", "child"]
 
 def listed(now: datetime, one: Sequence[Reply]) -> Listed | None:
     """Returns a workflow, or `None` where there is nothing of it."""
-    workflow, records, finished, first, last, lapses, worker, left, raw, time, again, moved = one
+    workflow, records, finished, first, last, lapses, worker, left, raw, time, again, moved, queue = one
     held = moment(lapses) if lapses is not None and moment(lapses) > now else None
     if not records and held is None and raw is None and time is None:
         return None
@@ -46,6 +46,7 @@ def listed(now: datetime, one: Sequence[Reply]) -> Listed | None:
         waiting=waiting,
         worker="" if held is None else text(worker),
         moved=_moved(moved),
+        other_queue=text(queue) if raw is None and time is None else "",
     )
 
 

@@ -22,12 +22,12 @@ START: Place | None = (-(2**63), "")
 LATEST: Place = (2**63 - 1, "")
 
 
-def find(tx: Tx, workflow: str) -> Listed | None:
-    """Returns a workflow as operators see it, or `None` when there is none. [CAT-LIST]"""
+def find(tx: Tx, workflow: str, own: str | None = None) -> Listed | None:
+    """Returns a workflow as operators see it, or `None` when there is none. `own` is the caller's queue. [CAT-LIST]"""
     rows = tx.execute(sql.FIND, {"now": tx.now, "workflow": workflow}).fetchall()
     if not rows:
         return None
-    state, records, first, last, due, held_until, attempt, reason, failed, waiting, worker, moved = rows[0]
+    state, records, first, last, due, held_until, attempt, reason, failed, waiting, worker, moved, queue = rows[0]
     return Listed(
         workflow=workflow,
         state=state,
@@ -42,6 +42,7 @@ def find(tx: Tx, workflow: str) -> Listed | None:
         waiting=_waits(waiting),
         worker=worker or "",
         moved=moment_or_none(moved),
+        other_queue="" if own is None or queue in (None, own) else queue,
     )
 
 
@@ -60,7 +61,7 @@ def _one_moment(tx: Tx) -> Generator[None]:
         tx.execute(sql.COMMIT)
 
 
-def workflows(tx: Tx, prefix: str, state: State | None, after: str | None, limit: int) -> list[Listed]:
+def workflows(tx: Tx, own: str, prefix: str, state: State | None, after: str | None, limit: int) -> list[Listed]:
     """Returns a page as it is at one moment. [CAT-LIST]"""
     found: list[Listed] = []
     low = prefix if after is None or after < prefix else after + "\0"  # no id has a NUL, so this comes next
@@ -69,7 +70,7 @@ def workflows(tx: Tx, prefix: str, state: State | None, after: str | None, limit
     with _one_moment(tx):
         while len(found) < limit:
             ids: list[str] = [workflow for (workflow,) in tx.execute(statement, {**values, "low": low}).fetchall()]
-            listed = (find(tx, workflow) for workflow in ids)
+            listed = (find(tx, workflow, own) for workflow in ids)
             found += [one for one in listed if one is not None and state in (None, one.state)]
             if len(ids) < limit:
                 break
@@ -77,14 +78,14 @@ def workflows(tx: Tx, prefix: str, state: State | None, after: str | None, limit
     return found[:limit]
 
 
-def recent(tx: Tx, before: Place, limit: int) -> list[Listed]:
+def recent(tx: Tx, own: str, before: Place, limit: int) -> list[Listed]:
     """Returns the workflows whose last pass began or ended latest. [CAT-RECENT]"""
     found: list[Listed] = []
     with _one_moment(tx):
         while len(found) < limit:
             values = {"moved": before[0], "workflow": before[1], "limit": limit}
             rows: list[Place] = tx.execute(sql.RECENT, values).fetchall()
-            listed = (find(tx, workflow) for _, workflow in rows)
+            listed = (find(tx, workflow, own) for _, workflow in rows)
             found += [one for one in listed if one is not None]  # of an id without records only a claim may be left
             if len(rows) < limit:
                 break
@@ -92,7 +93,7 @@ def recent(tx: Tx, before: Place, limit: int) -> list[Listed]:
     return found[:limit]
 
 
-def due(tx: Tx, before: int, limit: int) -> list[Listed]:
+def due(tx: Tx, own: str, before: int, limit: int) -> list[Listed]:
     """Returns the workflows that have been due for longest. [CAT-DUE]"""
     found: list[Listed] = []
     passed_over, looked_at = 0, limit
@@ -100,7 +101,7 @@ def due(tx: Tx, before: int, limit: int) -> list[Listed]:
         while len(found) < limit == looked_at:  # among those that are due, some may be held
             values = {"before": min(before, tx.now), "limit": limit, "passed_over": passed_over}
             ids: list[str] = [workflow for (workflow,) in tx.execute(sql.DUE, values).fetchall()]
-            found += [one for workflow in ids if (one := find(tx, workflow)) is not None and one.state == "due"]
+            found += [one for workflow in ids if (one := find(tx, workflow, own)) is not None and one.state == "due"]
             looked_at = len(ids)
             passed_over += looked_at
     return found[:limit]

@@ -257,7 +257,7 @@ class SqliteDurable(ClientHalf, Opened):
         check_limit(limit)
         if state is not None and state not in _catalog.STATES:
             raise ValueError(f"state must be one of {', '.join(_catalog.STATES)}, and is {state!r}")
-        return await self._connection.read(_catalog.workflows, prefix, state, after, limit)
+        return await self._connection.read(_catalog.workflows, self._queue, prefix, state, after, limit)
 
     async def counts(self, /) -> Mapping[State, int]:
         """Returns how many workflows are in each state, in every queue. [CAT-COUNTS]"""
@@ -267,12 +267,12 @@ class SqliteDurable(ClientHalf, Opened):
         """Returns the workflows whose last pass began or ended latest, newest first. [CAT-RECENT]"""
         check_limit(limit)
         place = _catalog.LATEST if before is None else (micros_at(check_moment(before[0], "before")), before[1])
-        return await self._connection.read(_catalog.recent, place, limit)
+        return await self._connection.read(_catalog.recent, self._queue, place, limit)
 
     async def due(self, before: datetime, /, *, limit: int = 100) -> Sequence[Listed]:
         """Returns the workflows that have been due since an instant or longer, in every queue. [CAT-DUE]"""
         check_limit(limit)
-        return await self._connection.read(_catalog.due, micros_at(check_moment(before, "before")), limit)
+        return await self._connection.read(_catalog.due, self._queue, micros_at(check_moment(before, "before")), limit)
 
     async def ended(self, since: datetime, /) -> Sequence[Minute]:
         """Returns how many workflows ended, minute by minute. [CAT-ENDED]"""

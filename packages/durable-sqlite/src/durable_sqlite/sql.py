@@ -211,12 +211,12 @@ SNAPSHOT = "BEGIN" + _OURS  # of what several statements read
 
 # One workflow as operators see it; of wakeups in several queues the one with the first state that applies. [CAT-LIST]
 FIND = f"""
-SELECT state, records, first, last, due, held_until, attempt, reason, failed, waiting, worker, moved
+SELECT state, records, first, last, due, held_until, attempt, reason, failed, waiting, worker, moved, home
 FROM (
     SELECT first.at AS first, last.at AS last, ifnull(last.position + 1, 0) AS records,
            iif(queue.reason IS NULL, queue.due, NULL) AS due, queue.attempt, held.until AS held_until, held.worker,
            ifnull(queue.reason, claim.reason) AS reason, claim.failed, claim.waiting,
-           iif(claim.held, claim.began, claim.ended) AS moved,
+           iif(claim.held, claim.began, claim.ended) AS moved, ifnull(queue.queue, claim.queue) AS home,
            CASE WHEN outcome.key IS NOT NULL THEN 'finished'
                 WHEN queue.reason IS NOT NULL THEN 'failed'
                 WHEN held.until IS NOT NULL OR (queue.receipt IS NOT NULL AND queue.due > :now) THEN 'running'

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from datetime import datetime, timedelta
 from types import TracebackType
 from typing import Self
@@ -264,13 +265,20 @@ class MemoryDurable:
         if state is not None and state not in reference.STATES:
             raise ValueError(f"state must be one of {', '.join(reference.STATES)}, and is {state!r}")
         await entered(self._home)
-        return reference.workflows(self.memory.states(self._queue), self.memory.clock.now(), prefix, state, after, limit)
+        return self._with_queues(
+            reference.workflows(self.memory.states(self._queue), self.memory.clock.now(), prefix, state, after, limit)
+        )
 
     async def failure(self, workflow: str, /) -> Failure | None:
         """Returns the last failure of a workflow that is retrying or failed. [DUR-PAUSE-SAID] [DUR-FAIL-SAID]"""
         check_workflow(workflow)
         await entered(self._home)
         return reference.failure(self.memory.see(workflow, self._queue))
+
+    def _with_queues(self, page: Sequence[Listed]) -> list[Listed]:
+        """Names the queue of those that are in another one. The reference knows one queue only. [CAT-QUEUE]"""
+        queues = ((one, self.memory.queue_of(one.workflow, self._queue)) for one in page)
+        return [one if queue == self._queue else replace(one, other_queue=queue) for one, queue in queues]
 
     async def counts(self, /) -> Mapping[State, int]:
         """Returns how many workflows are in each state. [CAT-COUNTS]"""
@@ -282,14 +290,14 @@ class MemoryDurable:
         check_limit(limit)
         place = None if before is None else (check_moment(before[0], "before"), before[1])
         await entered(self._home)
-        return reference.recent(self.memory.states(self._queue), self.memory.clock.now(), place, limit)
+        return self._with_queues(reference.recent(self.memory.states(self._queue), self.memory.clock.now(), place, limit))
 
     async def due(self, before: datetime, /, *, limit: int = 100) -> Sequence[Listed]:
         """Returns the workflows that have been due since an instant or longer. [CAT-DUE]"""
         check_limit(limit)
         moment = check_moment(before, "before")
         await entered(self._home)
-        return reference.due(self.memory.states(self._queue), self.memory.clock.now(), moment, limit)
+        return self._with_queues(reference.due(self.memory.states(self._queue), self.memory.clock.now(), moment, limit))
 
     async def ended(self, since: datetime, /) -> Sequence[Minute]:
         """Returns how many workflows ended, minute by minute. [CAT-ENDED]"""

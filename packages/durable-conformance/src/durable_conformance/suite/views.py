@@ -24,6 +24,21 @@ async def everything(bench: Bench) -> list[Listed]:
     return found
 
 
+@shows("CAT-QUEUE", "queues", when=lists)
+async def one_of_another_queue_says_which(bench: Bench) -> None:
+    """Whether it has failed, is tried again or waits. One of the caller's own queue names none."""
+    name = f"{bench.at.queue}-other"
+    other, own = await bench.open(queue=name), await begun(bench)
+    await bench.durable.fail(own, "broken", None)
+    for workflow, again_in in ("failed", None), ("retrying", LONG), ("waiting", None):
+        await other.arrive(workflow, "input", 1)
+        (turn,) = await answers(other.begin(LONG, LONG), "begin in another queue")
+        await (other.pause(turn, None) if workflow == "waiting" else other.fail(turn, "broken", again_in))
+    promised = {own.holder.workflow: "", "failed": name, "retrying": name, "waiting": name}
+    found = sorted((one.workflow, one.other_queue) for one in await everything(bench))
+    same(found, sorted(promised.items()), "the other queue of each workflow")
+
+
 @shows("CAT-LIST", when=lists)
 async def one_that_failed_is_retrying(bench: Bench) -> None:
     """It waits to be tried again, after `fail` and after a `pause` with a reason, and is listed as such until it is due."""

@@ -536,6 +536,7 @@ mutant(
     workflows=showing(lambda one: replace(one, state="due") if one.state == "finished" and one.due else one),
 )
 mutant("CAT-LIST", "nobody is named as its worker", Durable, workflows=showing(lambda one: replace(one, worker="")))
+mutant("CAT-QUEUE", "all seem to be of this queue", Durable, workflows=showing(lambda one: replace(one, other_queue="")))
 mutant("CAT-LIST", "the prefix is a pattern", Durable, workflows=prefix_is_a_pattern)
 mutant("CAT-LIST", "a page begins with the last of the one before", Durable, workflows=page_repeats)
 mutant("CAT-LIST", "pages go by place, so that what is written meanwhile shifts them", Durable, workflows=pages_by_place)

@@ -176,7 +176,8 @@ WITH held AS NOT MATERIALIZED (
         SELECT FROM @schema@.workflow_queue o
         WHERE o.workflow = q.workflow AND o.queue <> q.queue AND (o.reason IS NULL, o.queue) < (q.reason IS NULL, q.queue))
 )
-SELECT w.workflow, w.state, w.queue, w.due, w.attempt,
+SELECT w.workflow, w.state,
+    coalesce(w.queue, (SELECT c.queue FROM @schema@.workflow_claim c WHERE c.workflow = w.workflow)) AS queue, w.due, w.attempt,
     (SELECT p.position FROM @schema@.workflow_checkpoint p WHERE p.workflow = w.workflow ORDER BY p.position DESC LIMIT 1) AS records,
     (SELECT p.at FROM @schema@.workflow_checkpoint p WHERE p.workflow = w.workflow AND p.position = 1) AS first,
     (SELECT p.at FROM @schema@.workflow_checkpoint p WHERE p.workflow = w.workflow ORDER BY p.position DESC LIMIT 1) AS last,
