@@ -1,4 +1,4 @@
-"""Every waiting time of a worker: how long until what failed is tried again."""
+"""How long a worker waits before it tries again. The short pauses between store calls inside a pass are in `_claim`."""
 
 import random
 from dataclasses import dataclass
@@ -9,15 +9,15 @@ from durable_core.keys import check_duration, check_limit
 _SECOND = timedelta(seconds=1)
 
 SOON = _SECOND
-"""When a workflow comes back that this worker lost, or cannot run at the moment."""
+"""How soon a workflow is due again after this worker lost it, or could not run it."""
 
 
 @dataclass(frozen=True, slots=True)
 class Retry:
     """When a failed attempt is tried again: after `first`, then after twice as long each time, up to `most`.
 
-    Chance takes up to half off each wait, so that what failed together does not come back together. Where the exception says how
-    many seconds to wait, in an attribute `retry_after`, nothing comes back sooner; `most` holds for that as well.
+    Each wait is shortened at random by up to half, so that what failed together is not tried again together. If the exception has
+    an attribute `retry_after`, the wait lasts at least that many seconds, but never longer than `most`.
 
     After `attempts` failures in a row a step has failed for good, and a worker gives the workflow up. The worker begins its count
     again after a pass that recorded anything new.
@@ -53,10 +53,10 @@ class Retry:
 
 
 def without_body(met_for: float) -> timedelta:
-    """Returns when a workflow comes back whose name this worker has no body for, and which it has met for so many seconds.
+    """Returns how long to postpone a workflow that has no body here. This worker first saw it `met_for` seconds ago.
 
-    It is soon at first, so that a worker that has the body, and asks as often as this one, gets it within some tries. It does not
-    depend on how many there are: a deploy that takes seconds delays none of a thousand for longer than that.
+    The delay is short at first, so that a worker that has the body gets the workflow within a few tries. It does not grow with
+    the number of workflows: a deploy that takes seconds delays each of them by seconds only.
     """
     return min(max(met_for, 0.25), 60.0) * random.uniform(0.5, 1) * _SECOND
 

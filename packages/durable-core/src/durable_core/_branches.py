@@ -15,10 +15,10 @@ scope: ContextVar[object] = ContextVar("durable_scope", default=None)
 """Where code runs: the mark of a pass in its body and in every task that was made there; something else inside a call."""
 
 _RUNNING = frozenset({"async_generator", "coroutine"})
-# What stands for one of these: in `async for` and `async with`, and for a call of the run.
+# Objects that wrap a coroutine or an async generator: in `async for` and `async with`, and for a call of the run.
 _WRAPPERS = frozenset({"async_generator_asend", "coroutine_wrapper", "Unawaited"})
 
-# What one branch does, and wakes another one by it: the classes of asyncio and anyio that have a method for waiting.
+# The classes of asyncio and anyio with which one branch waits for another.
 _BETWEEN_BRANCHES = frozenset({"TaskGroup", "Queue", "Lock", "Semaphore", "Event", "Condition"})
 
 
@@ -34,7 +34,7 @@ if sys.version_info >= (3, 12):
 
 else:
 
-    def _context(task: Task) -> Context:  # the task refers to it, and nothing else tells
+    def _context(task: Task) -> Context:  # Python 3.11 has no `get_context`
         return next(held for held in gc.get_referents(task) if type(held) is Context)
 
 
@@ -45,10 +45,10 @@ def awaited_by(task: Task) -> asyncio.Future[object] | None:
 
 
 def waits_outside(task: Task, branches: Collection[Task]) -> bool:
-    """Says whether a task waits for something that is neither a branch of the body nor what branches wake each other with.
+    """Says whether a task waits for something outside the body: not for a branch, nor for a lock or queue between branches.
 
-    Whoever wakes it is not to be found out in general. So this knows the usual ways to wait for a branch, and takes everything
-    else for something outside: then the pass waits longer than it had to, and cuts nothing off.
+    In general we cannot know what will wake a task. So this recognises the usual ways to wait for a branch, and treats all others
+    as outside. If that is wrong, the pass only waits longer than needed: no branch is stopped too early.
     """
     awaits, frames = awaited_by(task), list(_frames(task))
     if awaits is None or not frames:
@@ -86,7 +86,7 @@ def _is_global(frames: list[FrameType]) -> bool:
 
 
 def line_of(task: Task) -> str:
-    """Returns the line of the application's own code that a task stands in."""
+    """Returns the line of the application's own code at which a task waits."""
     own = [frame for frame in _frames(task) if not is_library(frame)]
     return f"{own[-1].f_code.co_qualname} ({own[-1].f_code.co_filename}:{own[-1].f_lineno})" if own else task.get_name()
 
@@ -110,7 +110,7 @@ def _is_timed(task: Task) -> bool:
         for held in gc.get_referents(running):  # a coroutine refers to the `async with` that it is in
             timeout = held.__self__ if isinstance(held, MethodType) else held
             if isinstance(timeout, asyncio.Timeout) and timeout.when() is not None and "[active]" in repr(timeout):
-                return True  # one that is over may still stand in a variable, and only its repr says so
+                return True  # a variable may still hold a timeout that has ended; only the repr shows its state
     # Before Python 3.12 `wait_for` has a timer of its own.
     return any(frame.f_code.co_qualname == "wait_for" and "timeout_handle" in frame.f_locals for frame in _frames(task))
 

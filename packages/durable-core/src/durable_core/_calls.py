@@ -1,4 +1,4 @@
-"""The calls of one pass, and when the pass ends: as soon as nothing of its body can move any more."""
+"""The calls of one pass, and when the pass ends: as soon as no branch of its body can make progress."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from durable_core.errors import Cancelled, Fenced, Interruption, Misconfigured, 
 # A future that wakes a future that wakes a task, as in `shield(gather(...))`, takes a turn of the event loop for each, and no
 # task moves meanwhile. After so many turns without a move there is no such chain: nobody nests them that deep.
 _QUIET_TURNS = 10
-_HANGING = 1.0  # seconds for which a body goes on that has nothing more to expect of the run
+_HANGING = 1.0  # seconds that branches get to end, once the body has returned or the pass is suspended or lost
 _UNWINDING = 0.01  # seconds that most bodies need to let a suspension through
 
 
@@ -61,8 +61,8 @@ class Calls:
     The branches of a body are its own task and all that were made in it. The body is *at rest* when no call is at work, and each
     branch has ended, waits in the run, or waits for another branch. What follows depends on how far the body is:
 
-    - under way: the pass is suspended, and every wait raises that;
-    - suspended, lost or cancelled, and still there: it hangs, and is cancelled (again);
+    - still running: the pass is suspended, and every wait raises `Suspended`;
+    - suspended, lost or cancelled, but not ended: it hangs, and is cancelled (again);
     - returned: the pass is over.
 
     Python tells nobody when a task comes to rest. So `_look` looks at the branches when no call is at work, and again as long as
@@ -83,9 +83,9 @@ class Calls:
         self.mark: object = object()
         self.suspended: tuple[Wait, ...] = ()
         self.lost: Fenced | None = None
-        self.cancelled: Cancelled | None = None  # what is to tell the body that the workflow was cancelled
+        self.cancelled: Cancelled | None = None  # the exception to raise in the body, if the workflow was cancelled
         self.is_told: bool = False
-        self.together: dict[str, asyncio.Semaphore] = {}  # steps of one `each`, which nobody else can end
+        self.together: dict[str, asyncio.Semaphore] = {}  # by step name; the steps of one `each` share a semaphore
 
     @property
     def effects(self) -> tuple[str, ...]:
@@ -134,7 +134,7 @@ class Calls:
         return call
 
     def end(self, call: Call, error: BaseException | None = None) -> None:
-        """Ends a call; an error that ends one after the body returned is the body's."""
+        """Ends a call. If it fails after the body has returned, that counts as a failure of the body."""
         del self._calls[call]
         self._at_work -= 1
         self._since = None
@@ -185,17 +185,17 @@ class Calls:
     # How a pass is broken off
 
     def drain(self) -> None:
-        """Has the next cancellation of the pass spare the `at_most_once` steps that are under way. [RUN-WORK-DRAIN]"""
+        """Makes the next cancellation of the pass spare the `at_most_once` steps that are under way. [RUN-WORK-DRAIN]"""
         self._is_draining = True
 
     def spares(self, call: Call) -> bool:
-        """Says whether the effect of a cancelled step goes on: cut off, it could not run again, and nobody would know its end."""
+        """Says whether a cancelled step's effect may finish: stopping an `at_most_once` effect leaves its outcome unknown."""
         return call.once and self.lost is None and (self._is_draining or not self._is_cancelled)
 
     def cancel(self) -> None:
         """Cancels the body, because somebody cancels the pass: from now on it begins nothing more. [RUN-CLOSED]
 
-        The `finally` of a body would else take back what the next pass does again.
+        Otherwise a `finally` in the body would undo work that the next pass does again.
         """
         self._is_draining = self._is_draining and not self._is_cancelled
         self._is_cancelled = True
@@ -208,7 +208,7 @@ class Calls:
         """Cancels the body, because another pass may have the workflow."""
         if self.lost is None:
             self.lost = Fenced(*lost.args)  # without a traceback, which holds the frames of the pass
-            if self.body is not asyncio.current_task():  # else this is on its way through the body
+            if self.body is not asyncio.current_task():  # otherwise `Fenced` is already being raised in the body
                 self._break_off()
 
     def _break_off(self) -> None:
@@ -225,7 +225,7 @@ class Calls:
     # How a pass ends
 
     def returned(self) -> None:
-        """Notes that the body returned: a call that fails from now on fails in its stead."""
+        """Notes that the body returned: from now on, the failure of a call counts as a failure of the body."""
         self._has_returned = True
         scope.set(None)  # so that nothing refers to the mark but other branches
 
@@ -259,18 +259,18 @@ class Calls:
             self._next_look = self._loop.call_later(_UNWINDING if self._is_ending() else 0, self._look)
 
     def _can_rest(self) -> bool:
-        """Says whether no call is at work, and something follows when the body is at rest."""
+        """Says whether `_look` has anything to do: no call is working, and the pass may have to suspend or end."""
         return not self._at_work and bool(self._calls or self._has_returned or self._is_ending() or self._is_cancelled)
 
     def _is_ending(self) -> bool:
-        """Says whether the body has nothing more to expect of the run, and should end."""
+        """Says whether the pass is suspended or lost, so that the body should end."""
         return bool(self.suspended) or self.lost is not None
 
     def _look(self, before: Mapping[Task, object] | None = None, turns: int = 0) -> None:
         """Looks whether the body is at rest, and again later if not. `before` is what its branches awaited ten turns ago."""
         self._next_look = None
         if not self._can_rest():
-            return  # the next wait, or end of a call, has it looked at again
+            return  # the check runs again when a call waits or ends
         if turns:
             self._next_look = self._loop.call_soon(self._look, before, turns - 1)
             return
@@ -301,9 +301,9 @@ class Calls:
             self._suspend(() if moving else branches)
 
     def _has_branches(self) -> bool:
-        """Says whether the body may have branches but those that wait in the run: then something else refers to its mark.
+        """Says whether the body may have branches besides those that wait in the run. If so, something else refers to its mark.
 
-        Why not simply go through all tasks: that is what follows otherwise, and a program may have thousands.
+        This is a cheap check before `branches_of`, which goes through all tasks: a program may have thousands.
         """
         is_answered = any(call.answer is not None and call.answer.done() for call in self._calls)
         return is_answered or sys.getrefcount(self.mark) > 2 + len(self._calls)  # this object's, and that of the call itself
@@ -348,7 +348,7 @@ def gate(call: Call) -> Wait:
 
 
 def _retrieved(task: Task) -> None:
-    """Takes note of what a task raised that nobody may await: the pass itself reports it."""
+    """Marks the task's exception as retrieved, so that asyncio does not log it: the pass reports it."""
     if not task.cancelled():
         task.exception()
 
@@ -374,14 +374,14 @@ class until_done:
             yield self
 
     def add_done_callback(self, wake: Callable[[until_done], object], *, context: Context) -> None:
-        # Calls `wake(self)` without a frame of Python's: the traceback of what a body raises would keep it, and it the body.
+        # Calls `wake(self)` without a Python frame: a traceback would keep that frame alive, and with it the body.
         self._call_when_done(functools.partial(next, map(wake, [self])), context=context)
 
     def result(self) -> None:
-        """Whoever waited goes on, whatever the task raised."""
+        """Never raises: the waiting task reads the result from the task itself."""
 
     def cancel(self, msg: object = None) -> bool:
-        """Returns that the wait goes on: then asyncio raises the cancellation afterwards."""
+        """Returns `False`, so the wait goes on, and asyncio raises the cancellation afterwards."""
         # Not at once: the task itself may be the one that cancels, and go on to its end in this turn.
         self.get_loop().call_soon(self._when_cancelled)
         return False

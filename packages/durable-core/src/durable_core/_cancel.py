@@ -11,13 +11,13 @@ from durable_core._records import Records
 from durable_core.contract import Durable, E_contra, Wait
 from durable_core.errors import Cancelled
 
-_RESULTS = ("", keys.CLOCK, keys.READ)  # before the name of a call, where its result stands
+_RESULTS = ("", keys.CLOCK, keys.READ)  # prefixes of the keys that may hold the result of a call
 
 
 def is_unknown(records: Records[E_contra], key: str) -> bool:
     """Says whether nobody knows how an `at_most_once` step ended.
 
-    The body is told that, and not that it was cancelled there: it would not take back what may have been done.
+    The body then gets `OutcomeUnknown`. With `Cancelled` it would assume that the step did not run, and not undo it.
     """
     return keys.START + key in records and key not in records and records.failure_of(key) is None
 
@@ -25,9 +25,9 @@ def is_unknown(records: Records[E_contra], key: str) -> bool:
 class Cancellation(Generic[E_contra]):
     """Holds the calls of a cancelled workflow until one of them can tell the body.
 
-    The first pass that knows of the cancellation begins nothing more. Once nothing of it moves, it records which of its calls is
-    to tell the body, and ends. Each later pass holds that call, and all that came after this record, until nothing else moves.
-    Why not tell the body in the first pass: its branches could then have come further than they do on a later one.
+    The first pass that knows of the cancellation begins nothing more. When all its branches wait, it records which call will
+    raise `Cancelled`, and ends. Each later pass blocks that call, and all calls that came after this record, until all branches
+    wait. Why not raise in the first pass: its branches may have got further than they will in a replay.
     """
 
     def __init__(self, calls: Calls, records: Records[E_contra]) -> None:
@@ -43,7 +43,7 @@ class Cancellation(Generic[E_contra]):
 
     @property
     def reason(self) -> str:
-        """What the one who cancelled the workflow said."""
+        """The reason that was given to `cancel`."""
         return str(self._records[keys.CANCEL])
 
     def holds(self, key: str) -> bool:
@@ -69,7 +69,7 @@ class Cancellation(Generic[E_contra]):
     async def choose(self, durable: Durable[E_contra] | None) -> None:
         """Records which call is to tell the body, now that the pass is suspended; the next pass begins at once.
 
-        Not before its children have ended, which are cancelled here: one may bring a result that the body has to take back.
+        First it cancels the children, and records no choice until they have ended: one may finish work that the body has to undo.
         """
         if keys.CANCELLED not in self._records and not (durable is not None and await self._cancel_children(durable)):
             now, name = self._records.claim.now(), self._calls.suspended[0].key
@@ -77,7 +77,7 @@ class Cancellation(Generic[E_contra]):
             self._calls.suspended = (Wait("time", keys.CANCEL, now),)
 
     async def _cancel_children(self, durable: Durable[E_contra]) -> bool:
-        """Says whether there are any that have not ended."""
+        """Cancels the children, and returns whether any of them has not ended yet."""
         records, children = self._records, self._records.children()
         for name, child in self.asked_for.items():  # a worker may have died before it recorded that it started one
             if name not in children and (await durable.checkpointer.load(child)).get(keys.PARENT) == records.caller(name):

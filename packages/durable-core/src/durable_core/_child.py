@@ -13,8 +13,8 @@ from durable_core.keys import BEGAN, CANCEL, ENDED, INBOX, INPUT, OUTCOME, PAREN
 async def start_child(durable: Durable[E_contra] | None, caller: list[object], child: str, value: object) -> object:
     """Starts a child, and returns how it ended, or `None` while it has not. Repeating this does no harm.
 
-    The child's first record says who waits for it, so that each of its passes knows. What is wrong with the call itself is
-    returned and not raised, to tell it from what is wrong with the store.
+    The child's first record says who waits for it, so that each of its passes knows. A mistake in the call is returned as
+    `Misconfigured`, not raised, so that it is not confused with an error of the store.
     """
     parent, key = caller[:2]
     if durable is None:
@@ -42,7 +42,7 @@ def parent_of(records: Mapping[str, object]) -> str | None:
 
 
 def last_began(records: Mapping[str, object]) -> object:
-    """Returns what a pass recorded before the body began, or told how it ended, when the body did nothing since."""
+    """Returns the last `began:` record, or `None` if there is none or a pass has recorded something else since."""
     own = (key for key in reversed(list(records)) if not key.startswith((INBOX, CANCEL, ENDED)))  # others write these
     return records[last] if (last := next(own, "")).startswith(BEGAN) else None
 
@@ -65,7 +65,7 @@ async def cancel_children(durable: Durable[E_contra], records: Records[E_contra]
 
 
 async def send_to_engine(durable: Durable[E_contra], workflow: str, key: str, value: object) -> bool:
-    """Records what only the engine reads, unless the workflow has ended; says whether there is one. [DUR-ARRIVE-ENGINE]"""
+    """Sends a record to a workflow's engine, unless it has finished. Returns whether the workflow exists. [DUR-ARRIVE-ENGINE]"""
     try:
         await durable.arrive(workflow, key, value, asked=True)
     except NotAsked as refused:
@@ -83,7 +83,7 @@ def as_record(ended: Finished[object] | Failed) -> object:
 
 
 def ending(value: object) -> Finished[object] | Failed:
-    """Returns what an outcome, as the store has it, says of the workflow's end. [RUN-CANCEL]"""
+    """Turns a stored outcome into `Finished`, or into `Failed` if the workflow was cancelled. [RUN-CANCEL]"""
     match value:
         case {"cancelled:": str(reason)}:
             return Failed(reason, cancelled=True)

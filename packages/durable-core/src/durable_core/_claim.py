@@ -44,7 +44,7 @@ class Claim:
 
     def since(self, began: float) -> timedelta:
         """Returns how long ago `began` was, a reading of `monotonic`."""
-        return timedelta(0, self.monotonic() - began)  # which are seconds; by its name Python takes longer
+        return timedelta(0, self.monotonic() - began)  # seconds; faster than with the keyword
 
     def now(self) -> datetime:
         """Returns the engine's clock, never ahead of the store's."""
@@ -55,11 +55,11 @@ class Claim:
         self._last = max(self._last, sent)
 
     def wrote(self, sent: float) -> None:
-        """Notes that the store accepted a write; it may have kept a sign of life younger than a third of the window."""
+        """Notes an accepted write. The store need not update a sign of life that is younger than a third of the window."""
         self.confirm(sent - self._window / 3)
 
     async def ready(self, checkpointer: Checkpointer, key: str, within: timedelta | None) -> None:
-        """Makes sure, until it returns, that the claim is held, and covers the effect that is about to run."""
+        """Extends the claim if needed: on return it is held, and lasts long enough for the effect that is about to run."""
         while self._is_short(within):
             async with self._asking:  # many branches at once need one answer
                 if self._is_short(within):
@@ -75,7 +75,7 @@ class Claim:
         """Asks the store until it answers, for as long as a claim lives without a sign of life. [RUN-STORE]
 
         Why not raise what the store raises: the body would take it for a failure of its step, and what the effect did should not
-        be done again. What the library itself refuses, or Python calls a bad argument, is refused every time.
+        be done again. Errors of this library, `ValueError` and `TypeError` are not retried: they would only come again.
         """
         pause, until = _FIRST_PAUSE, math.inf
         while True:

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 E = TypeVar("E")
 
-_MOST_PUT_OFF = 10_000  # workflows without a body are remembered
+_MOST_PUT_OFF = 10_000  # how many workflows without a body the worker remembers
 _MOVED_CLOCK = 0.02  # how often to look at a clock that a test moves
 
 
@@ -51,12 +51,12 @@ class Stage(IntEnum):
 
     WORKING = 0
     DRAINING = 1  # nothing more is taken, and passes may end
-    HANDING_BACK = 2  # passes end now, but for `at_most_once` steps
+    HANDING_BACK = 2  # passes end now, except for `at_most_once` steps
     LEAVING = 3  # everything ends now
 
 
 class Outage:
-    """Whether the store answers, by what was asked of it: `begin` or `renew`."""
+    """Tracks whether the store answers, separately for `begin` and `renew`."""
 
     def __init__(self, lease: timedelta, observer: Observer | None) -> None:
         self._retry, self._lease, self._observer = while_store_is_away(lease), lease.total_seconds(), observer
@@ -65,7 +65,7 @@ class Outage:
 
     @property
     def is_recent(self) -> bool:
-        """Whether the store was away so lately that workflows may have lapsed because of that."""
+        """Whether the store was unreachable so recently that workflows may have lapsed because of that."""
         return bool(self._failing) or time.monotonic() - self._ended < 2 * self._lease
 
     def lost(self, asked: str, error: Exception) -> float:
@@ -91,7 +91,7 @@ class Outage:
 
 
 class Loop(Generic[E]):
-    """Takes turns and has them advanced, never more than `limit`. [RUN-WORK] [RUN-WORK-DRAIN]
+    """Takes turns and runs them, at most `limit` at once. [RUN-WORK] [RUN-WORK-DRAIN]
 
     With `settling` it ends when nothing is due, and raises what the store raises. [RUN-SETTLE]
     """
@@ -144,12 +144,12 @@ class Loop(Generic[E]):
     # Ending
 
     def drain(self) -> None:
-        """Takes nothing more; from any thread."""
+        """Stops taking turns. Any thread may call this."""
         with suppress(RuntimeError):  # the event loop is closed, and `run` with it
             self._runs_in.call_soon_threadsafe(self.end, Stage.DRAINING)
 
     def end(self, stage: Stage | None = None) -> None:
-        """Goes on to a later stage of the end, without one to the next. The grace time begins with the first."""
+        """Moves to a later stage of the shutdown, by default the next one. The grace time starts when `WORKING` is left."""
         stage = Stage(min(self._stage + 1, Stage.LEAVING)) if stage is None else stage
         if stage <= self._stage:
             return
@@ -197,11 +197,11 @@ class Loop(Generic[E]):
                 await asyncio.sleep(outage.lost("begin", error))
                 continue
             outage.answered("begin")
-            if not self._turns:  # nobody else would find out
+            if not self._turns:  # without turns, no renewal would notice that the store is back
                 outage.answered("renew")
             for turn in taken:
                 self._start(ActiveTurn(self, turn, sent))
-            # Only with room left: the work comes first, and by now a store that can prove a death gave those workflows.
+            # Only with room left: work comes first. By then a store that detects dead processes has given out their workflows.
             if is_first and len(taken) < room:
                 is_first = False
                 await look_around(worker.durable, self._body_of, {turn.turn.delivery.workflow for turn in self._turns})

@@ -23,7 +23,7 @@ BUDGET = timedelta(minutes=15)
 
 
 class ActivePass(Generic[E_contra]):
-    """A pass under way: its calls, its records, and the run of its body. The worker's turn is made of it."""
+    """A pass under way: its calls, its records, and the run of its body. `ActiveTurn` runs it for a worker."""
 
     def __init__(self, records: Records[E_contra], durable: Durable[E_contra] | None = None) -> None:
         claim = records.claim
@@ -49,9 +49,9 @@ class ActivePass(Generic[E_contra]):
             came along. On a workflow with an outcome it returns that without calling the body.
         [RUN-SUSPEND-BASE] `Fenced` and `Suspended` are `BaseException`s: `except Exception` does not absorb them. Those of
             another workflow, which an effect or a body may meet, are an ordinary failure.
-        [RUN-SUSPEND-NOTED] From the moment the pass suspends its waits stand, whatever the body does with what they raise:
-            `gather`, `wait` and `except BaseException` may hide it. A result that the body returns then is none, and the next
-            pass calls it again. One that returns after the workflow was lost is `Fenced`.
+        [RUN-SUSPEND-NOTED] From the moment the pass suspends its waits are final, whatever the body does with what they raise:
+            `gather`, `wait` and `except BaseException` may hide it. If the body then returns, its result is ignored, and the next
+            pass calls it again. If it returns after the workflow was lost, `Fenced` is raised.
 
         Raises: `Fenced`, `NotEncodable` for the body's value, and whatever the body raises.
         """
@@ -74,7 +74,7 @@ class ActivePass(Generic[E_contra]):
         finally:
             if not task.cancelled():
                 task.exception()  # whoever cancelled the pass is told of the cancellation, and the loop need not complain
-            del task  # what a body raised holds this frame, which would hold it
+            del task  # avoids a reference cycle: task, exception, this frame
 
     async def _called(self, body: Callable[[Run[E_contra]], Awaitable[T]]) -> T:
         scope.set(self.calls.mark)
@@ -117,7 +117,7 @@ class ActivePass(Generic[E_contra]):
                     f"the body of workflow {self._workflow!r} returned a dict with the key 'cancelled:', which the library keeps "
                     "for cancelled workflows"
                 )
-            return Finished(cast(T, stored))  # who reads it from the store names a parser
+            return Finished(cast(T, stored))  # only the plain form of a `T`: the reader of the result parses it
         finally:
             del task, error
 
@@ -133,7 +133,7 @@ class ActivePass(Generic[E_contra]):
         if error is not None and is_group(error):
             error = error.split(Suspended)[1]
             if error is not None and error.split(Cancelled)[1] is None:
-                return next(leaves(error))  # out of a task group it comes in a group
+                return next(leaves(error))  # a `TaskGroup` has wrapped `Cancelled` in an exception group
         return None if isinstance(error, Suspended) else error
 
 

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 MAX_DEPTH = 200
 MAX_DIGITS = 4_300  # what Python reads back, unless it is told otherwise
-_HALF_CHARACTER = re.compile("[\ud800-\udfff]")  # which no encoding has
+_HALF_CHARACTER = re.compile("[\ud800-\udfff]")  # lone surrogates, which UTF-8 cannot encode
 _FIRST_TOO_LONG = 10**MAX_DIGITS
 
 
@@ -109,7 +109,7 @@ def is_stored_as_text(kind: type[object]) -> bool:
 
 
 def is_named_tuple(kind: type[object]) -> bool:
-    """Says whether it is a named tuple, which stands as a list in the store."""
+    """Says whether it is a named tuple, which is stored as a list."""
     return kind.__bases__ == (tuple,) and isinstance(getattr(kind, "_fields", None), tuple)
 
 

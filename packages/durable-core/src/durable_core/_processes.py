@@ -1,6 +1,6 @@
-"""What a worker looks at when it begins: what killed processes of this machine still hold, and what no worker had a body for.
+"""What a worker does at its start: it logs what dead processes still hold, and wakes workflows that had no body so far.
 
-Unless the log says the one, and somebody wakes the other, a program that was restarted seems to hang.
+Without this, a restarted program would seem to hang.
 """
 
 import asyncio
@@ -14,7 +14,7 @@ from durable_core.events import log
 
 NO_FUNCTION = "no function called"  # begins the reason why a workflow is put off
 _MOST_WOKEN = 1000
-_PATIENCE = 1.0  # seconds for the look, which is a courtesy
+_PATIENCE = 1.0  # seconds that `look_around` may take; the worker can do without it
 _looked: set[int] = set()
 
 
@@ -29,7 +29,7 @@ def name_of_process() -> str:
 
 
 async def look_around(store: Durable[E], body_of: Callable[[str], object], own: Collection[str]) -> None:
-    """Wakes what others have put off for want of a body that this worker has, and says what is held. [RUN-WORK-UNKNOWN]
+    """Wakes postponed workflows whose body this worker has, and logs what dead processes hold. [RUN-WORK-UNKNOWN]
 
     `own` are the workflows that this worker has.
     """

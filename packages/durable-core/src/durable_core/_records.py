@@ -54,9 +54,9 @@ class Records(Generic[E_contra]):
 
     @property
     def life(self) -> object:
-        """What tells this life of the workflow from the others, or `None` in the first one. [DUR-RESTART]
+        """The id of the workflow's current life, or `None` in the first one. Each `Again` begins a new life. [DUR-RESTART]
 
-        A pass that was superseded may see records of the next life since. It is not in that one.
+        Only the loaded records count: a superseded pass may later see records of the next life, to which it does not belong.
         """
         return self.loaded.get(LIFE)
 
@@ -77,8 +77,8 @@ class Records(Generic[E_contra]):
     def end_of_child(self, name: str) -> str | None:
         """Returns the key of the record that says how the child of a call ended, or `None` when the call has started none.
 
-        It holds the child's id and not the name of the call: it may begin again and use the name for another child, and
-        then hear once more how the old one ended.
+        The key contains the child's id, not the name of the call. After `Again` the workflow may use that name for another child,
+        and the end of the old child may still be reported once more.
         """
         return f"{ENDED}{self[CHILD + name]}" if CHILD + name in self else None
 
@@ -100,7 +100,7 @@ class Records(Generic[E_contra]):
         return recorded
 
     async def record_attempt(self, key: str, retry: Retry, error: Exception, message: str, took: timedelta) -> Recorded:
-        """Records that an attempt of a step failed, and when the next one is due: so chance decides that once."""
+        """Records that an attempt of a step failed, and when the next one is due, so the random delay is drawn only once."""
         last = last_attempt(self, key)[1]
         attempt = 1 if last is None else 1 + int(str(last["attempt"]))
         again_in = retry.again_in(attempt, error)

@@ -124,10 +124,10 @@ def _is_ours(frame: FrameType) -> bool:
 
 
 def is_final(error: BaseException, give_up_on: tuple[type[BaseException], ...]) -> bool:
-    """Says whether to try again is of no use; of a group all leaves have to say so. [RUN-WORK-RETRY]"""
+    """Says whether a retry is useless. For a group, that must be true of every exception in it. [RUN-WORK-RETRY]"""
     if is_group(error):
         return all(is_final(inner, give_up_on) for inner in error.exceptions)
-    if isinstance(error, NotParsed):  # what this pass did not write, another version of the code may read
+    if isinstance(error, NotParsed):  # another version of the code may be able to read an older record
         return error.fresh or isinstance(error, give_up_on)
     return isinstance(error, (*SAME_EVERY_PASS, *give_up_on)) or _is_misuse(error)
 
@@ -157,8 +157,8 @@ def log_failure(
 ) -> None:
     """Logs in one line that an attempt of a workflow failed, or that of a step with `retry`, which `step` names.
 
-    Only the first failure of its kind from a line of code has its traceback, once a process: a service that is away would
-    otherwise fill the log with the same thousand tracebacks.
+    A process logs the traceback only once for each type of exception and line of code. Otherwise a service that is down would
+    fill the log with a thousand equal tracebacks.
     """
     leaf = None if error is None else next(leaves(error))
     what, after = f"{step} failed", "not tried again"

@@ -37,7 +37,7 @@ _SAVED = (
 
 
 class Unawaited(Coroutine[object, object, object]):
-    """A call of the run that is to be awaited. It is a coroutine, but refuses to be taken for what it would give. [RUN-AWAIT]
+    """A call of the run that is to be awaited. It is a coroutine that raises when it is used as a bool or a str. [RUN-AWAIT]
 
     Why: `if run.awaiting("approved", bool):` without an `await` would always be true, and the body would go on to the payment.
     """
@@ -55,7 +55,7 @@ class Unawaited(Coroutine[object, object, object]):
         """As a coroutine; a task of its own calls this."""
         return self.coroutine.send(value)
 
-    # Nobody gives the type alone any more.
+    # The old form, `throw(type, value, traceback)`, is not supported.
     def throw(self, error: BaseException, /) -> object:  # type: ignore[override] # pyright: ignore[reportIncompatibleMethodOverride]
         """As a coroutine."""
         return self.coroutine.throw(error)
@@ -65,7 +65,7 @@ class Unawaited(Coroutine[object, object, object]):
         self.coroutine.close()
 
     def __getattr__(self, name: str) -> object:
-        """As the coroutine, for whoever shows which one a task runs."""
+        """Forwards to the coroutine, for tools that show what a task runs."""
         return getattr(self.coroutine, name)
 
     def __bool__(self) -> bool:
@@ -86,13 +86,13 @@ class Unawaited(Coroutine[object, object, object]):
 
 
 def noted(method: Method) -> Method:
-    """Has the pass fail when its body calls this method and forgets to await it: nothing would happen. [RUN-AWAIT]"""
+    """Makes the pass fail when its body calls this method and forgets to await it: nothing would happen. [RUN-AWAIT]"""
 
     @wraps(method)
     def called(run: RunSteps[E_contra], *args: object, **options: object) -> object:
         return Unawaited(run.not_begun, args[0] if args else options.get("key"), method(run, *args, **options))
 
-    return cast("Method", called)  # it takes and gives the same
+    return cast("Method", called)  # it has the same signature
 
 
 class RunSteps(Generic[E_contra]):
@@ -107,8 +107,8 @@ class RunSteps(Generic[E_contra]):
         self.not_begun: dict[str, Unawaited] = {}  # calls that were made, and not awaited yet
         self._entrances: dict[Limiting, Entrance] = {}
         self._cancellation = Cancellation(calls, records) if keys.CANCEL in records else None
-        self._given_up: set[str] = set()  # steps that failed for good, while the body asks for nothing more
-        self.empty_looks: dict[str, None] = {}  # what `receive` and `pending` are to record of an inbox with nothing new
+        self._given_up: set[str] = set()  # steps that failed for good since the body's last call
+        self.empty_looks: dict[str, None] = {}  # keys of inbox reads that found nothing, and are not recorded yet
         self.seen: str | None = None  # the last message that was read, or empty; `None` when the body does not read its inbox
 
     def __repr__(self) -> str:
@@ -122,7 +122,7 @@ class RunSteps(Generic[E_contra]):
     def idempotency_key(self, key: str) -> str:
         """Returns 64 characters that are the same on every pass, token and worker: for effects that leave the store.
 
-        They depend on the workflow's id and the key, and after `Again` on the turn: each one has its own. An id that was deleted
+        They depend on the workflow's id and the key, and they change each time the body returns `Again`. An id that was deleted
         and is started again has the same ones as before.
         """
         import hashlib  # costs more than the rest of this module, and few bodies need it
@@ -153,15 +153,15 @@ class RunSteps(Generic[E_contra]):
             again when the call was cancelled, as by a timeout of the body, or raised and recorded nothing. After that the body
             may also repeat the calls that it made before, as a loop around a `TaskGroup` does: the same function with equal
             arguments gives what is recorded.
-        [RUN-STEP-KEPT] Once the effect has returned, its record is written, though the step is cancelled meanwhile, any number of
-            times, and though the store refuses the write: it is repeated for a whole window, unless the refusal is one of this
-            library, which would come again.
+        [RUN-STEP-KEPT] Once the effect has returned, its record is written, even if the step is cancelled meanwhile, any number
+            of times. If the store refuses the write, it is repeated for a whole liveness window. An error of this library is the
+            exception: it would only come again.
         [RUN-STEP-FAILURES] An exception of the types in `failures` is recorded, its type name and message, and `StepFailed` is
             raised on this pass and on every later one. Any other records nothing and propagates as it is.
         [RUN-STEP-RETRY] With `retry`, an exception that is neither in `failures` nor a `DurableError` is recorded as a failed
             attempt, and the effect runs again when the next one is due. The pass sleeps meanwhile, unless another branch is at
             work. A crash inside the effect does not count. After the last attempt `StepFailed` is raised on this pass and on
-            every later one. When the workflow fails of that, and the body did nothing else in between, somebody who revives it
+            every later one. If that makes the workflow fail, and the body did nothing else in between, reviving the workflow
             gives the step all its attempts again.
         [RUN-STEP-MAYBE] `at_most_once` records that the effect is about to run. A pass that finds this without value or failure
             raises `OutcomeUnknown`; so does an exception outside `failures`, on the same pass. From that record on a failing
@@ -173,7 +173,7 @@ class RunSteps(Generic[E_contra]):
             given.
         [RUN-STEP-FRESH] A pass whose last confirmed sign of life is older than its window renews before it starts an effect.
         [RUN-STEP-EXIT] `SystemExit` and `GeneratorExit` out of the effect are a failure of the step; `KeyboardInterrupt` passes.
-            In a task that the effect made `SystemExit` ends the process, as asyncio has it: the workflow is then one that kills
+            In a task that the effect made, asyncio lets `SystemExit` end the process. The workflow then counts as one that kills
             its process, see RUN-WORK-SUSPECT.
         [RUN-PARSE] The record is written before the parser is asked; its refusal names workflow, key and what was stored.
 
@@ -192,7 +192,7 @@ class RunSteps(Generic[E_contra]):
                 return parsed(self._workflow, key, parse, stored)
             recorded = await self._do(key, key, self._stepped, effect, args, options)
             return parsed(self._workflow, key, parse, recorded.value, fresh=recorded.first)
-        except NotParsed as refused:  # why not before the record: the effect has run, and would run again
+        except NotParsed as refused:  # parsing comes after recording: without a record the effect would run again
             if (refused.workflow, refused.key) == (self._workflow, key):
                 refused.advice = _SAVED
             raise
@@ -229,9 +229,10 @@ class RunSteps(Generic[E_contra]):
         At most `at_once` effects run at the same time. The other options are those of `step`, and hold for each of them.
 
         [RUN-EACH] The steps are called `page 0`, `page 1` and so on, after the key `page`: so the items have to be the same on
-            every pass, and a set is refused. One that fails ends no other one: its failure is raised when all have ended, and
-            with several that of the first item. Who waits to be tried again takes none of the places.
-        [RUN-EACH-FAILURES] With `return_failures` a `StepFailed` is not raised: it stands in the list.
+            every pass, and a set is refused. A step that fails does not stop the others: its failure is raised when all have
+            ended. If several fail, that of the first item is raised. A step that waits for its next attempt does not count
+            towards `at_once`.
+        [RUN-EACH-FAILURES] With `return_failures` a `StepFailed` is not raised: it is returned in the list.
 
         Raises: as `step`.
         """
@@ -254,11 +255,11 @@ class RunSteps(Generic[E_contra]):
             self._given_up.update(one.key for one in errors if isinstance(one, StepFailed))
             raise error
         finally:
-            del ended, errors, error  # they hold this frame
+            del ended, errors, error  # avoids a reference cycle through their tracebacks
 
     @noted
     async def tell(self, key: str, value: object) -> None:
-        """Tells whoever watches the workflow something, once. In an effect use `durable_core.tell`. [RUN-TELL]"""
+        """Publishes a value, once, to whoever watches the workflow. In an effect use `durable_core.tell`. [RUN-TELL]"""
         await self.step(key, _tell, value)
 
     @noted
@@ -298,7 +299,7 @@ class RunSteps(Generic[E_contra]):
     def _take(self, key: str, what: object = None, given: object = None, *, allow_input: bool = False) -> bool:
         """Takes a name. Returns whether the workflow was cancelled and the call has to wait in `_told` first. [RUN-CANCEL]
 
-        `what` and `given` tell a repeated call from another one: of a step they are its effect and its arguments.
+        `what` and `given` show whether a call repeats an earlier one. For a step they are its effect and its arguments.
         """
         self._calls.reached()
         self._given_up.clear()
@@ -338,7 +339,7 @@ class RunSteps(Generic[E_contra]):
         return value
 
     async def _begin(self, call: Call) -> None:
-        """Returns when the call may write, or does anything else that lasts; raises when the pass is about to end."""
+        """Waits until the call may write, or make any other lasting change. Raises if the pass is about to end."""
         self._calls.refuse()
         if (wait := await self._cancelled(call)) is not None:
             await self._calls.hold(call, wait)
@@ -429,11 +430,11 @@ class RunSteps(Generic[E_contra]):
     # What a pass records at its end
 
     async def allow_attempts(self) -> None:
-        """Gives the steps, and children, that made the workflow fail all their attempts again, for whoever revives it.
+        """Resets the attempts of the steps and children that made the workflow fail, in case it is revived.
 
         [RUN-STEP-RETRY] [RUN-CHILD]
 
-        Not when the body has done something since: it may have taken back what the step relies on.
+        They are not reset if the body has done something since: it may have undone what the step relies on.
         """
         for key in sorted(self._given_up):
             if given_up(self._records, key) or keys.CHILD + key in self._records:
@@ -446,7 +447,7 @@ class RunSteps(Generic[E_contra]):
             await self._records.claim.insist(keys.CANCELLED, partial(self._cancellation.choose, self._durable))
 
     async def record_looks(self) -> None:
-        """Records that a look at the inbox found nothing, now that something follows from it. [RUN-RECEIVE-NONE]"""
+        """Records the inbox reads that found nothing, before the body acts on that result. [RUN-RECEIVE-NONE]"""
         for record in list(self.empty_looks):
             await self._records.record(record, None)
             self.empty_looks.pop(record, None)
@@ -464,7 +465,7 @@ async def _tell(value: object) -> None:
 
 
 def _place_in_line(error: BaseException) -> int:
-    """Returns which error of several `each` raises: a lost claim before what another pass may mend, and a final failure last.
+    """Ranks the errors in `each`, which raises the lowest: a lost claim, an ordinary error, a suspension, `StepFailed`.
 
     Why not the first: a body may go on after a `StepFailed`, and must not while a sibling has yet to be tried again.
     """

@@ -13,7 +13,7 @@ from durable_core.events import log
 
 @contextmanager
 def quiet_interrupt() -> Generator[None]:
-    """Has Ctrl+C end the program without a traceback: that is how one stops it, and no error.
+    """Makes Ctrl+C end the program without a traceback: it is the normal way to stop, not an error.
 
     `asyncio.run` answers Ctrl+C by cancelling the block, and would raise `KeyboardInterrupt` afterwards.
     """
@@ -36,7 +36,7 @@ def quiet_interrupt() -> Generator[None]:
 
 @contextmanager
 def signals_call(call: Callable[[], object], signals: Sequence[Signals]) -> Generator[None]:
-    """Has `call` called in the running loop for each signal that comes.
+    """Calls `call` in the running loop for each signal that comes.
 
     It needs nothing of the loop, so that it works on loops without signal handlers; handlers of the loop's own are called too.
     Outside the main thread Python allows no handlers: that is logged, and nothing else. [RUN-WORK-DRAIN]

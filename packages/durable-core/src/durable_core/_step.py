@@ -1,4 +1,4 @@
-"""One effect, and the record of what it gave."""
+"""One attempt of a step: `Step._run` checks the claim, runs the effect, and records its result."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ class EachOptions(Options, total=False):
 
 
 def check_options(key: str, options: Options) -> None:
-    """Refuses options that there are not, that exclude each other or are of another type, and durations that cannot be."""
+    """Refuses unknown options, options that exclude each other, wrong types and invalid durations."""
     if unknown := options.keys() - Options.__annotations__.keys():
         name = sorted(unknown)[0]
         raise TypeError(
@@ -61,7 +61,7 @@ def check_options(key: str, options: Options) -> None:
             f"`run.step({key!r}, functools.partial(function, {name}=...))`"
         )
     retry, limit = options.get("retry"), options.get("limit")
-    if retry is not None and not hasattr(retry, "again_in"):  # the class is imported only by who uses it, and so below
+    if retry is not None and not hasattr(retry, "again_in"):  # no `isinstance`, here and below: it would need an import
         raise Misconfigured(f"step {key!r} was given retry={shortened(retry)}: write retry=Retry(attempts=5)")
     if limit is not None and not hasattr(limit, "entrance"):
         raise Misconfigured(f'step {key!r} has limit={shortened(limit)}: write limit=durable_flow.limit.Limit("name", at_once=5)')
@@ -98,14 +98,14 @@ class Step(Generic[E_contra]):
                 await until_done(task, functools.partial(self._cancel, task))
             except asyncio.CancelledError:
                 if task.cancelled() or not isinstance(task.exception(), Interruption):
-                    raise  # else the claim was lost, which says more
+                    raise  # otherwise the claim was lost, and that error is more important
             return task.result()
         finally:
             self._task = None
-            del task  # what it raised holds this frame, which would hold it
+            del task  # avoids a reference cycle: task, exception, this frame
 
     def _cancel(self, task: asyncio.Task[Recorded]) -> None:
-        """The step is cancelled, and so is its effect, but not the record of what the effect gave."""
+        """Cancels the effect, unless `Calls.spares` it. The write of its result is never cancelled."""
         self._is_cancelled = True
         if self._calls.spares(self._call):
             self._call.spared = task.cancel
@@ -137,7 +137,7 @@ class Step(Generic[E_contra]):
             self._task.cancel()
 
     async def _begin(self) -> None:
-        """Makes sure that the effect may run now: there is no turn of the event loop between the last look and the effect."""
+        """Checks that the effect may run now. No other task runs between the last check and the effect."""
         records, within = self._records, self._options.get("within")
         self._calls.refuse()
         if START + self._key in records:
@@ -154,7 +154,7 @@ class Step(Generic[E_contra]):
         self._call.effect = True
 
     async def _fail(self, raised: BaseException, began: float) -> Recorded:
-        """Records that the effect failed, and raises what the step raises. An attempt before another one gives its record."""
+        """Records that the effect failed, and raises what the step raises. If another attempt follows, returns the record."""
         error, key, records, retry = self._failure(raised), self._key, self._records, self._options.get("retry")
         try:
             if isinstance(error, self._options.get("failures", ())):
@@ -172,7 +172,7 @@ class Step(Generic[E_contra]):
                 raise failed(self._workflow, key, recorded.value) from error
             return recorded
         finally:
-            del raised, error  # they hold this frame
+            del raised, error  # avoids a reference cycle through their tracebacks
 
     def _failure(self, raised: BaseException) -> BaseException:
         """Returns what an exception of the effect means for the step. [RUN-STEP-EXIT]"""
@@ -196,7 +196,7 @@ class Step(Generic[E_contra]):
 
 
 def failed(workflow: str, key: str, stored: object) -> StepFailed:
-    """Returns the failure that a record tells of."""
+    """Returns the `StepFailed` for a recorded failure."""
     match stored:
         case {"kind": str(kind), "message": str(message)}:
             return StepFailed(workflow, key, kind, message)
@@ -205,7 +205,7 @@ def failed(workflow: str, key: str, stored: object) -> StepFailed:
 
 
 def parser_of(workflow: str, key: str, effect: object, returns: Returns) -> Parser[object]:
-    """Returns what reads the result of a step. Raises: `Misconfigured` for a wrong effect or parser."""
+    """Returns the parser for the result of a step. Raises: `Misconfigured` for a wrong effect or parser."""
     if type(effect) is not types.FunctionType or not effect.__code__.co_flags & inspect.CO_COROUTINE:
         _refuse_effect(key, effect)
     try:
@@ -215,7 +215,7 @@ def parser_of(workflow: str, key: str, effect: object, returns: Returns) -> Pars
 
 
 def _refuse_effect(key: str, effect: object) -> None:
-    """Refuses what is no async function: a call of one, a plain function."""
+    """Refuses an effect that is not an async function, such as a coroutine or a plain function."""
     advice = f"pass the function and its arguments, as in `run.step({key!r}, function, argument)`"
     if inspect.isawaitable(effect):
         if isinstance(effect, Coroutine):

@@ -12,25 +12,25 @@ from durable_core.contract import Checkpointer, E_contra, Pass, Streams
 from durable_core.errors import Fenced, Misconfigured, NotEncodable
 
 _EVERY = 0.1  # seconds for which entries are gathered
-_KEPT = 10_000  # entries that a store keeps at least, and so as many as are worth keeping for it [STR-PUBLISH-KEEP]
+_KEPT = 10_000  # a store has to keep only this many entries, so buffering more is useless [STR-PUBLISH-KEEP]
 
 
 class Stream(Generic[E_contra]):
     """The entries of one pass that are not published yet. Effects add to it, also from their threads.
 
-    It knows nothing of the records: a task that an effect leaves behind refers to it for as long as it lives.
+    It has no reference to the records: a task that an effect leaves behind keeps this object alive, and would keep them too.
     """
 
     def __init__(self, checkpointer: Checkpointer[E_contra], holder: Pass) -> None:
         self._checkpointer, self._holder, self._loop = checkpointer, holder, asyncio.get_running_loop()
         self.entries: deque[tuple[str, object]] = deque()
-        self.names: dict[str, str] = {}  # what a step is called that is tried again on this pass, where its token stays the same
+        self.names: dict[str, str] = {}  # names with the attempt's number, for retries within this pass and its token
         self._publishing = asyncio.Lock()
         self._is_due = False
         self._task: asyncio.Task[None] | None = None
 
     def add(self, step: str, value: object) -> None:
-        """Has a value published soon."""
+        """Adds a value, which is published soon."""
         streams_of(self._checkpointer)
         # What is kept is a copy: the effect may go on to change what it told.
         self.entries.append((self.names.get(step, step), as_stored(self._checkpointer, self._holder.workflow, step, value)))
@@ -64,14 +64,15 @@ current: ContextVar[Stream[Never] | None] = ContextVar("durable_stream", default
 
 
 def tell(value: object, /) -> None:
-    """Tells whoever watches the workflow something: how far an effect is, the next word, a line.
+    """Publishes a value to whoever watches the workflow: the progress of an effect, the next word, a line.
 
     It is for effects, and for functions in their threads; a body has `run.tell`. Outside of a workflow it does nothing, so that
     an effect can be called by itself. `durable_core.told` reads what was told.
 
     [RUN-TELL] Entries are published together several times a second, in their order, under the name of the step, and before
         its result is recorded. An effect that runs again tells again: its entries have a higher token, and from the second
-        attempt of a `retry` on they say so in the name: `answer, attempt 2`. While the store is away they are kept for it.
+        attempt of a `retry` on they say so in the name: `answer, attempt 2`. While the store is unreachable they are kept, and
+        sent later.
 
     Raises: `NotEncodable`, and `Misconfigured` in a body and on a store without streams.
     """

@@ -17,18 +17,18 @@ if TYPE_CHECKING:
     from durable_core.worker import Worker
 
 
-_LOOKED_AT = 2  # from so many lapses in a row on
+_LOOKED_AT = 2  # a workflow is a suspect after this many lapses in a row
 _MOST_FACTORS = 3  # so that nobody waits for longer than 64 thirds of a lease
 
 
 class Suspects(Generic[E]):
     """Counts the crashes of a workflow, and says whether its body may run again.
 
-    A delivery that lapsed says nothing of the body: perhaps the store was away, or the reply to `begin` came too late, and none
-    ran. So before the body of a workflow runs that lapsed twice, a record says so, and only what comes after it counts.
+    A lapsed delivery does not prove that the body ran: the store may have been unreachable, or the reply to `begin` too late. So
+    after two lapses a record is written before the body runs, and only lapses after that record count as crashes.
 
-    Nor does a crash say that the body was to blame: perhaps the application always ends after a while. So the workflow runs again
-    only in a process that has lived without it: for a third of a lease, and four times as long after each further crash.
+    A crash does not prove that the body caused it: the application may always end after a while. So the workflow runs again only
+    in a process that has survived without it: for a third of a lease, and four times as long after each further crash.
     """
 
     def __init__(self, worker: Worker[E], outage: Outage, *, settling: bool) -> None:
@@ -62,6 +62,6 @@ class Suspects(Generic[E]):
         return None
 
     def ended(self, holder: Pass) -> None:
-        """The pass is over, and the process is alive: the next one may run."""
+        """The pass is over, and the process is alive: the next suspect may run."""
         if self._running == holder:
             self._running = None

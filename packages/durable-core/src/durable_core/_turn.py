@@ -27,8 +27,8 @@ if TYPE_CHECKING:
 
 Body: TypeAlias = Callable[[Run[E]], Awaitable[object]]
 
-_REFUSALS = 3  # of an answer, by a store that answers other calls
-_MOST_WAITING = 20  # times and messages that a workflow waits for are shown to operators, and all values: they can be answered
+_REFUSALS = 3  # how often a reachable store may refuse an answer before the worker stops sending it
+_MOST_WAITING = 20  # waits shown to operators; waits for a value are always shown, because somebody can answer them
 _LAST_ANSWER = 5.0  # seconds for an answer, once the worker is to end at once
 
 
@@ -134,11 +134,11 @@ class ActiveTurn(Generic[E]):
             answer = self._failed(reason_of(error), error)
         self._loop.suspects.ended(self.turn.holder)
         await self.answer(answer)
-        self._pass = None  # it refers to this turn, and many records would stay until Python looks for such rings
+        self._pass = None  # breaks a reference cycle, which would keep all records until the garbage collector runs
 
     def stop(self, *, spare: bool = False) -> None:
         """Ends the pass, so that the workflow is handed back. With `spare` an `at_most_once` step under way may end first."""
-        if self.answering is not None:  # nobody waits for long who has told a worker to end
+        if self.answering is not None:  # the worker was told to end, so the answer gets little time
             asyncio.get_running_loop().call_later(_LAST_ANSWER, self.lose)
         elif self.task is not None:
             if spare and self._pass is not None:
@@ -148,7 +148,7 @@ class ActiveTurn(Generic[E]):
     # The claim
 
     def questions(self) -> tuple[Wait, ...] | None:
-        """What the body has come to wait for beside its steps, or `None` when the store knows that, or is yet to answer."""
+        """Returns the values that the body waits for; `None` if the store knows them, or a renewal is unconfirmed."""
         asks = () if self._pass is None or self.answering is not None else self._pass.calls.questions
         return None if asks == self._asked or self.unconfirmed else asks
 
@@ -169,7 +169,7 @@ class ActiveTurn(Generic[E]):
         if renewed is not None:
             self.turn, self.unconfirmed, self.due = renewed, False, sent + self._worker.lease.total_seconds() / 3
             self.claim.confirm(sent)
-        elif self.answering is None:  # the answer finds out by itself, and may be what ended the claim
+        elif self.answering is None:  # an answer in flight notices the loss itself, or has just released the claim
             self.lose()
         return True
 
@@ -316,9 +316,9 @@ class ActiveTurn(Generic[E]):
         return None
 
     async def _announced(self, answer: Answer) -> Answer:
-        """Records what has to stand before the workflow ends, and tells the workflow that started it. [RUN-CHILD]
+        """Records what must be saved before the workflow ends, and tells the workflow that started it. [RUN-CHILD]
 
-        After that the end stands: a message that comes too late does not have the body run once more.
+        After that the end is final: a late message does not make the body run again.
         """
         durable, holder = self._worker.durable, self.turn.holder
         if isinstance(answer, Finish) and self._pass is not None and not isinstance(answer.value, Again):
@@ -343,7 +343,7 @@ class ActiveTurn(Generic[E]):
         return answer
 
     async def _tell_parent(self, parent: str, ended: Finished[object] | Failed) -> None:
-        """Tells it once, unless another pass has the workflow: that one may come to another end."""
+        """Tells the parent once, unless another pass has taken the workflow: that pass may end differently."""
         if await self._worker.durable.renew(self.turn) is None:
             raise Fenced(self.turn.holder.workflow, self.turn.holder.token)
         await send_to_engine(self._worker.durable, parent, ENDED + self.turn.holder.workflow, as_record(ended))
@@ -369,5 +369,5 @@ class ActiveTurn(Generic[E]):
 
 
 def _is_lost(error: BaseException) -> bool:
-    """Says whether somebody else may have the workflow; with a reason the store was away, or took no record. [RUN-STORE]"""
+    """Says whether another pass may have the workflow. A `Fenced` with a reason means that the store failed. [RUN-STORE]"""
     return isinstance(error, Fenced) and error.reason is None

@@ -28,7 +28,7 @@ async def start(client: Client, workflow: str, value: object = None, /) -> Recor
     [RUN-START] It is `arrive` under the key `input`, for which `run.input` waits; `first` is false when the id was started with
         another one.
 
-    Raises: `NotEncodable`; `Misconfigured` for what is no store.
+    Raises: `NotEncodable`; `Misconfigured` if `client` is not a store.
     """
     if not hasattr(client, "arrive"):
         raise Misconfigured(f"start() was given {shortened(client)} for a store: write start(store, 'order/42', value)")
@@ -73,11 +73,12 @@ async def send(client: Client, workflow: str, message: object, /, *, once: str |
 async def cancel(client: Client, workflow: str, reason: str = "", /) -> None:
     """Asks a workflow to end. Its body is told, by `Cancelled`, and may clean up before.
 
-    [RUN-CANCEL] From then on no effect and no wait begins, and what is at work ends. When nothing moves any more, one call raises
-        `Cancelled`, the same on every pass, also when its answer has come since. What the body does then runs as usual. A body
-        that lets the exception through ends as cancelled, and `result` says so; one that returns has finished. A pass that
-        runs looks for this at its next call, where it has not looked for a twentieth of its window. A failed workflow is told
-        when it is revived. An `at_most_once` step of which nobody knows how it ended says that instead.
+    [RUN-CANCEL] From then on no effect and no wait begins, and running calls finish. When no branch can go on, one call raises
+        `Cancelled`. It is the same call on every pass, even if its answer has come since. What the body does then runs as usual.
+        If the body lets the exception through, the workflow ends as cancelled, and `result` says so. If the body returns, the
+        workflow has finished. A running pass checks for a cancellation at its next call, if it has not checked for a twentieth of
+        its liveness window. A failed workflow is told when it is revived. An `at_most_once` step whose outcome is unknown raises
+        `OutcomeUnknown` instead.
 
     Raises: `NotAsked` for a workflow that is unknown or finished.
     """
@@ -99,7 +100,7 @@ async def result(
 ) -> Finished[object] | Failed | None:
     """Returns how the workflow ended, waiting for it at most `wait`; `None` when it has not: see `status`. [DUR-RESULT]
 
-    If it had failed before somebody waits for it, the log says how it runs again: the mistake may be corrected by now.
+    If the workflow has already failed when the wait begins, the log says how to revive it: the mistake may be fixed by now.
 
     Raises: `NotParsed` when the parser refuses the outcome.
     """
@@ -139,7 +140,7 @@ async def status(store: Catalog, workflow: str, /) -> Listed | None:
 async def revive(durable: Durable[E], workflow: str, /) -> bool:
     """Lets a failed workflow run again, once you have fixed what was wrong; says whether it had failed.
 
-    What it has recorded stands: it goes on from there.
+    Its records are kept, and it goes on from there.
     """
     has_failed = isinstance(await durable.result(workflow), Failed)
     if has_failed:
@@ -162,9 +163,9 @@ async def delete(durable: Durable[E], workflow: str, /) -> int:
 async def told(durable: Durable[E], workflow: str, /, *, after: int = 0) -> AsyncGenerator[Published[object]]:
     """Yields what the workflow tells, as it comes, until it has ended: `async for entry in told(durable, "chat/1")`.
 
-    `after` is the number of the last entry that the reader has: it goes on behind it.
+    `after` is the number of the last entry that the reader has: reading continues with the next one.
 
-    [RUN-TOLD] Every entry after that number comes once, in order, whatever it is that makes the reader ask again. It ends when
+    [RUN-TOLD] Every entry after that number comes once, in order, no matter why the reader asks again. It ends when
         the workflow has an outcome or has failed, and everything was read. A workflow that is yet to be started is waited for.
 
     Raises: `Misconfigured` for a store without streams.

@@ -1,6 +1,6 @@
 """THE CONTRACT: what a store owes, clause by clause, and the values that cross the interface.
 
-A clause is a line that begins with its id in brackets. Ids are never reused or renamed. Four rules hold for every method here.
+A clause is a line that begins with its id in brackets. Ids are never reused or renamed. These rules hold for every method here.
 
 [ANY-CLOCK] The store's clock is the only clock: durations cross the interface, and where an instant must, it is the store's.
     The engine's clock within a pass is `Pass.at` plus monotonic time since the claim was granted.
@@ -99,7 +99,7 @@ class Turn(Value):
 
 
 class Recorded(Value):
-    """What the store holds under a key after a write; `first` says that this is what the write brought."""
+    """What the store holds under a key after a write; `first` says that it equals the value of this write."""
 
     value: object
     first: bool
@@ -127,7 +127,7 @@ class Written(Value):
 
 
 class Torn(Value):
-    """Stands in a record's place where an effect failed after it had written and the store cannot undo."""
+    """Takes the place of a record when an effect failed after it had written and the store cannot undo."""
 
     reason: str
 
@@ -274,15 +274,15 @@ class Checkpointer(Protocol[E_contra]):
         ...
 
     async def load(self, workflow: str, /, *, skip: int = 0) -> dict[str, object]:
-        """Returns every record of the workflow, decoded, but for the first `skip`.
+        """Returns every record of the workflow, decoded, except for the first `skip`.
 
         [CKP-LOAD-EMPTY] Without records it MUST be an empty dict, and reading MUST create nothing.
         [CKP-LOAD-ORDER] Keys MUST come in the order in which each was first recorded, by whichever method. `skip` leaves out
             that many from the front.
         [CKP-LOAD-PREFIX] What a load returned MUST stay in front, unchanged, in every later load, until a discard or a restart;
             only `mend` may replace a value. So the writers of one workflow commit one after the other.
-        [CKP-LOAD-SKIP] A load MUST cost what it returns: what `skip` leaves out is neither read from the store nor decoded. So
-            a reader that keeps count can ask for what is new, however long the history is.
+        [CKP-LOAD-SKIP] The cost of a load MUST depend only on what it returns: what `skip` leaves out is neither read from the
+            store nor decoded. So a reader that keeps count can ask for what is new, however long the history is.
         [CKP-LOAD-CODEC] Every value but a `Torn` MUST have been encoded and decoded: no caller gets back the object that was
             handed in.
         [CKP-LOAD-ISOLATED] No id, however strange, MUST see or disturb another id's records, claim or wakeups.
@@ -325,11 +325,11 @@ class Checkpointer(Protocol[E_contra]):
         [CKP-TRANSACT-ATOMIC] Effect and record MUST land together or not at all: also when the effect raises (its own error
             passes through), when its result cannot be encoded, when a process dies, and when the caller is cancelled. The one
             exception is CKP-TRANSACT-TORN.
-        [CKP-TRANSACT-RECORDED] The fence MUST be asked first. Then, if the key is recorded, its value is returned and the
-            effect does not run.
+        [CKP-TRANSACT-RECORDED] The fencing token MUST be checked first. Then, if the key is recorded, its value is returned and
+            the effect does not run.
         [CKP-TRANSACT-FENCED] A pass that another one has superseded MUST get `Fenced`, with nothing applied; where effects
-            interleave, also when that happened while the effect was running. There no lock of the store is held while an effect
-            runs.
+            interleave, also when that happened while the effect was running. Such a store holds no lock of its own while an
+            effect runs.
         [CKP-TRANSACT-SUPPLIED] When somebody supplies a value under the key while the effect runs, the first writer MUST win.
             If that is the supply, the effect is undone.
         [CKP-TRANSACT-OWN] An effect MUST NOT be able to commit or end the transaction that it was handed, nor to use it
@@ -366,8 +366,8 @@ class Checkpointer(Protocol[E_contra]):
         [CKP-APPEND-DISTINCT] Concurrent appends MUST get distinct keys, and none is lost.
         [CKP-APPEND-SORTED] Keys MUST sort in the order of the appends, which is their order in `load`. An append that starts
             after another one has returned sorts after it.
-        [CKP-APPEND-ABOVE] A new entry MUST sort above every inbox key already there, however it came, and above those that
-            went with a restart: a body may keep the key of the last message that it read.
+        [CKP-APPEND-ABOVE] A new entry MUST sort above every inbox key already there, however it came, and above those that a
+            restart removed: a body may keep the key of the last message that it read.
         [CKP-APPEND-ONCE] With `once`, a repeat MUST return the first entry and add none, as long as the workflow has records.
             The sender's id is kept beside the entry and is no record.
         [CKP-APPEND-REPEAT] A repeat by the store's own client MUST NOT make a second entry.
@@ -497,12 +497,12 @@ class Scheduler(Protocol):
             `wait` / poll interval times.
         [SCH-NEXT-OLDEST] What is due longest MUST go first, roughly: of 1 000 workflows made due one after the other, none is
             taken more than 256 places late.
-        [SCH-NEXT-ONE] Nobody else MUST get a delivery that was taken, until its lease runs out without a `renew`, or until the
-            store can prove that the taker's process has died.
+        [SCH-NEXT-ONE] A delivery that was taken MUST NOT be given to anybody else, until its lease runs out without a `renew`, or
+            until the store can prove that the taker's process has died.
         [SCH-NEXT-LAPSED] After that it MUST be given out again, with `attempt` and `lapses` one higher.
         [SCH-NEXT-REPEAT] A take repeated by the store's own client MUST give the same delivery, not a lapse.
-        [SCH-NEXT-DEEP] A take MUST touch as much at 1 000 workflows as at 100 000, whether they sleep, are due, are taken or
-            have finished.
+        [SCH-NEXT-DEEP] A take MUST touch the same amount of data with 100 000 workflows as with 1 000, whether they sleep, are
+            due, are taken or have finished.
         """
         ...
 
@@ -565,7 +565,7 @@ class Scheduler(Protocol):
 
 
 class Client(Protocol):
-    """What a handler needs: it starts, tells and deletes workflows, each in one call.
+    """What a handler needs: it starts workflows, sends them values and messages, and deletes them, each in one call.
 
     [DUR-JOINED] Where the store lives in the application's database, `joined(connection)` MUST give a `Client` bound to the
         application's open transaction: visible with its commit, without a trace after its rollback.
@@ -585,9 +585,9 @@ class Client(Protocol):
         [DUR-ARRIVE-ENGINE] `cancel:` and a key that begins with `ended:` MUST be taken as any other; with `asked`, by every
             workflow that is known and has not finished, also by a failed one, and by every store.
         [DUR-ARRIVE-QUEUE] `arrive` and `deliver` MUST wake a workflow in the queue where it paused last or, before it ever did,
-            where it was started, whatever queue the caller has: only there its workers are. (Two stores: in the caller's.)
+            where it was started, whatever queue the caller has: its workers are only there. (Two stores: in the caller's.)
         [DUR-ARRIVE-AHEAD] The workflow MUST be taken as if it had become due `ahead` earlier: before those that became due since
-            then, and after those that were due already, as roughly as SCH-NEXT-OLDEST has it. One that runs or has failed is not
+            then, and after those that were due already, with the tolerance of SCH-NEXT-OLDEST. One that runs or has failed is not
             moved.
 
         Raises: `ReservedKey`, `NotEncodable`, `EffectTorn`, `NotAsked`, `Misconfigured`.
@@ -623,7 +623,7 @@ class Durable(Client, Protocol[E_contra]):
         of it. The constructor MUST refuse halves that do not share their pool, connection or client.
     [DUR-SPLIT-ORDER] Otherwise the order MUST be: record before queue (`arrive`, `deliver`); record, release, answer
         (`finish`); release before answer (`pause`, `fail`, `hand_back`); cancel before discard (`delete`); take, claim, load
-        (`begin`). After a crash in between, asking again heals it.
+        (`begin`). After a crash in between, repeating the call repairs the state.
     [DUR-TURN-FENCED] `finish` by a superseded pass MUST raise `Fenced` and change neither half. `pause`, `fail` and `hand_back`
         by one MUST NOT release anything, and answer the delivery only while its receipt is current. A `finish` that landed may
         be repeated; a `finish` after another end of the same turn is fenced.
@@ -684,16 +684,16 @@ class Durable(Client, Protocol[E_contra]):
 
         `after` is the key of the last inbox entry that the workflow has read; `None` or empty when it has read none.
 
-        [DUR-RESTART] In one commit: every record MUST go but `parent:`, `cancel:` unless there is `cancelled:`, and the inbox
-            entries after `after`, which keep their order and times; behind them the value is recorded under `input`, and the
-            token of `turn` under `life:`, so that each life can be told from the others; the claim is released, and the
-            delivery is answered: the workflow is due at once, with attempt one. Tokens go on rising, and what the last life
-            published stays. (Split: records and claim in one commit, then the answer.)
+        [DUR-RESTART] In one commit: every record MUST be removed except `parent:`, `cancel:` (kept only if there is no
+            `cancelled:`), and the inbox entries after `after`, which keep their order and times; after them the value is recorded
+            under `input`, and the token of `turn` under `life:`, so that each life can be told from the others; the claim is
+            released, and the delivery is answered: the workflow is due at once, with attempt one. Tokens go on rising, and what
+            the last life published stays. (Split: records and claim in one commit, then the answer.)
         [DUR-RESTART-FENCED] By a superseded pass, after another end of the turn, and when the workflow has an outcome, it MUST
             raise `Fenced` and change nothing. Repeating one that landed changes nothing and is not fenced, as long as the life
             that it began lasts.
-        [DUR-RESTART-ONCE] A message that went MUST NOT come again when its sender repeats it: for a day at least, `append` and
-            `deliver` with its `once` add nothing, and give its key with the value that they were called with.
+        [DUR-RESTART-ONCE] A message that the restart removed MUST NOT come again when its sender repeats it: for a day at least,
+            `append` and `deliver` with its `once` add nothing, and give its key with the value that they were called with.
 
         Raises: `Fenced`, `NotEncodable`.
         """
@@ -726,7 +726,7 @@ class Durable(Client, Protocol[E_contra]):
         ...
 
     async def hand_back(self, turn: Turn, again_in: timedelta, /) -> None:
-        """Ends the pass as if it had not been.
+        """Ends the pass without counting it as an attempt.
 
         [DUR-HAND-BACK] It MUST release the claim and answer the delivery, with `attempt` and `lapses` unchanged. A delay of
             zero means at once.
@@ -750,8 +750,8 @@ class Durable(Client, Protocol[E_contra]):
         """Says what the stores are and what they promise, as they are configured now.
 
         [DUR-DESCRIBE] What it says MUST hold: product and version, what an acknowledged write survives ("unknown" where the
-            store may not ask), whether it undoes, interleaves, co-commits, joins, lists, and its poll interval. A pair answers
-            with the weaker word.
+            store may not ask), whether it undoes, interleaves, co-commits, joins, lists, and its poll interval. Two stores used
+            as one report the weaker promise.
         """
         ...
 
@@ -785,7 +785,7 @@ class Catalog(Protocol):
 
         The next page comes `before` the last line of this one: its `moved` and its `workflow`.
 
-        [CAT-RECENT] They MUST come in the order of `moved`, and of their ids where that is the same, both falling. A workflow
+        [CAT-RECENT] They MUST come in the order of `moved`, and of their ids where that is the same, both descending. A workflow
             that no pass has begun is not among them.
         """
         ...
@@ -838,7 +838,7 @@ class Streams(Protocol):
 
         [STR-PUBLISH-FENCED] As CKP-RECORD-FENCED and CKP-RECORD-LAPSED.
         [STR-PUBLISH-RISING] The numbers of one id MUST rise for ever, also across restart and delete. A reader that asks for what
-            comes after the last number it saw MUST NOT miss an entry, but for those that were forgotten.
+            comes after the last number it saw MUST NOT miss an entry, except those that were removed.
         [STR-PUBLISH-KEEP] The last `keep` entries MUST stay. Older ones MUST go soon: never more than a thousand of them are
             left.
         [STR-PUBLISH-APART] Entries MUST NOT be records: `load`, `history` and the catalog do not show them and do not become
@@ -854,7 +854,7 @@ class Streams(Protocol):
         """Returns the entries after a number, oldest first, waiting at most `wait` for the first.
 
         [STR-READ] It MUST return at once when there is one, and within `Description.poll` when one is published meanwhile; and an
-            empty sequence when the wait is over. It costs what it returns, however long the stream is.
+            empty sequence when the wait is over. Its cost depends only on what it returns, however long the stream is.
 
         Raises: `NotParsed` when an entry cannot be decoded.
         """

@@ -14,13 +14,13 @@ if TYPE_CHECKING:
 __all__ = ["current_run"]
 
 running: ContextVar[ref[Run[Never]] | None] = ContextVar("durable_run", default=None)
-"""It does not keep the run: a task that an effect leaves behind, such as that of a connection pool, has this for ever."""
+"""A weak reference: a task that an effect leaves behind, such as that of a connection pool, keeps this value for ever."""
 
 
 def current_run() -> Run[Never] | None:
     """Returns the run of the body that calls this, also from a task that the body made.
 
-    Elsewhere it is `None`. So it is inside an effect: what runs there is part of that step, and begins no step of its own.
+    Elsewhere it returns `None`, also inside an effect: what runs there is part of that step, and begins no step of its own.
     """
     held = running.get()
     run = None if held is None else held()

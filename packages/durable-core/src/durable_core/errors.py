@@ -9,13 +9,13 @@
                                             StepFailed  OutcomeUnknown  EffectTorn  GiveUp
                                             Misconfigured  SchemaMismatch  Unread  NotAsked
 
-`Ended` lives in `durable_core.run`, because it alone needs asyncio.
+`Ended` is imported from `durable_core.run`, because it alone needs asyncio.
 """
 
 from dataclasses import dataclass
 from typing import ClassVar, dataclass_transform
 
-INSTEAD = "use text, a list, a dict with str keys, a dataclass or a pydantic model"  # of a type that cannot be saved
+INSTEAD = "use text, a list, a dict with str keys, a dataclass or a pydantic model"  # advice for a type that cannot be saved
 
 
 def shortened(value: object, limit: int = 200) -> str:
@@ -45,7 +45,7 @@ class _WithAttributes(BaseException):
 
 
 class _AtKey(_WithAttributes):
-    """It is about what a workflow has under a key."""
+    """An exception about one key of one workflow."""
 
     workflow: str
     key: str
@@ -58,7 +58,8 @@ class Interruption(BaseException):
 class Fenced(_WithAttributes, Interruption):
     """The pass no longer holds the workflow: its token was superseded, or its claim is gone.
 
-    `reason` says what the store answered where it took nothing for a whole window, and the pass gave up. [RUN-STORE]
+    `reason` is the store's last error, if the pass gave up because the store was closed, or failed for a whole liveness
+    window. [RUN-STORE]
     """
 
     workflow: str
@@ -183,7 +184,7 @@ class NotParsed(_AtKey, DurableError):
 
 
 class StepFailed(_AtKey, DurableError):
-    """A step ended in one of its declared `failures`, on this pass or an earlier one. [RUN-STEP-FAILURES]"""
+    """A step or a child has failed for good, on this pass or an earlier one. [RUN-STEP-FAILURES] [RUN-STEP-RETRY] [RUN-CHILD]"""
 
     kind: str
     message: str
@@ -228,4 +229,4 @@ class SchemaMismatch(DurableError):
 SAME_EVERY_PASS: tuple[type[DurableError], ...] = (
     *(GiveUp, StepFailed, OutcomeUnknown, EffectTorn, DuplicateStep, ReservedKey, NotEncodable, Misconfigured),
 )
-"""What would be the same on every pass, and mistakes of code. [RUN-WORK-RETRY]"""
+"""Errors that are never retried: every pass would raise them again, or the code is wrong. [RUN-WORK-RETRY]"""

@@ -63,7 +63,7 @@ class StepReplayed(OfStep):
 
 
 class PutBack(Event):
-    """The work was handed back untouched."""
+    """The workflow was handed back, and the attempt does not count."""
 
     workflow: str
     reason: str
@@ -71,7 +71,7 @@ class PutBack(Event):
 
 
 class Retried(Event):
-    """The attempt failed and comes back."""
+    """The attempt failed, and the workflow will be tried again."""
 
     workflow: str
     reason: str
@@ -88,7 +88,7 @@ class GaveUp(Event):
 
 
 class StoreLost(Event):
-    """The store does not answer; said once an outage."""
+    """The store does not answer; sent once for each outage."""
 
     reason: str
 

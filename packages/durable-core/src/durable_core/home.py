@@ -26,7 +26,7 @@ class Home:
         """
         process = os.getpid()
         is_fork = self._loop is not None and process != self._process
-        loop = None if is_fork else asyncio.get_running_loop()  # which asyncio denies to a fork
+        loop = None if is_fork else asyncio.get_running_loop()  # this would raise in a forked process
         if loop is None or (self._loop and self._loop is not loop and not (self._moves and self._loop.is_closed())):
             raise Misconfigured(
                 f"{self._what} belongs to the event loop that opened it and cannot be used in another one, in another thread or "

@@ -13,27 +13,27 @@ MAX_INBOX = 2**53
 
 INPUT = "input"  # what the workflow was started with
 OUTCOME = "outcome:"  # how it ended
-INBOX = "inbox:"  # and a number: a message
+INBOX = "inbox:"  # followed by a number: a message
 
-# And the name that a call of the body has. What a step gave and what was awaited stands under the name itself.
+# Prefixes before the name of a call. The result of a step and an awaited value are recorded under the name alone.
 FAILED = "failed:"  # a step's recorded failure
 START = "start:"  # an `at_most_once` step is about to run
 UNTIL = "until:"  # the deadline of a wait
 SLEEP = "sleep:"  # the end of a sleep
 CLOCK = "clock:"  # what time it was
 READ = "read:"  # how far the inbox was read
-AGAIN = "again:"  # and a number, before the name: an attempt of a step that failed
+AGAIN = "again:"  # followed by a number and the name: a failed attempt of a step
 
 CHILD = "child:"  # the id of the workflow that it started
-ENDED = "ended:"  # and the id of a workflow that it started: how that one ended
+ENDED = "ended:"  # followed by the id of a child: how the child ended
 
-BEGAN = "began:"  # and a token: a pass is about to run a workflow whose last pass was never answered
+BEGAN = "began:"  # followed by a token: a pass starts after repeated lapses, or a child reports its failure or was revived
 CANCEL = "cancel:"  # somebody cancelled the workflow, and why
 CANCELLED = "cancelled:"  # the name of the call that told the body so
 PARENT = "parent:"  # who waits for the end of this workflow: an id, the name of the call there, and in which `life:`
 LIFE = "life:"  # the token of the pass that began this workflow again [DUR-RESTART]
 
-SCHEDULE = "schedule:"  # and a name: the id of a workflow that starts others
+SCHEDULE = "schedule:"  # followed by a name: the id of a workflow that starts others
 
 _PREFIXES = (
     *(INBOX, UNTIL, START, FAILED, OUTCOME, SLEEP, CLOCK, READ, AGAIN, CHILD, ENDED),
@@ -80,13 +80,13 @@ def is_for_engine(key: str) -> bool:
 def stays(key: str, records: Container[str]) -> bool:
     """Says whether a restart keeps this one of the records, besides messages. [DUR-RESTART]
 
-    A cancellation stays until a body was told of it: one that begins again after that would else be told for ever.
+    A cancellation stays until a body was told of it: if it stayed longer, the body would be told again after each restart.
     """
     return key == PARENT or (key == CANCEL and CANCELLED not in records)
 
 
 def check_key(workflow: str, key: str) -> None:
-    """Refuses a key that a checkpointer's own methods do not take; reserved ones they do. [CKP-KEY-RESERVED]"""
+    """Refuses a key that a checkpointer's own methods do not accept. They accept reserved keys. [CKP-KEY-RESERVED]"""
     check_workflow(workflow)
     most = MAX_RESERVED_BYTES if type(key) is str and is_reserved(key) else MAX_BYTES
     check_name(key, "the key", most, workflow=workflow)
@@ -101,7 +101,7 @@ def check_open_key(workflow: str, key: str, *, allow_input: bool = False) -> Non
 
 
 def check_own_key(workflow: str, key: str, *, allow_input: bool = False) -> None:
-    """Refuses what `check_open_key` does, of a workflow whose id was looked at before: every step asks."""
+    """Like `check_open_key`, without checking the workflow id again: this runs for every step."""
     if type(key) is str and 0 < len(key) <= MAX_BYTES // 4 and key.isprintable() and ":" not in key and key != INPUT:
         return None  # as nearly every key is
     if allow_input and type(key) is str and is_for_engine(key):
@@ -183,13 +183,13 @@ def check_skip(skip: int) -> None:
 
 
 def check_ahead(ahead: timedelta) -> None:
-    """Refuses to put a workflow behind others, or ahead of all that a thousand years will bring. [DUR-ARRIVE-AHEAD]"""
+    """Refuses an `ahead` that is negative, or longer than a thousand years. [DUR-ARRIVE-AHEAD]"""
     if ahead != _ZERO:
         check_duration(ahead, "ahead")
 
 
 def check_after(after: str | None) -> str:
-    """Refuses what is no key of an inbox entry, and returns an empty text where nothing was read. [DUR-RESTART]"""
+    """Refuses anything but the key of an inbox entry, and returns an empty text where nothing was read. [DUR-RESTART]"""
     if after:
         inbox_number(after)
     return after or ""

@@ -45,8 +45,9 @@ _EXACT: frozenset[object] = frozenset({str, int, bool, list, dict, NoneType})
 def parsed(workflow: str, key: str, parse: Parser[T], stored: object, *, fresh: bool = False) -> T:
     """Returns what a parser that passed `check_parser` makes of a stored value. [RUN-PARSE]
 
-    What was just written is `fresh`, and a type has to make the same of it: a subclass would lose its fields in silence, and a
-    `__post_init__` that adds tax would add it twice. Anything older may come from another version.
+    A value that was just written is `fresh`. If the parser is a type, parsing must not change such a value. This catches a
+    subclass that would silently lose its fields, and a `__post_init__` that would add tax twice. Older values are not checked in
+    this way: another version may have written them.
 
     Raises: `NotParsed`, naming workflow, key and what is stored, for whatever exception the parser raises, which is its cause; a
     `DurableError` passes as it is.
@@ -126,7 +127,7 @@ def type_stored(parse: object) -> str:
     if get_origin(stored) in (typing.Union, UnionType):
         return "|".join(types) if all(types := [type_stored(part) for part in get_args(stored)]) else ""
     if isinstance(parse, type) and issubclass(parse, Enum) and getattr_static(parse, "_missing_") is vars(Enum)["_missing_"]:
-        return "|".join(map(as_choice, parse))  # another one reads more than its values
+        return "|".join(map(as_choice, parse))  # an enum with its own `_missing_` accepts other values too
     name = _name(stored)
     return name if name in ("str", "int", "float", "bool", "list", "dict") else "|".join(map(as_choice, get_args(stored)))
 
@@ -144,7 +145,7 @@ def optional(parse: Parser[T]) -> Callable[[object], T | None]:
 
 
 class _Form(NamedTuple):
-    """How a type reads what is stored, which type stands for it there, and for a class with fields these and their types."""
+    """How to read a type: the function that reads it, the type that is stored, and the types of its fields, if any."""
 
     read: Reader
     stored: object = None
@@ -255,7 +256,7 @@ def _hints(kind: type[object]) -> dict[str, object]:
 
 
 def _of_union(members: Sequence[object]) -> Reader:
-    """Reads what each of the types may have stored. Those that nobody could tell apart there are refused."""
+    """Returns the reader of a union. Refuses a union whose types look the same in the store."""
     forms = [_form(member) for member in members]
     for (one, form), (other, other_form) in combinations(zip(members, forms, strict=True), 2):
         if form[1:] == other_form[1:] and (form.fields is not None or form.stored in (one, other)):
@@ -281,8 +282,8 @@ def _closest_that_reads(members: Sequence[_Form], value: object) -> object:
 def _closest(members: Sequence[_Form], keys: Set[object]) -> Sequence[_Form]:
     """Returns the members of a union that a dict with these keys may have been made of, the likeliest one first.
 
-    A class leaves out keys that it does not have, so that the value of another member might seem to fit. Only those are asked
-    that leave out the fewest, and first the one that lacks the fewest.
+    A class ignores keys that it does not know, so the value of another member might seem to fit. Therefore only the members that
+    ignore the fewest keys are tried, beginning with the one that has the fewest missing fields.
     """
 
     def distance(member: _Form) -> tuple[int, int]:

@@ -20,9 +20,9 @@ __all__ = ["Again", "Ended", "Run"]
 class Again(Value, Generic[T_co]):
     """What a body returns to begin again, under the same id and with another input: `return Again(value)`.
 
-    [RUN-AGAIN] In one commit the records of this life go and the next one begins, so that a loop without an end stays as fast as
-        its first turn. Messages that the body has not read stay, and so does a cancellation that it was not told of.
-        Each turn has idempotency keys of its own.
+    [RUN-AGAIN] One commit removes the records of this life of the workflow and begins the next life, so an endless loop stays as
+        fast as its first round. Messages that the body has not read stay, and so does a cancellation that it was not told of.
+        Each life has its own idempotency keys.
     """
 
     value: T_co
@@ -35,15 +35,16 @@ class Run(RunSteps[E_contra]):
     that was used in this pass, `ReservedKey` and `ValueError` for one that cannot be used, and `NotParsed` when the parser
     refuses what the store holds.
 
-    [RUN-CLOSED] A pass ends only when no call of it is at work. What a body that returned has left at work is waited for, and its
-        failure is the body's; what it has left waiting is cancelled. In every other ending the tasks inside its calls are
-        cancelled and waited for. A pass that is cancelled, as at a deploy, begins nothing more: no effect, no record, no wait,
-        not in a `finally` either. Afterwards every call of the run ends its task quietly (`Ended`) and writes nothing.
-    [RUN-AWAIT] A body that returns, and never awaited a call that it made, has failed: nothing came of that call. So has one that
-        asks whether such a call is true, or makes it a text, before it awaits it. The error names the call.
-    [RUN-STORE] A store that is away is no failure of the body. What the pass asks of it is repeated for a whole window. If the
-        store still does not answer, or goes on to refuse a record, the pass ends, and the body is told of no error that it could
-        catch. A worker hands the workflow back then, or counts a failed attempt when the store takes everything else.
+    [RUN-CLOSED] A pass ends only when none of its calls is working. If the body returns, calls that are still working are waited
+        for, and their failure counts as the body's; calls that are still waiting are cancelled. In every other ending the tasks
+        inside its calls are cancelled and waited for. A pass that is cancelled, as at a deploy, begins nothing more: no effect,
+        no record, no wait, not in a `finally` either. Afterwards every call of the run ends its task quietly (`Ended`) and writes
+        nothing.
+    [RUN-AWAIT] A body fails if it returns and never awaited a call that it made: that call did nothing. It also fails if it uses
+        such a call as a bool or a str before it awaits it. The error names the call.
+    [RUN-STORE] An unreachable store is not a failure of the body. The pass repeats its request for a whole liveness window. If
+        the store still does not answer, or still refuses a record, the pass ends, and the body gets no error that it could catch.
+        A worker then hands the workflow back, or counts a failed attempt if the store accepts all other requests.
     [RUN-SUSPEND-SETTLE] A wait that cannot be answered holds its branch until every other branch of the body has ended, waits in
         the run too, or waits for another branch; then the pass suspends at once, and every held wait raises. From then on a call
         that would begin something raises the suspension. A wait cancelled while held is withdrawn.
@@ -61,9 +62,9 @@ class Run(RunSteps[E_contra]):
 
         [RUN-CHILD] It is started once, and its end reaches this workflow whatever becomes of any worker. When it was given up,
             cancelled or deleted, `StepFailed` says so, with the kind "Failed", "Cancelled" or "Deleted". When this workflow is
-            cancelled, so is every child that has not ended, and the body is told when they have: it gets the result of one that
-            finished all the same. A child that has not ended when this workflow returns is cancelled too. When a child's failure
-            makes this workflow fail, whoever revives this one lets the child run again, and its new end counts.
+            cancelled, so is every child that has not ended, and the body is told once they have ended. If a child finished
+            anyway, the body gets its result. A child that has not ended when this workflow returns is cancelled too. When a
+            child's failure makes this workflow fail, whoever revives this one lets the child run again, and its new end counts.
 
         Raises: `StepFailed`, and `Misconfigured` for an id that another call has started, or this one with another input.
         """
@@ -94,9 +95,9 @@ class Run(RunSteps[E_contra]):
     async def sleep(self, key: str, duration: timedelta) -> None:
         """Waits until `duration` after this was first reached.
 
-        [RUN-SLEEP] The deadline is recorded, not the duration, also that of a sleep of zero, which returns at once: what is over
-            stays over when a later version sleeps longer. A deadline past the year 9999 is a `ValueError` before anything is
-            recorded.
+        [RUN-SLEEP] The deadline is recorded, not the duration. That includes a sleep of zero, which returns at once. So a sleep
+            that is over stays over, even if a later version sleeps longer. A deadline past the year 9999 is a `ValueError` before
+            anything is recorded.
         """
         if not isinstance(duration, timedelta):  # pyright: ignore[reportUnnecessaryIsInstance]
             raise Misconfigured(f"run.sleep({key!r}, {duration!r}) takes a timedelta: write timedelta(seconds=...)")
@@ -114,11 +115,12 @@ class Run(RunSteps[E_contra]):
     async def awaiting(self, key: str, returns: Parser[T], *, timeout: timedelta | None = None, default: object = NOTHING) -> T:
         """Waits until somebody supplies a value under the key, and returns it; or the default, once the timeout is over.
 
-        [RUN-AWAIT-UNTIL] The deadline is recorded when the wait is first reached, and stands. At the deadline the pass records
-            the default under the awaited key: the first writer wins, and a client that came too late sees `first` false. An
-            answer recorded before the default counts, even after the deadline; a deadline that passes while the wait is held is
-            answered then.
-        [RUN-AWAIT-ASKED] Where steps are at work beside the wait, a worker tells the store of it soon: it can be answered.
+        [RUN-AWAIT-UNTIL] The deadline is recorded when the wait is first reached, and never changes. At the deadline the pass
+            records the default under the awaited key: the first writer wins, and a client that came too late sees `first` false.
+            An answer recorded before the default counts, even after the deadline; a deadline that passes while the wait is held
+            is answered then.
+        [RUN-AWAIT-ASKED] If steps are running during the wait, a worker soon reports the wait to the store, so that it can be
+            answered.
         [RUN-AWAIT-DEFAULT] The default is tried against codec and parser when the wait is first reached.
 
         Raises: `NotEncodable` and `NotParsed` for a default that could not be read back.
@@ -157,9 +159,10 @@ class Run(RunSteps[E_contra]):
 
         [RUN-RECEIVE] Reading is a step that records how far it read. With a timeout it returns empty when the recorded deadline
             passed first.
-        [RUN-RECEIVE-NONE] That nothing was found is recorded before the next thing that the body does in the run, or before
-            the pass suspends, and not when the body returns: a message that comes just then is read by another pass.
-        [RUN-PENDING-FRESH] On the pass that first reaches it, it looks at the store and not at what was loaded at the top.
+        [RUN-RECEIVE-NONE] An empty read is recorded before the next thing that the body does in the run, or before the pass
+            suspends. It is not recorded when the body returns, so a message that comes just then is read by another pass.
+        [RUN-PENDING-FRESH] On the pass that first reaches it, it looks at the store and not at what was loaded when the pass
+            began.
         """
         return await self._read(key, returns, after, limit, timeout, hold=True)
 
@@ -179,7 +182,7 @@ class Run(RunSteps[E_contra]):
     # What these calls do, where nothing is recorded
 
     async def _ended(self, call: Call, workflow: str, value: object) -> None:
-        """Returns when it is recorded how a child ended."""
+        """Starts the child if needed, and waits until its end is recorded."""
         key, records = call.key, self._records
         if keys.CHILD + key not in records:
             await self._begin(call)
@@ -207,7 +210,7 @@ class Run(RunSteps[E_contra]):
         return {"value": self._records[key]} if key in self._records else None if failure is None else self._records[failure]
 
     async def _revived(self, call: Call, workflow: str) -> None:
-        """Returns when it is recorded how a child ended that had failed: it is revived too, unless somebody did so before."""
+        """Revives a failed child, unless somebody already has, and waits until its new end is recorded."""
         await self._begin(call)
         key, records, durable = call.key, self._records, cast("Durable[E_contra]", self._durable)  # which had started it
         ended = await records.claim.insist(key, partial(durable.result, workflow))

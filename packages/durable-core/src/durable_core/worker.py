@@ -1,4 +1,4 @@
-"""The worker: takes what may run, lets the bodies run, and answers."""
+"""The worker: takes workflows that are due, runs their bodies, and tells the store how each pass ended."""
 
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
@@ -35,7 +35,7 @@ class Worker(Generic[E]):
     `retry` says when what failed is tried again; `give_up_on` are exceptions that are never tried again, besides `GiveUp` and
     what every pass would raise. After `crashes` a workflow is given up, see RUN-WORK-SUSPECT. `grace` is how long a drained
     worker lets its passes go on. `observer` is called with the events of `durable_core.events`, in the event loop. `name` is what
-    operators see, by default host, process and version. Without `log_messages` the log names the types of errors only, for
+    operators see, by default host, process and version. With `log_messages=False` the log names only the types of errors, because
     messages may hold personal data.
 
     [RUN-WORK] The part of an id before the first `/`, or all of it, names the body. Turns are renewed three times per liveness
@@ -43,23 +43,23 @@ class Worker(Generic[E]):
         `CancelledError`, or any other `BaseException` but `KeyboardInterrupt`, is that body's failure.
     [RUN-WORK-RETRY] A failure is tried again, with exponential backoff and jitter, up to a limit of failures in a row; then the
         workflow is given up with the reason, in at most 4 000 characters. After a pass that recorded anything new the count
-        begins at one. `GiveUp`, `give_up_on`, what is the same on every pass and mistakes of code are never tried again. Nor is
-        an exception group of which that is true of every leaf.
-    [RUN-WORK-SUSPECT] When a workflow has lapsed twice in a row, `began:` and the token are recorded before its body runs. Such
-        a pass is a crash when nobody answers it while the store is there, and it records nothing. After `crashes` in a row the
-        workflow is given up, and never for lapses alone. A workflow that crashed runs beside no other one that did, and only in a
-        worker that has lived without it: for a third of a lease, and four times as long after each further crash. So an
-        application that always crashes within five leases of its start gives no workflow up.
+        begins at one. `GiveUp`, `give_up_on`, errors that every pass would raise and mistakes in the code are never tried again.
+        Nor is an exception group that contains only such errors.
+    [RUN-WORK-SUSPECT] When a workflow has lapsed twice in a row, `began:` and the token are recorded before its body runs. Such a
+        pass counts as a crash if it records nothing and is never answered, although the store is reachable. After `crashes` in a
+        row the workflow is given up; lapses alone never cause that. A worker runs only one crashed workflow at a time, and only
+        after it has survived without that workflow: for a third of a lease, and four times as long after each further crash. So
+        an application that always crashes within five leases of its start gives no workflow up.
     [RUN-WORK-UNKNOWN] A workflow whose name has no body is left to other workers, and never given up. The catalog shows it as one
         that is tried again, with the reason, unless it has failed before: then that reason stays. It comes back after a
-        moment, later after a minute, and as soon as a new worker that has the body has room. One whose last worker died only
-        comes back, and the log alone says why: its crashes count on.
+        moment, later after a minute, and as soon as a new worker that has the body has room. If its last worker died, it is only
+        handed back, and only the log says why: so its count of crashes is kept.
     [RUN-WORK-LOG] Without any logging configured, the first failure of a kind prints the workflow, the attempt, the step, the
         error, its line and the next try, and the traceback without the frames of this library. A name without a body, a store
-        that is away and a worker that ends are said as well. Values of steps never are.
-    [RUN-WORK-UNREAD] A body whose last look at its inbox found nothing runs once more when a message has come since. Of any other
-        body that ends with messages unread the log says so.
-    [RUN-WORK-HELD] A worker that begins says until when workflows are held for processes of its machine that have ended.
+        that is unreachable and a worker that ends are logged as well. Values of steps never are.
+    [RUN-WORK-UNREAD] A body whose last look at its inbox found nothing runs once more when a message has come since. If any other
+        body ends with unread messages, that is logged.
+    [RUN-WORK-HELD] At its start a worker logs until when workflows are still held by dead processes of its machine.
 
     Raises: `ValueError` for a budget shorter than the store's lease, a limit or crashes below 1, durations of zero or less; a
     grace time of zero is allowed.
@@ -114,9 +114,9 @@ class Worker(Generic[E]):
 
     @asynccontextmanager
     async def running(self, bodies: Mapping[str, Body[E]] | Body[E], /) -> AsyncGenerator[None]:
-        """Works beside the block, and drains at its end: for the lifespan of an application, and for scripts. [RUN-WORK-DRAIN]
+        """Works while the block runs, and drains at its end: for an application's lifespan, and for scripts. [RUN-WORK-DRAIN]
 
-        A block that raises has the work handed back at once.
+        If the block raises, the workflows are handed back at once.
 
         [RUN-WORK-BESIDE] When the worker ends because of an error, the block is cancelled, and the error is raised in its place.
 
@@ -141,7 +141,7 @@ class Worker(Generic[E]):
         await self._work(bodies, (), settling=True)
 
     def drain(self) -> None:
-        """Has `run` take no more and return; from any thread, any number of times, also before `run`. [RUN-WORK-DRAIN]"""
+        """Makes `run` stop taking work and return. Safe from any thread, repeatedly, and before `run`. [RUN-WORK-DRAIN]"""
         self._drained = True
         if (loop := self._loop) is not None:  # read once: this may be another thread
             loop.drain()
@@ -165,7 +165,7 @@ class Worker(Generic[E]):
 
 @asynccontextmanager
 async def serve(url: str, /, *bodies: Body[Never], **options: object) -> AsyncGenerator[Store]:
-    """Opens a store, and lets workflows run there beside the block: a whole program in one `async with`.
+    """Opens a store, and lets workflows run there while the block runs: a whole program in one `async with`.
 
     [RUN-SERVE] Each body serves the ids that begin with its name, as in `order/42`; a single one also serves every id without a
         slash, such as a UUID. What begins with another name is left alone: it may belong to another program. Ctrl+C ends the
