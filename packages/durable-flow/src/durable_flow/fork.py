@@ -11,8 +11,8 @@ __all__ = ["fork"]
 
 E = TypeVar("E")
 
-_GIVEN = ("", keys.FAILED, keys.SLEEP, keys.CLOCK, keys.READ)  # before a call's name, where its result is
-_LEFT = (keys.START, keys.UNTIL, keys.CHILD, f"{keys.AGAIN}1:")  # the same, in what it records before
+_GIVEN = ("", keys.FAILED, keys.SLEEP, keys.CLOCK, keys.READ)  # prefixes of the keys that hold a call's result
+_LEFT = (keys.START, keys.UNTIL, keys.CHILD, f"{keys.AGAIN}1:")  # prefixes of what a call records before its result
 
 
 async def fork(durable: Durable[E], source: str, new: str, /, *, before: str) -> None:
@@ -21,9 +21,9 @@ async def fork(durable: Durable[E], source: str, new: str, /, *, before: str) ->
     `before` is the name of a step, a sleep or any other call, or any key that `load` shows.
 
     [RUN-FORK] Entries keep their keys. `start:`, `until:`, `child:` and `again:` are copied only with the result of their call,
-        or when it has failed for good; what says who started the workflow, or how it crashed, began again, was cancelled or
-        ended, never.
-        `new` is empty or holds a prefix of what is copied, so that a fork that broke off can be repeated.
+        or when it has failed for good. Records that say who started the workflow, or how it crashed, began again, was cancelled
+        or ended, are never copied. `new` is empty or holds a prefix of what is copied, so that a fork that broke off can be
+        repeated.
 
     Raises: `ValueError` when `source` has no such key or `new` holds something else; `EffectTorn` when a copied key is torn.
     """
@@ -76,7 +76,7 @@ def _is_copied(key: str, taken: Mapping[str, object]) -> bool:
 
 
 def _has_failed_for_good(call: str, taken: Mapping[str, object]) -> bool:
-    """Says whether the last record of a step's attempts has no time for another one. [RUN-STEP-RETRY]"""
+    """Says whether the last record of a step's attempts says that no further attempt is due. [RUN-STEP-RETRY]"""
     last = 0
     while f"{keys.AGAIN}{last + 1}:{call}" in taken:
         last += 1

@@ -70,8 +70,8 @@ After: TypeAlias = tuple[Node[object], ...]
 async def compute(run: Run[E], output: Node[T], /, *, limit: int = 16) -> T:
     """Runs a node and all that it needs, at most `limit` at once, and returns its value.
 
-    [RUN-GRAPH] Each node is a step of its name, which takes and gives what any step does. It starts when all that it needs is
-        recorded. A failure ends the nodes beside it, as in any `TaskGroup`.
+    [RUN-GRAPH] Each node runs as a step with the node's name; arguments and result are as for any step. It starts when all nodes
+        that it needs are recorded. A failure cancels the other nodes, as in any `TaskGroup`.
 
     Raises: an `ExceptionGroup` of what the steps raise.
     """

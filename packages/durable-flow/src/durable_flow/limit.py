@@ -19,9 +19,9 @@ from durable_core.limiting import Call, Claim, until_done
 __all__ = ["Limit"]
 
 _MINUTE = timedelta(minutes=1)
-_LONGEST_EFFECT = 10.0  # seconds that count for the pace of one that takes longer
+_LONGEST_EFFECT = 10.0  # seconds; for `Pace`, a longer effect counts as this long
 _LONGEST_WAIT = 60.0  # seconds, however many are in line
-_MOST_PACES = 10_000  # are remembered for a store
+_MOST_PACES = 10_000  # how many are remembered for each store
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +32,7 @@ class Limit:
 
     [RUN-STEP-LIMIT] With `limit`, the effect runs only while the step has a place under it, which it gives back when the
         result is recorded. Without a place the pass sleeps, unless another branch is at work, and asks again about when one
-        should be free. Each attempt counts for the minute. A worker that dies gives its places back with its claim.
+        should be free. Each attempt counts towards `per_minute`. A worker that dies gives its places back with its claim.
 
     Raises: `ValueError` for a limit that limits nothing.
     """
@@ -56,9 +56,9 @@ class Limit:
 
 @dataclass(slots=True)
 class Pace:
-    """When those who were refused ask again: one after the other, twice as often as a place becomes free.
+    """When steps that got no place ask again: one after the other, twice as often as a place becomes free.
 
-    The store tells nobody that one is free. A thousand workflows that all asked every second would keep it busy.
+    The store does not announce a free place. A thousand workflows that all asked every second would keep it busy.
     """
 
     apart: float = 0.05
@@ -90,7 +90,7 @@ class Entrance:
         """Takes the places that the call needs. Returns what it has to wait for instead, and then it has none."""
         if self._first is not None and self._first is not call and self._first.answer is not None:
             self._others.append(call)
-            return self._wait(call, _MINUTE)  # should nobody tell it
+            return self._wait(call, _MINUTE)  # a fallback: normally `_tell_next` wakes it sooner
         asking = asyncio.create_task(self._claim.insist(call.key, partial(self._ask, call)))
         try:
             await until_done(asking, lambda: None)  # a store may go on with what was cancelled, and give the place after `leave`
@@ -107,7 +107,7 @@ class Entrance:
         return None
 
     def stop_waiting(self, call: Call) -> None:
-        """Has the next one ask the store when the call that did so was cancelled, or failed."""
+        """Lets the next call in line ask the store, if the first one was cancelled or has failed."""
         if self._first is call:
             self._first = None
             self._tell_next()
@@ -162,4 +162,4 @@ class Entrance:
 
 
 _paces: WeakKeyDictionary[object, dict[str, Pace]] = WeakKeyDictionary()
-_numbers = count(1)  # of places: steps may share a limit that is written differently in each of them
+_numbers = count(1)  # numbers the places; global, because unequal `Limit` objects may share one name

@@ -21,7 +21,7 @@ __all__ = ["Missed", "pause", "schedule"]
 E = TypeVar("E")
 Missed: TypeAlias = Literal["each", "last", "none"]
 
-_MOST_AT_ONCE = 100  # times that a turn looks at; the next turn goes on
+_MOST_AT_ONCE = 100  # how many further due times one round handles; the next round continues from there
 _LATE = timedelta(minutes=5)
 
 
@@ -36,7 +36,7 @@ class Plan:
 
 @dataclass(frozen=True, slots=True)
 class State:
-    """What a turn of a schedule begins with; `due` is the next run."""
+    """The input of one round of a schedule; `due` is the next run."""
 
     plan: Plan
     due: datetime
@@ -52,9 +52,9 @@ class Change:
 
 
 async def schedule(durable: Durable[E], name: str, cron: str, /, *, zone: str = "UTC", missed: Missed = "last") -> None:
-    """Has a workflow started whenever a cron expression says so, by the clocks of a time zone.
+    """Starts a workflow whenever a cron expression says so, by the clocks of a time zone.
 
-    Call it at every start of the application: it changes the plan where it is another one. Each run is a workflow of the body
+    Call it at every start of the application: it updates the plan if that has changed. Each run is a workflow of the body
     `name`, with the time for which it was due in its id and as its input.
 
     [RUN-SCHEDULE] A run is started once, however many workers there are, and any worker can start it. A time that the clocks
@@ -62,9 +62,9 @@ async def schedule(durable: Durable[E], name: str, cron: str, /, *, zone: str = 
     [RUN-SCHEDULE-MISSED] When no worker was there in time, the last missed run is started as soon as one comes; with
         `missed="each"` all of them are, and with "none" those that are more than five minutes late are left out.
 
-    One that was cancelled or has failed stays as it is, and the log says so.
+    A schedule that was cancelled or has failed stays as it is, and the log says so.
 
-    Raises: `ValueError` for an expression or a zone that is none, and for the id of a schedule in place of a name.
+    Raises: `ValueError` for an invalid expression or zone, and for the id of a schedule in place of a name.
     """
     if name.startswith(SCHEDULE):
         raise ValueError(f"{name!r} is the id of a schedule: write what it starts, {name.removeprefix(SCHEDULE)!r}")
@@ -82,9 +82,9 @@ async def schedule(durable: Durable[E], name: str, cron: str, /, *, zone: str = 
 
 
 async def pause(durable: Durable[E], name: str, /, *, paused: bool = True) -> None:
-    """Has a schedule start nothing more until `paused=False`, whatever the application says at its start. [RUN-SCHEDULE]
+    """Pauses a schedule until this is called with `paused=False`. Calling `schedule` does not resume it. [RUN-SCHEDULE]
 
-    Raises: `NotAsked` for a schedule that there is not.
+    Raises: `NotAsked` if there is no such schedule.
     """
     await send(durable, SCHEDULE + name, Change(paused=paused))
 
@@ -98,7 +98,7 @@ def times(plan: Plan, after: datetime) -> Iterator[datetime]:
 
 
 def turns_of(durable: Durable[E], body_of: Callable[[str], object]) -> Callable[[Run[E]], Awaitable[Again[State]]]:
-    """Returns the body of all schedules, for a worker that has other bodies: `body_of` an id is `None` where it has none.
+    """Returns the body of all schedules. `body_of(id)` returns the worker's body for an id, or `None`.
 
     Workers find it by the entry point `schedule` of the group `durable.bodies`.
     """
@@ -133,7 +133,7 @@ def say_unknown(schedule: str, name: str) -> None:
 
 
 def changed(state: State, change: Change, now: datetime) -> State:
-    """Returns the state after a message. Another plan, and one that was paused, count from now on."""
+    """Returns the state after a message. If the plan changed or was paused, the next run is calculated from now."""
     plan = change.plan or state.plan
     due = next(times(plan, now)) if state.paused or plan != state.plan else state.due
     return State(plan, due, state.paused if change.paused is None else change.paused)
