@@ -13,7 +13,7 @@ from threading import get_ident
 from typing import cast
 
 from durable_core._branches import Task, awaited_by, branches_of, in_timeout, line_of, scope, waits_outside
-from durable_core._report import log
+from durable_core._failure_report import log
 from durable_core.contract import Pass, T, Wait
 from durable_core.errors import Cancelled, Fenced, Interruption, Misconfigured, Suspended
 

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import cast
 
-from durable_core._plain import is_list
+from durable_core._plain_form import is_list
 from durable_core._records import Records, last_attempt
 from durable_core.contract import Durable, E_contra, Failed, Finished
 from durable_core.errors import Misconfigured, NotAsked

@@ -10,8 +10,8 @@ from weakref import ref
 from durable_core._branches import scope
 from durable_core._calls import Calls, until_done
 from durable_core._child import ending
+from durable_core._failure_report import is_group, leaves
 from durable_core._records import Records, last_attempt
-from durable_core._report import is_group, leaves
 from durable_core._stream import current
 from durable_core.contract import Durable, E_contra, Failed, Finished, T, Wait
 from durable_core.current import running

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Generic, TypeAlias, TypedDict, cast
 
 from durable_core._branches import scope
 from durable_core._calls import Call, Calls, until_done
+from durable_core._failure_report import message_of
 from durable_core._records import Records
-from durable_core._report import message_of
 from durable_core._thread import ReturnedLate
 from durable_core.contract import E_contra, Recorded
 from durable_core.errors import DurableError, Interruption, Misconfigured, OutcomeUnknown, StepFailed, shortened

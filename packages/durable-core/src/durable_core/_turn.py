@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING, Generic, TypeAlias, cast
 from durable_core._backoff import SOON
 from durable_core._child import as_record, cancel_children, last_began, parent_of, send_to_engine
 from durable_core._claim import Claim
+from durable_core._failure_report import MOST_REASON, is_final, log_failure, log_unasked, reason_of, trace_of
 from durable_core._pass import ActivePass
 from durable_core._records import Records
-from durable_core._report import MOST_REASON, is_final, log_failure, log_unasked, reason_of, trace_of
 from durable_core.contract import Durable, E, Failed, Finished, Turn, Value, Wait
 from durable_core.errors import Cancelled, DurableError, Fenced, Unread
 from durable_core.events import ClaimLost, GaveUp, PassBegan, PassEnded, PutBack, Retried, log, notify
@@ -23,7 +23,7 @@ from durable_core.keys import BEGAN, CANCELLED, ENDED, PARENT
 from durable_core.run import Again, Run
 
 if TYPE_CHECKING:
-    from durable_core._loop import Loop
+    from durable_core._worker_loop import Loop
 
 Body: TypeAlias = Callable[[Run[E]], Awaitable[object]]
 

@@ -9,8 +9,8 @@ from typing import Protocol, overload
 
 from durable_core import keys
 from durable_core._child import ending, parent_of, send_to_engine
-from durable_core._plain import plain
-from durable_core._report import log
+from durable_core._failure_report import log
+from durable_core._plain_form import plain
 from durable_core._stream import streams_of
 from durable_core.contract import Catalog, Client, Durable, E, Failed, Finished, Listed, Published, Recorded, T
 from durable_core.errors import Misconfigured, NotAsked, shortened

@@ -6,7 +6,7 @@ from contextlib import suppress
 from json.scanner import make_scanner
 from typing import Generic, NoReturn, cast
 
-from durable_core._plain import plain
+from durable_core._plain_form import plain
 from durable_core.contract import CheckpointCodec, Encoded, Recorded
 from durable_core.errors import NotEncodable, NotParsed, shortened
 

@@ -19,7 +19,7 @@ from itertools import combinations
 from types import FunctionType, GenericAlias, MethodType, NoneType, UnionType
 from typing import Annotated, Literal, NamedTuple, NewType, TypeAlias, TypeVar, cast, get_args, get_origin
 
-from durable_core._plain import came_up_in, is_dict, is_list, is_model, is_named_tuple, is_stored_as_text, path_of, plain
+from durable_core._plain_form import came_up_in, is_dict, is_list, is_model, is_named_tuple, is_stored_as_text, path_of, plain
 from durable_core.errors import INSTEAD, DurableError, Misconfigured, NotEncodable, NotParsed, shortened
 
 if typing.TYPE_CHECKING:

@@ -14,8 +14,8 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from durable_conformance.passes import Completed, Sleeping, Waiting
-from durable_core._loop import Stage
 from durable_core._turn import Finish, HandBack
+from durable_core._worker_loop import Stage
 from durable_core.errors import DuplicateStep, NotEncodable, NotParsed, StepFailed, Suspended
 from replacing import Mutants
 
@@ -299,17 +299,19 @@ def _(real: Callable[..., None], *arguments: object, **options: object) -> None:
     real(*arguments, **{**options, "crashes": 10_000})
 
 
-@breaks("RUN-WORK-UNKNOWN", "durable_core._loop:Loop._without_body", "a name without a body is handed back without a delay")
+@breaks(
+    "RUN-WORK-UNKNOWN", "durable_core._worker_loop:Loop._without_body", "a name without a body is handed back without a delay"
+)
 def _(_real: object, *_arguments: object) -> HandBack:
     return HandBack("no body")
 
 
-@breaks("RUN-WORK-LOG", "durable_core._report:log_failure", "a failure is not said")
+@breaks("RUN-WORK-LOG", "durable_core._failure_report:log_failure", "a failure is not said")
 def _(_real: object, *_arguments: object, **_options: object) -> None:
     pass
 
 
-@breaks("RUN-WORK-DRAIN", "durable_core._loop:Loop.end", "a worker that is told to end hands everything back at once")
+@breaks("RUN-WORK-DRAIN", "durable_core._worker_loop:Loop.end", "a worker that is told to end hands everything back at once")
 def _(real: Callable[..., None], loop: object, _stage: Stage | None = None) -> None:
     real(loop, Stage.LEAVING)
 
@@ -339,7 +341,7 @@ async def _(real: Real, durable: object, turn: object, answer: object) -> object
     return await real(durable, turn, replace(answer, seen=None) if isinstance(answer, Finish) else answer)
 
 
-@breaks("RUN-WORK-HELD", "durable_core._processes:tell_what_is_held", "a restarted program seems to hang")
+@breaks("RUN-WORK-HELD", "durable_core._worker_start:tell_what_is_held", "a restarted program seems to hang")
 def _(_real: object, _others: object) -> None:
     pass
 

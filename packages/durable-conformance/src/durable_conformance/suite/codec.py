@@ -11,7 +11,7 @@ import math
 from durable_conformance.bench import Bench
 from durable_conformance.case import shows
 from durable_conformance.expect import Broken, alike, answers, holds, mapping, same, sequence
-from durable_core._plain import plain
+from durable_core._plain_form import plain
 from durable_core.errors import NotEncodable, shortened
 
 

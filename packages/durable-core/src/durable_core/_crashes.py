@@ -13,7 +13,7 @@ from durable_core.contract import E, Pass, Turn
 from durable_core.keys import BEGAN
 
 if TYPE_CHECKING:
-    from durable_core._loop import Outage
+    from durable_core._worker_loop import Outage
     from durable_core.worker import Worker
 
 
