@@ -60,7 +60,7 @@ async def test_a_second_start_learns_what_the_first_one_gave(durable: MemoryDura
     assert await client.start(durable, "w", 1) == Recorded(1, True)
     assert not caplog.messages
     assert await client.start(durable, "w", 2) == Recorded(1, False)
-    assert caplog.messages == ["w was started before with another input, which stands: take another id for another workflow"]
+    assert caplog.messages == ["w was started before with another input, and keeps it: take another id for another workflow"]
 
 
 async def test_an_input_that_cannot_be_stored_starts_nothing(durable: MemoryDurable) -> None:

@@ -324,8 +324,8 @@ class Taxed:
 @pytest.mark.parametrize(
     ("parse", "given", "why"),
     [
-        (Taxed, Taxed(5), r"Taxed makes \{'total': 20\} of it"),
-        (list[Approved], [Rejected("a", "dear")], r"list\[.*Approved\] makes \[\{'by': 'a'\}\] of it"),
+        (Taxed, Taxed(5), r"Taxed would change it to \{'total': 20\}"),
+        (list[Approved], [Rejected("a", "dear")], r"list\[.*Approved\] would change it to \[\{'by': 'a'\}\]"),
     ],
 )
 def test_a_value_that_would_come_back_as_another_one_is_refused(parse: Parser[object], given: object, why: str) -> None:

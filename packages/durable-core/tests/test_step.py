@@ -181,7 +181,7 @@ async def test_step_refuses_a_call_in_place_of_a_function(probe: Probe) -> None:
 
     async def body(run: Run) -> str:
         call = cast("Callable[[], Awaitable[object]]", effect())  # a mistake that the type checkers refuse
-        with pytest.raises(Misconfigured, match="was given a call: pass the function"):
+        with pytest.raises(Misconfigured, match="was given a function that is already called: pass the function"):
             await run.step("a", call, returns=str)
         return await run.step("a", effect, returns=str)
 

@@ -1,4 +1,4 @@
-"""How long a worker waits before it tries again. The short pauses between store calls inside a pass are in `_claim`."""
+"""Every waiting time of the engine: how long until what failed is tried again."""
 
 import random
 from dataclasses import dataclass

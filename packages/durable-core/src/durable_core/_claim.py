@@ -6,10 +6,9 @@ from collections.abc import Awaitable, Callable
 from datetime import datetime, timedelta
 from functools import partial
 
+from durable_core._backoff import while_store_is_away
 from durable_core.contract import Checkpointer, Pass, T
 from durable_core.errors import DurableError, Fenced, Misconfigured, SchemaMismatch
-
-_FIRST_PAUSE, _LONGEST_PAUSE = 0.05, 1.0  # seconds between two tries of a call
 
 
 class Claim:
@@ -77,7 +76,7 @@ class Claim:
         Why not raise what the store raises: the body would take it for a failure of its step, and what the effect did should not
         be done again. Errors of this library, `ValueError` and `TypeError` are not retried: they would only come again.
         """
-        pause, until = _FIRST_PAUSE, math.inf
+        failures, until = 0, math.inf
         while True:
             try:
                 return await ask()
@@ -86,12 +85,12 @@ class Claim:
                 if isinstance(error, (DurableError, ValueError, TypeError)) and not is_closed:
                     raise
                 now = asyncio.get_running_loop().time()  # a test may have stopped the store's clock
-                until = min(until, now + self._window)
+                failures, until = failures + 1, min(until, now + self._window)
+                pause = while_store_is_away(self.alive).delay(failures).total_seconds()
                 if is_closed or now + pause >= until:
                     reason = f"{type(error).__name__}: {error}"[:500]
                     raise Fenced(self.holder.workflow, self.holder.token, key, reason) from error
             await asyncio.sleep(pause)
-            pause = min(pause * 2, _LONGEST_PAUSE)
 
     def _is_short(self, within: timedelta | None) -> bool:
         needed = self._half if within is None else within.total_seconds()

@@ -8,13 +8,13 @@ from datetime import datetime, timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Generic, Literal, TypeAlias, cast
 
+from durable_core._backoff import Retry
 from durable_core._claim import Claim
 from durable_core._stream import Stream, as_stored
 from durable_core.contract import Checkpointer, E_contra, Recorded, Wait
 from durable_core.keys import AGAIN, CHILD, ENDED, FAILED, INBOX, LIFE
 
 if TYPE_CHECKING:
-    from durable_core._backoff import Retry
     from durable_core.events import Observer
 
 

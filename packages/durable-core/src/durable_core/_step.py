@@ -9,8 +9,9 @@ import sys
 import types
 from collections.abc import Awaitable, Callable, Coroutine
 from datetime import timedelta
-from typing import TYPE_CHECKING, Generic, TypeAlias, TypedDict, cast
+from typing import Generic, TypeAlias, TypedDict, cast
 
+from durable_core._backoff import Retry
 from durable_core._branches import scope
 from durable_core._calls import Call, Calls, until_done
 from durable_core._failure_report import message_of
@@ -19,11 +20,8 @@ from durable_core._thread import ReturnedLate
 from durable_core.contract import E_contra, Recorded
 from durable_core.errors import DurableError, Interruption, Misconfigured, OutcomeUnknown, StepFailed, shortened
 from durable_core.keys import FAILED, START, check_duration
+from durable_core.limiting import Limiting
 from durable_core.parsing import Parser, check_parser, function_of, returned_by
-
-if TYPE_CHECKING:
-    from durable_core._backoff import Retry
-    from durable_core.limiting import Limiting
 
 Returns: TypeAlias = Parser[object] | None  # without one, the annotation of the effect says what it returns
 
@@ -61,7 +59,7 @@ def check_options(key: str, options: Options) -> None:
             f"`run.step({key!r}, functools.partial(function, {name}=...))`"
         )
     retry, limit = options.get("retry"), options.get("limit")
-    if retry is not None and not hasattr(retry, "again_in"):  # no `isinstance`, here and below: it would need an import
+    if retry is not None and not hasattr(retry, "again_in"):
         raise Misconfigured(f"step {key!r} was given retry={shortened(retry)}: write retry=Retry(attempts=5)")
     if limit is not None and not hasattr(limit, "entrance"):
         raise Misconfigured(f'step {key!r} has limit={shortened(limit)}: write limit=durable_flow.limit.Limit("name", at_once=5)')
@@ -220,7 +218,7 @@ def _refuse_effect(key: str, effect: object) -> None:
     if inspect.isawaitable(effect):
         if isinstance(effect, Coroutine):
             effect.close()
-        raise Misconfigured(f"step {key!r} was given a call: {advice}")
+        raise Misconfigured(f"step {key!r} was given a function that is already called: {advice}")
     if callable(key):
         raise Misconfigured("a step has a name, which comes first: write `run.step('name', function, argument)`")
     if not callable(effect):

@@ -89,7 +89,7 @@ def tell(value: object, /) -> None:
 def streams_of(checkpointer: object) -> Streams:
     """Returns the half of a store that has streams. Raises: `Misconfigured` when it has none."""
     if not isinstance(checkpointer, Streams):
-        raise Misconfigured(f"{type(checkpointer).__name__} has no streams: `tell` and `told` need a store that has")
+        raise Misconfigured(f"{type(checkpointer).__name__} has no streams, so `tell` and `told` cannot be used with it")
     return checkpointer
 
 

@@ -34,7 +34,7 @@ async def start(client: Client, workflow: str, value: object = None, /) -> Recor
         raise Misconfigured(f"start() was given {shortened(client)} for a store: write start(store, 'order/42', value)")
     recorded = await client.arrive(workflow, keys.INPUT, value)
     if not recorded.first:
-        log.warning("%s was started before with another input, which stands: take another id for another workflow", workflow)
+        log.warning("%s was started before with another input, and keeps it: take another id for another workflow", workflow)
     return recorded
 
 

@@ -280,7 +280,8 @@ class Checkpointer(Protocol[E_contra]):
         [CKP-LOAD-ORDER] Keys MUST come in the order in which each was first recorded, by whichever method. `skip` leaves out
             that many from the front.
         [CKP-LOAD-PREFIX] What a load returned MUST stay in front, unchanged, in every later load, until a discard or a restart;
-            only `mend` may replace a value. So the writers of one workflow commit one after the other.
+            only an operator may replace a value that is torn or unreadable, where the store offers that. So the writers of one
+            workflow commit one after the other.
         [CKP-LOAD-SKIP] The cost of a load MUST depend only on what it returns: what `skip` leaves out is neither read from the
             store nor decoded. So a reader that keeps count can ask for what is new, however long the history is.
         [CKP-LOAD-CODEC] Every value but a `Torn` MUST have been encoded and decoded: no caller gets back the object that was

@@ -145,7 +145,7 @@ class ReservedKey(_AtKey, DurableError, ValueError):
     """The key belongs to the library. [CKP-KEY-RESERVED]"""
 
     def __str__(self) -> str:
-        why = "what begins with a word of the library and a colon is, such as 'start:' or 'sleep:'"
+        why = "the library uses names that begin with 'start:', 'sleep:' and some other words with a colon"
         if self.key == "input":
             why = "it is what the workflow was started with, and `await run.input(...)` gives it"
         return f"{self.key!r} of workflow {self.workflow!r} is reserved: {why}. Take another name"

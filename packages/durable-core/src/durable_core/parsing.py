@@ -59,7 +59,7 @@ def parsed(workflow: str, key: str, parse: Parser[T], stored: object, *, fresh: 
             return cast("Callable[[object], T]", parse)(stored)
         read, is_type = (form := _form(parse)).read(stored), form.stored is not None
         if fresh and is_type and read != stored and (again := _again(read, stored)) != stored:
-            raise ValueError(f"{_name(parse)} makes {shortened(again)} of it")
+            raise ValueError(f"{_name(parse)} would change it to {shortened(again)}")
         return cast(T, read)  # by what `Parser` promises
     except DurableError:
         raise

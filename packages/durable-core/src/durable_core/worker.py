@@ -48,8 +48,8 @@ class Worker(Generic[E]):
     [RUN-WORK-SUSPECT] When a workflow has lapsed twice in a row, `began:` and the token are recorded before its body runs. Such a
         pass counts as a crash if it records nothing and is never answered, although the store is reachable. After `crashes` in a
         row the workflow is given up; lapses alone never cause that. A worker runs only one crashed workflow at a time, and only
-        after it has survived without that workflow: for a third of a lease, and four times as long after each further crash. So
-        an application that always crashes within five leases of its start gives no workflow up.
+        after it has survived without that workflow: for a third of a lease, and four times as long after each further crash, up
+        to 64 times. So an application that always crashes within five leases of its start gives no workflow up.
     [RUN-WORK-UNKNOWN] A workflow whose name has no body is left to other workers, and never given up. The catalog shows it as one
         that is tried again, with the reason, unless it has failed before: then that reason stays. It comes back after a
         moment, later after a minute, and as soon as a new worker that has the body has room. If its last worker died, it is only

@@ -75,7 +75,7 @@ class Entrance:
 
     def __init__(self, limit: Limit, claim: Claim, checkpointer: object) -> None:
         if not isinstance(checkpointer, Places):
-            raise Misconfigured(f"{type(checkpointer).__name__} has no places: `limit=` needs a store that has")
+            raise Misconfigured(f"{type(checkpointer).__name__} has no places for limits, so `limit=` cannot be used with it")
         self._limit, self._claim, self._places = limit, claim, checkpointer
         self._at_once, self._a_minute = f"{limit.name}, at once", f"{limit.name}, a minute"
         paces = _paces.setdefault(checkpointer, {})
