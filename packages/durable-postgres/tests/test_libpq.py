@@ -1,7 +1,9 @@
 """What is sent without a cursor: a record that comes alone, and the commit of an effect."""
 
 import asyncio
+import os
 import select
+import signal
 from collections.abc import AsyncIterator, Iterator
 from datetime import timedelta
 
@@ -11,7 +13,9 @@ from psycopg import AsyncConnection, AsyncCursor
 from psycopg.rows import TupleRow
 from psycopg_pool import AsyncConnectionPool
 
+import durable_postgres
 from durable_conformance.proxy import Proxy
+from durable_conformance.servers import PostgresServer
 from durable_core.contract import Recorded
 from durable_postgres import PostgresCheckpointer, PostgresDurable, _connections
 
@@ -126,3 +130,26 @@ async def test_a_commit_that_is_cancelled_does_not_land_later(store: PostgresChe
         assert not operator.execute(waiting).rowcount
     assert operator.execute("SELECT free FROM stock").fetchall() == []
     assert await store.load("w") == {}
+
+
+@pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
+def test_a_record_whose_connection_is_reset(server: PostgresServer, url: str, operator: Operator, loop: str) -> None:
+    """[ANY-ENDS] The server's process ends with the record unread, so its last words and a reset arrive together."""
+
+    async def main() -> None:
+        async with durable_postgres.open(url) as durable:
+            store = durable.checkpointer
+            for key in "ab":
+                await store.supply("w", key, 1)
+            process = own_of(store).info.backend_pid
+            if process not in server.pids:
+                pytest.skip("the server runs in a container")
+            os.kill(process, signal.SIGSTOP)
+            task = asyncio.create_task(store.supply("w", "c", "x" * 50_000))
+            await asyncio.sleep(0)
+            os.kill(process, signal.SIGTERM)
+            os.kill(process, signal.SIGCONT)
+            operator.execute(KILL)  # which holds the event loop until the process is gone
+            assert (await asyncio.wait_for(task, _connections.ANSWER / 2)).first
+
+    pytest.importorskip(loop).run(main())

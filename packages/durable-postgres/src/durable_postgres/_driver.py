@@ -6,6 +6,7 @@ import inspect
 import select
 import socket
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import TypeAlias, cast
 
@@ -50,7 +51,8 @@ def hang_up(connection: Connection) -> None:
     """Cuts a connection, so that whoever waits for an answer on it gets an error."""
     if not connection.closed:
         wire = socket.socket(fileno=connection.fileno())
-        wire.shutdown(socket.SHUT_RDWR)
+        with suppress(OSError):  # the other side has reset it already
+            wire.shutdown(socket.SHUT_RDWR)
         wire.detach()  # it is still the driver's to close
 
 

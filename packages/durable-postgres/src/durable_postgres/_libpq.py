@@ -81,9 +81,18 @@ class Answers:
                 if (result := self._wire.get_result()) is None:
                     return self._done.set_result(None)
                 self._results.append(result)
+            self._listen_anew()
         except Exception as error:
             self._done.set_exception(error)
             self.stop()  # at once: libpq has closed the socket, and the next one that is opened may get its number
+
+    def _listen_anew(self) -> None:
+        """uvloop tells only once of a socket that was reset, and libpq may have read just the server's last words then."""
+        self._loop.remove_reader(self._socket)
+        if self._is_sending:
+            self._loop.remove_writer(self._socket)
+            self._loop.add_writer(self._socket, self._go_on)
+        self._loop.add_reader(self._socket, self._go_on)
 
     def _look(self) -> None:
         """One timer serves many statements: to set one for each takes too long."""
@@ -93,3 +102,4 @@ class Answers:
             self._timer = self._loop.call_at(self.deadline, self._look)
         else:
             self._when_silent()
+            self._go_on()
