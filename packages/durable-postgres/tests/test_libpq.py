@@ -153,3 +153,15 @@ def test_a_record_whose_connection_is_reset(server: PostgresServer, url: str, op
             assert (await asyncio.wait_for(task, _connections.ANSWER / 2)).first
 
     pytest.importorskip(loop).run(main())
+
+
+async def test_a_commit_says_why_the_server_hung_up(durable: PostgresDurable, operator: Operator) -> None:
+    """The error has the server's own class."""
+    holder = await durable.checkpointer.claim("w", LONG, LONG)
+    assert holder is not None
+
+    async def effect(_: object) -> None:
+        operator.execute(KILL)
+
+    with pytest.raises(psycopg.errors.AdminShutdown):
+        await durable.checkpointer.transact(holder, "k", effect)

@@ -83,7 +83,8 @@ class Answers:
                 self._results.append(result)
             self._listen_anew()
         except Exception as error:
-            self._done.set_exception(error)
+            said = [result for result in self._results if result.status == ExecStatus.FATAL_ERROR]  # why the server hung up
+            self._done.set_exception(error_from_result(said[0]) if said else error)
             self.stop()  # at once: libpq has closed the socket, and the next one that is opened may get its number
 
     def _listen_anew(self) -> None:
