@@ -165,3 +165,16 @@ async def test_a_commit_says_why_the_server_hung_up(durable: PostgresDurable, op
 
     with pytest.raises(psycopg.errors.AdminShutdown):
         await durable.checkpointer.transact(holder, "k", effect)
+
+
+@pytest.mark.parametrize("turns", range(4))
+async def test_a_record_that_is_cancelled_while_it_prepares(store: PostgresCheckpointer, proxy: Proxy, turns: int) -> None:
+    """Later ones take one round trip, whether or not it had heard that its statement is prepared."""
+    task = asyncio.create_task(store.supply("w", "a", 1))
+    await asyncio.sleep(0)
+    hold_loop_until_answered(store)
+    for _ in range(turns):
+        await asyncio.sleep(0)
+    task.cancel()
+    await asyncio.wait((task,))
+    assert await trips_of_a_record(store, proxy) == 1

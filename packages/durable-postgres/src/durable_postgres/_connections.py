@@ -15,6 +15,7 @@ import psycopg
 from psycopg import AsyncCursor, IsolationLevel
 from psycopg.errors import (
     DeadlockDetected,
+    DuplicatePreparedStatement,
     InvalidSqlStatementName,
     LockNotAvailable,
     ReadOnlySqlTransaction,
@@ -204,7 +205,7 @@ class Connections:
         """Whether `record` may be called: the store's own connection is there and free, and may prepare statements."""
         if self._own is None or self._wrapped or not self._is_like_pool or self._own_is_used.locked():
             return False
-        return self._own.connection.prepare_threshold is not None
+        return self._own.connection.prepare_threshold is not None and idle(self._own.connection)
 
     async def record(self, *params: str | None) -> str | None:
         """Writes one record on the shortest way, and returns what `workflow_record_v1` gives. It tries only once."""
@@ -215,7 +216,8 @@ class Connections:
             try:
                 if self._answers is None:
                     connection.pgconn.send_prepare(_RECORD, await self.statement(sql.RECORD_PREPARED) % ())
-                    await answers.next()
+                    with suppress(DuplicatePreparedStatement):  # whoever prepared it was cancelled
+                        await answers.next()
                     self._answers = answers
                 connection.pgconn.send_query_prepared(_RECORD, [None if one is None else one.encode() for one in params])
                 said = (await answers.next()).get_value(0, 0)
