@@ -365,3 +365,11 @@ async def test_workflows_that_end_together_are_one_commit(
         assert not tasks[1].done()
     assert (await tasks[1]).first
     assert len(others) == 20
+
+
+async def test_large_outcomes_go_one_by_one(durable: PostgresDurable, operator: psycopg.Connection[TupleRow]) -> None:
+    """Fifty of them in one parameter could be more than the server takes, and then all would fail."""
+    for number in range(3):
+        await durable.scheduler.make_due(f"w{number}")
+    await asyncio.gather(*(durable.finish(turn, "x" * 1_000_000) for turn in await durable.begin(NOW, LONG, limit=3)))
+    assert operator.execute("SELECT count(DISTINCT xmin::text) FROM workflow_checkpoint").fetchone() == (3,)

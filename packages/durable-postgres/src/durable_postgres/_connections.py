@@ -9,6 +9,7 @@ import time
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import asynccontextmanager, suppress
 from functools import partial
+from itertools import accumulate
 from typing import TypeAlias
 
 import psycopg
@@ -61,6 +62,7 @@ OPENING = 5.0  # seconds that a store that is being opened asks for a connection
 FIRST_PAUSE, LONGEST_PAUSE = 0.01, 1.0  # seconds between two such tries: meanwhile others have the connection
 _RECORD = b"durable_record"  # the name of a prepared statement
 _GROUP = 50  # claims and ends of passes in one commit at most
+_SIZE = 1_000_000  # and so many characters, but for a single one
 _FREE = 0.1  # seconds in which the pool must have a connection: else the call takes the store's own
 _AGAIN, _CONNECTING = 0.5, 5.0  # seconds between two tries to connect, and for each
 
@@ -150,7 +152,9 @@ class Connections:
         waiting, group = self._waiting[text], list[_Waiting]()
         try:
             while waiting:
-                group, waiting[:_GROUP] = waiting[:_GROUP], []
+                sizes = accumulate(sum(len(one) for one in params if isinstance(one, str)) for params, _ in waiting[:_GROUP])
+                count = sum(size <= _SIZE for size in sizes) or 1
+                group, waiting[:count] = waiting[:count], []
                 try:
                     answers = await self._in_one_commit(text, group, own)
                 except Exception as error:
