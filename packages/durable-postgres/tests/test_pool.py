@@ -274,3 +274,16 @@ async def test_pool_case_29_two_pools_are_refused(make_pool: MakePool) -> None:
             PostgresDurable(PostgresCheckpointer(one, schema="a"), PostgresScheduler(one, schema="b"))
     with pytest.raises(Misconfigured, match="AsyncConnectionPool"):
         PostgresCheckpointer("postgresql://")  # type: ignore[arg-type] # pyright: ignore[reportArgumentType]
+
+
+async def test_pool_of_a_url_replaces_what_was_drained_or_is_too_old(url: str) -> None:
+    """Also the connection that it lends again and again."""
+    async with durable_postgres.open(url, connections=1) as durable:
+        pool = durable.checkpointer.pool
+        async with pool.connection() as drained:
+            pool.max_lifetime = 0.0  # of those that are made from now on
+            await pool.drain()
+        assert drained.closed
+        async with pool.connection() as old:
+            pool.max_lifetime = 3600.0
+        assert old.closed

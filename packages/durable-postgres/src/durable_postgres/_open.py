@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from datetime import timedelta
+from functools import cached_property
 from typing import Self, cast
 
 from psycopg import AsyncConnection, ProgrammingError
@@ -44,20 +46,30 @@ class _Pool(AsyncConnectionPool[Connection]):
     _spare: Connection | None = None
     _callers = 0  # who wait for a connection
 
+    @cached_property
+    def _kept_until(self) -> dict[Connection, float]:
+        """When each goes back to the pool beneath, which alone replaces those that are too old or were drained."""
+        return {}
+
     async def getconn(self, timeout: float | None = None) -> Connection:
         """Lends a connection."""
         spare, self._spare = self._spare, None
         self._callers += 1
         try:
-            return spare or await super().getconn(timeout)
+            if spare is None:
+                spare = await super().getconn(timeout)
+                self._kept_until[spare] = time.monotonic() + self.max_lifetime / 10
+            return spare
         finally:
             self._callers -= 1
 
     async def putconn(self, conn: Connection) -> None:
         """Takes a connection back."""
-        if self._spare is None and not self._callers and not self.closed and idle(conn):
+        may_stay = time.monotonic() < self._kept_until.get(conn, 0.0)
+        if may_stay and self._spare is None and not self._callers and not self.closed and idle(conn):
             self._spare = conn
         else:
+            self._kept_until.pop(conn, None)
             await super().putconn(conn)
 
     async def drain(self) -> None:
@@ -73,6 +85,7 @@ class _Pool(AsyncConnectionPool[Connection]):
             await self._give_back()
 
     async def _give_back(self) -> None:
+        self._kept_until.clear()
         spare, self._spare = self._spare, None
         if spare is not None:
             await super().putconn(spare)
