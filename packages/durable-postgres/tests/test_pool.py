@@ -287,3 +287,24 @@ async def test_pool_of_a_url_replaces_what_was_drained_or_is_too_old(url: str) -
         async with pool.connection() as old:
             pool.max_lifetime = 3600.0
         assert old.closed
+
+
+async def test_pool_only_configure_sets_up_the_stores_own_connection(url: str, operator: psycopg.Connection[TupleRow]) -> None:
+    """[CKP-RECORD-DURABLE] A setting with a name of the application's own holds there, and what a borrower left does not."""
+
+    async def configure(connection: AsyncConnection[TupleRow]) -> None:
+        await connection.execute("SET app.tenant = acme; SET client_encoding = LATIN1")
+        await connection.commit()
+
+    pool: Pool = AsyncConnectionPool(url, min_size=1, open=False, configure=configure)
+    async with pool:
+        async with pool.connection() as connection:
+            await connection.execute("SET synchronous_commit = off")
+        async with PostgresDurable.on(pool) as durable:
+            operator.execute(
+                "ALTER TABLE workflow_checkpoint ADD how text DEFAULT concat(current_setting('app.tenant', true), ' ', "
+                "current_setting('synchronous_commit'))"
+            )
+            for key in "ab":
+                await durable.checkpointer.supply("w", key, "é")
+    assert operator.execute("SELECT value, how FROM workflow_checkpoint").fetchall() == [('"é"', "acme on")] * 2

@@ -93,8 +93,7 @@ class Connections:
         self._waiting: dict[str, list[_Waiting]] = {text: [] for text in sql.GROUPED}
         self._committing: dict[str, asyncio.Task[None]] = {}
         self._answers: Answers | None = None  # of the own connection, once it knows the statement of `record`
-        self._settings: tuple[int | None, Rows] | None = None  # of the pool's connections: when they prepare, and what was SET
-        self._is_like_pool = False  # whether the store's own connection has these settings
+        self._is_like_pool = False  # whether the store's own connection went through the pool's `configure`
         self._wrapped = self._met_standby = False
 
     def __repr__(self) -> str:
@@ -267,12 +266,21 @@ class Connections:
                     repeat = False
 
     async def _make_like_pool(self, cursor: AsyncCursor[TupleRow]) -> None:
-        """Gives the store's own connection the role and the settings that the pool's `configure` gave to its connections."""
-        assert self._settings is not None  # `statement` has read them
-        cursor.connection.prepare_threshold, changed = self._settings
-        for name, value, _ in changed:
-            if name != "client_encoding":
-                await self._made(cursor, sql.CHANGE.encode(), (name, value), ANSWER)
+        """Calls the pool's `configure`, which has no public name, with the store's own connection.
+
+        Why not copy the settings of a connection of the pool: the server does not list those like `app.tenant`, and it does list
+        what any borrower, or another client of a pooler, has left behind.
+        """
+        connection, configure = cursor.connection, self.pool._configure  # pyright: ignore[reportPrivateUsage]
+        if configure is not None:
+            try:
+                async with self.answering(connection, ANSWER, "the pool's configure"):
+                    await configure(connection)
+                    await connection.set_autocommit(True)
+                    await cursor.execute(sql.UTF8)
+            except BaseException:
+                await connection.close()
+                raise
         self._is_like_pool = True
 
     async def _made(self, cursor: AsyncCursor[TupleRow], statement: bytes, params: Params, answer: float) -> Rows:
@@ -368,9 +376,6 @@ class Connections:
 
     async def located(self) -> str:
         """Returns the schema: the one that was named, or where the search path found the tables first, or else its first."""
-        if self._settings is None:  # now, before the first call: later, effects may hold the whole pool
-            async with self.connection() as connection, self.answering(connection, ANSWER, "a look at its settings"):
-                self._settings = connection.prepare_threshold, await fetched(connection, sql.CHANGED.encode(), ())
         if self.schema is None:
             async with self.connection() as connection:
                 ((found, first),) = await fetched(connection, sql.WHERE.encode(), ())

@@ -126,15 +126,7 @@ SETTINGS = """
 SELECT current_setting('server_version'), current_setting('fsync'), current_setting('synchronous_commit'),
        current_setting('full_page_writes'), current_setting('synchronous_standby_names')
 """
-# What was changed with SET on a connection. Who it acts as comes last: the rest may need the rights of who logged in.
-CHANGED = """
-SELECT name, current_setting(name), 0 FROM pg_settings WHERE source = 'session' AND NOT starts_with(name, 'transaction_')
-UNION ALL SELECT 'session_authorization', session_user, 1 FROM pg_stat_get_activity(pg_backend_pid())
-    WHERE pg_get_userbyid(usesysid) <> session_user
-UNION ALL SELECT 'role', current_setting('role'), 2 WHERE current_setting('role') <> 'none'
-ORDER BY 3
-"""
-CHANGE = "SELECT set_config(%s, %s, false)"
+UTF8 = "SET client_encoding = 'UTF8'"
 NOTIFY = "SELECT pg_notify(%s, %s)"
 WHERE = """
 SELECT (SELECT n.nspname FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
