@@ -191,4 +191,7 @@ def settle(answer: asyncio.Future[Reply], reply: Reply | Exception) -> None:
 
 def packed(*command: Argument) -> bytes:
     """Returns a command as it is sent."""
-    return _pack(command)
+    try:
+        return _pack(command)
+    except TypeError:  # hiredis takes no subclass of int, such as a limit that is an IntEnum
+        return _pack(tuple(part if isinstance(part, bytes) else str(part) for part in command))
