@@ -348,7 +348,7 @@ def test_of_many_stored_values_the_one_that_does_not_decode_is_named() -> None:
     """Case 50: a history names the key as well, keeps the order, and gives no part of itself."""
     assert list(Coding(CODEC, str).decode_all("w", {"b": "1", "a": "[2]"}).items()) == [("b", 1), ("a", [2])]
     with pytest.raises(NotParsed, match="'k' of workflow 'w' holds '1,2'"):
-        Coding(CODEC, str).decode_all("w", {"sound": "1", "k": "1,2"})
+        Coding(CODEC, str).decode_all("w", {"sound": "1", "k": "1,2", "half": "[3", "other half": "4]"})
 
 
 @pytest.mark.parametrize("text", [" [1]", "[1] ", "\n[1]\t"])

@@ -1,7 +1,7 @@
 """How a value becomes what a store holds: `JsonCodec`, and `Coding`, through which every store uses a codec."""
 
 import json
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from json.scanner import make_scanner
 from typing import Generic, NoReturn, cast
@@ -82,8 +82,9 @@ class Coding(Generic[Encoded]):
     def decode_all(self, workflow: str, records: Mapping[str, Encoded]) -> dict[str, object]:
         """Returns the value under each key. Raises: `NotParsed`."""
         if self.is_json:
-            with suppress(Exception):  # one text for all is decoded faster. If that fails, the way below says which one is wrong
-                return dict(zip(records, _decoder.decode(f"[{','.join(cast('Iterable[str]', records.values()))}]"), strict=True))
+            with suppress(Exception):  # this way is faster. If it fails, the one below says which record is wrong
+                texts = cast("Mapping[str, str]", records).values()
+                return dict(zip(records, [read[0] for text in texts if (read := _scan(text, 0))[1] == len(text)], strict=True))
         return {key: self.decode(workflow, key, encoded) for key, encoded in records.items()}
 
     def recorded(self, workflow: str, key: str, value: object, other: Encoded | None) -> Recorded:

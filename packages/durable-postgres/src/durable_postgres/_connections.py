@@ -93,7 +93,6 @@ class Connections:
         self._waiting: dict[str, list[_Waiting]] = {text: [] for text in sql.GROUPED}
         self._committing: dict[str, asyncio.Task[None]] = {}
         self._answers: Answers | None = None  # of the own connection, once it knows the statement of `record`
-        self._is_like_pool = False  # whether the store's own connection went through the pool's `configure`
         self._wrapped = self._met_standby = False
 
     def __repr__(self) -> str:
@@ -206,14 +205,14 @@ class Connections:
     @property
     def can_record(self) -> bool:
         """Whether `record` may be called: the store's own connection is there and free, and may prepare statements."""
-        if self._own is None or self._wrapped or not self._is_like_pool or self._own_is_used.locked():
+        if self._own is None or self._wrapped or self._own_is_used.locked():
             return False
         return self._own.connection.prepare_threshold is not None and idle(self._own.connection)
 
     async def record(self, *params: str | None) -> str | None:
         """Writes one record on the shortest way, and returns what `workflow_record_v1` gives. It tries only once."""
         async with self._own_is_used:
-            if self._own is None or not self._is_like_pool:  # whoever had it before has lost it
+            if self._own is None:  # whoever had it before has lost it
                 raise psycopg.OperationalError("the connection is closed")
             connection, answers = self._own.connection, self._answers or answers_of(self._own.connection, ANSWER)
             try:
@@ -257,21 +256,20 @@ class Connections:
             while True:
                 cursor = await self._connected(until)
                 try:
-                    if not self._is_like_pool:
-                        await self._make_like_pool(cursor)
                     return await self._made(cursor, statement, params, answer or ANSWER)
                 except psycopg.Error:
                     if not repeat or not cursor.connection.closed:
                         raise
                     repeat = False
 
-    async def _make_like_pool(self, cursor: AsyncCursor[TupleRow]) -> None:
+    async def _configured(self, connection: Connection) -> AsyncCursor[TupleRow]:
         """Calls the pool's `configure`, which has no public name, with the store's own connection.
 
         Why not copy the settings of a connection of the pool: the server does not list those like `app.tenant`, and it does list
         what any borrower, or another client of a pooler, has left behind.
         """
-        connection, configure = cursor.connection, self.pool._configure  # pyright: ignore[reportPrivateUsage]
+        cursor = AsyncCursor(connection, row_factory=tuple_row)
+        configure = self.pool._configure  # pyright: ignore[reportPrivateUsage]
         if configure is not None:
             try:
                 async with self.answering(connection, ANSWER, "the pool's configure"):
@@ -281,7 +279,7 @@ class Connections:
             except BaseException:
                 await connection.close()
                 raise
-        self._is_like_pool = True
+        return cursor
 
     async def _made(self, cursor: AsyncCursor[TupleRow], statement: bytes, params: Params, answer: float) -> Rows:
         """Runs a statement. Once the server has refused the default isolation, this and all later ones run in READ COMMITTED."""
@@ -355,10 +353,7 @@ class Connections:
             if time.monotonic() > until and time.monotonic() < at + _AGAIN:  # who waited behind others need not try as well
                 raise psycopg.OperationalError(said)
             try:
-                self._own, self._is_like_pool = (
-                    AsyncCursor(await connect_like(self.pool, _CONNECTING), row_factory=tuple_row),
-                    False,
-                )
+                self._own = await self._configured(await connect_like(self.pool, _CONNECTING))
                 return self._own
             except psycopg.OperationalError as error:
                 self._refused = time.monotonic(), str(error)
