@@ -18,7 +18,7 @@ from durable_conformance.proxy import Fault, Proxy
 from durable_conformance.servers import Flavour, RedisServer, redis, redis_cluster, sentinel
 from durable_core.contract import Durable
 from durable_redis import LuaEffect, RedisCheckpointer, RedisDurable, RedisScheduler, RedisStreamScheduler
-from durable_redis._keys import Layout
+from durable_redis.schema import Layout
 from durable_split import SplitDurable
 
 ADD = "redis.call('INCR', KEYS[1]) if ARGV[1] == 'nothing' then return end return ARGV[2]"

@@ -13,7 +13,7 @@ from durable_conformance import Application, Effects, Harness, Hook, Meter, Open
 from durable_core.contract import Client, Durable
 from durable_split import SplitDurable
 from durable_sqlite import EffectCursor, SqliteCheckpointer, SqliteConnection, SqliteDurable, SqliteEffect, SqliteScheduler
-from durable_sqlite._tx import Tx
+from durable_sqlite._transaction import Tx
 
 BUSY = timedelta(seconds=2)
 COUNTERS = "CREATE TABLE IF NOT EXISTS counter (name TEXT PRIMARY KEY, times INTEGER NOT NULL) STRICT"

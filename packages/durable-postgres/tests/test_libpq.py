@@ -17,7 +17,7 @@ import durable_postgres
 from durable_conformance.proxy import Proxy
 from durable_conformance.servers import PostgresServer
 from durable_core.contract import Recorded
-from durable_postgres import PostgresCheckpointer, PostgresDurable, _connections
+from durable_postgres import PostgresCheckpointer, PostgresDurable, _connection
 
 Pool = AsyncConnectionPool[AsyncConnection[TupleRow]]
 Operator = psycopg.Connection[TupleRow]
@@ -75,7 +75,7 @@ async def test_a_record_whose_answer_is_lost(
     store: PostgresCheckpointer, proxy: Proxy, monkeypatch: pytest.MonkeyPatch, part: bytes, cut: bool
 ) -> None:
     """[ANY-ENDS] [ANY-REPEAT] The store repeats it on a new connection."""
-    monkeypatch.setattr(_connections, "ANSWER", 1.0)
+    monkeypatch.setattr(_connection, "ANSWER", 1.0)
     fault = proxy.lose_reply(part, cut=cut)
     assert await store.supply("w", "k", "piano") == Recorded("piano", True)
     assert fault.struck
@@ -150,7 +150,7 @@ def test_a_record_whose_connection_is_reset(server: PostgresServer, url: str, op
             os.kill(process, signal.SIGTERM)
             os.kill(process, signal.SIGCONT)
             operator.execute(KILL)  # which holds the event loop until the process is gone
-            assert (await asyncio.wait_for(task, _connections.ANSWER / 2)).first
+            assert (await asyncio.wait_for(task, _connection.ANSWER / 2)).first
 
     pytest.importorskip(loop).run(main())
 

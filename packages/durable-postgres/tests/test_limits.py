@@ -17,7 +17,7 @@ from psycopg_pool import AsyncConnectionPool
 from durable_conformance import servers
 from durable_conformance.proxy import Proxy
 from durable_core.errors import Misconfigured
-from durable_postgres import PostgresDurable, _catalog, _connections, _records, checkpointer
+from durable_postgres import PostgresDurable, _catalog, _connection, _writer, checkpointer
 
 Pool = AsyncConnectionPool[AsyncConnection[TupleRow]]
 MakePool = Callable[..., AbstractAsyncContextManager[Pool]]
@@ -28,10 +28,10 @@ LONG = timedelta(hours=1)
 @pytest.fixture
 def brief(monkeypatch: pytest.MonkeyPatch) -> None:
     """The limits of a call, so short that a test can see them."""
-    monkeypatch.setattr(_connections, "ANSWER", 0.3)
+    monkeypatch.setattr(_connection, "ANSWER", 0.3)
     for module in (checkpointer, _catalog):
         monkeypatch.setattr(module, "READING", 0.3)
-    for module in (_connections, _records):
+    for module in (_connection, _writer):
         monkeypatch.setattr(module, "PATIENCE", 0.3)
 
 

@@ -13,7 +13,7 @@ from redis.crc import key_slot
 from durable_core.contract import Pass
 from durable_core.errors import Misconfigured
 from durable_redis import LuaEffect, RedisCheckpointer, RedisDurable, RedisScheduler, RedisStreamScheduler
-from durable_redis._keys import Layout
+from durable_redis.schema import Layout
 
 HOUR = timedelta(hours=1)
 ids = st.text(st.characters(exclude_categories=["Cs"], exclude_characters="\0"), min_size=1, max_size=30)

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from durable_sqlite import SqliteDurable
-from durable_sqlite._tx import Tx
+from durable_sqlite._transaction import Tx
 
 CHILD = Path(__file__).with_name("child.py")
 

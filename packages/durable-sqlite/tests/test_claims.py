@@ -9,7 +9,7 @@ import pytest
 
 from durable_core.contract import Pass
 from durable_core.errors import Fenced
-from durable_sqlite import SqliteCheckpointer, SqliteDurable, _tx
+from durable_sqlite import SqliteCheckpointer, SqliteDurable, _transaction
 
 LONG = timedelta(hours=1)
 MOMENT = timedelta(milliseconds=20)
@@ -131,19 +131,19 @@ class Clock:
     """The store's clock, moved by hand."""
 
     def __init__(self) -> None:
-        self.now = _tx.clock()
+        self.now = _transaction.clock()
 
     def __call__(self) -> int:
         return self.now
 
     def advance(self, duration: timedelta) -> None:
-        self.now += _tx.micros(duration)
+        self.now += _transaction.micros(duration)
 
 
 @pytest.fixture
 def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
     by_hand = Clock()
-    monkeypatch.setattr(_tx, "clock", by_hand)
+    monkeypatch.setattr(_transaction, "clock", by_hand)
     return by_hand
 
 
@@ -179,7 +179,7 @@ async def test_record_live_counts_from_a_third_of_the_window(checkpointer: Sqlit
         clock.advance(LONG / 10)
         await checkpointer.record(holder, f"k{number}", 1)
         rows = await checkpointer.connection.read(lambda tx: tx.execute("SELECT seen FROM workflow_claim").fetchall())
-        signs.append(_tx.moment(clock.now) - _tx.moment(rows[0][0]))
+        signs.append(_transaction.moment(clock.now) - _transaction.moment(rows[0][0]))
     assert max(signs) < LONG / 3
     assert sum(sign < timedelta(seconds=1) for sign in signs) == 7
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from durable_sqlite import SqliteDurable, _tx
+from durable_sqlite import SqliteDurable, _transaction
 
 NOW = timedelta(0)
 LONG = timedelta(hours=1)
@@ -16,7 +16,7 @@ MOMENT = timedelta(milliseconds=20)
 
 def set_back(monkeypatch: pytest.MonkeyPatch, by: timedelta) -> None:
     """Sets the machine's clock back, or forward with less than nothing; it goes on from there."""
-    monkeypatch.setattr(_tx, "clock", lambda: time.time_ns() // 1_000 - _tx.micros(by))
+    monkeypatch.setattr(_transaction, "clock", lambda: time.time_ns() // 1_000 - _transaction.micros(by))
 
 
 @pytest.mark.parametrize("by", [timedelta(seconds=10), LONG])

@@ -14,7 +14,7 @@ from durable_core.contract import Recorded, Turn
 from durable_core.errors import Fenced, NotEncodable, ReservedKey
 from durable_core.keys import INBOX, OUTCOME, inbox_key
 from durable_sqlite import SqliteCheckpointer, SqliteDurable, SqliteScheduler
-from durable_sqlite._tx import Tx
+from durable_sqlite._transaction import Tx
 
 NOW = timedelta(0)
 SOON = timedelta(seconds=30)

@@ -18,7 +18,7 @@ from durable_core.contract import Finished
 from durable_core.errors import Misconfigured, SchemaMismatch
 from durable_core.worker import Worker
 from durable_sqlite import EffectCursor, SqliteDurable, _database
-from durable_sqlite._tx import Tx
+from durable_sqlite._transaction import Tx
 
 NOW = timedelta(0)
 LONG = timedelta(hours=1)

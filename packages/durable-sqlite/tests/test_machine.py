@@ -20,7 +20,7 @@ from durable_core.codec import JsonCodec
 from durable_core.contract import Delivery, Entry, Listed, Pass, Recorded, Turn
 from durable_core.errors import Fenced
 from durable_core.keys import OUTCOME
-from durable_sqlite import EffectCursor, SqliteDurable, _tx
+from durable_sqlite import EffectCursor, SqliteDurable, _transaction
 
 T = TypeVar("T")
 
@@ -55,8 +55,8 @@ class SqliteMachine(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
         self.patch = pytest.MonkeyPatch()
-        self.patch.setattr(_tx, "clock", self.clock)
-        self.patch.setattr(_tx, "time", SimpleNamespace(monotonic_ns=lambda: 0))  # else it would go on beside the clock
+        self.patch.setattr(_transaction, "clock", self.clock)
+        self.patch.setattr(_transaction, "time", SimpleNamespace(monotonic_ns=lambda: 0))  # else it would go on beside the clock
         self.folder = tempfile.TemporaryDirectory()
         self.runner = asyncio.Runner()
         self.now, self.ticks = BEGAN, 0
@@ -83,7 +83,7 @@ class SqliteMachine(RuleBasedStateMachine):
 
     def clock(self) -> int:
         self.ticks += 1
-        return _tx.micros_at(self.now) + self.ticks
+        return _transaction.micros_at(self.now) + self.ticks
 
     @property
     def durable(self) -> SqliteDurable:
@@ -336,7 +336,7 @@ class SqliteMachine(RuleBasedStateMachine):
                 lambda tx: tx.execute("SELECT seen FROM workflow_claim WHERE workflow = ?", (workflow,)).fetchall()
             )
         )
-        seen = about(_tx.moment(rows[0][0]))
+        seen = about(_transaction.moment(rows[0][0]))
         assert self.now - seen < claim.alive / 3
         self.states[workflow] = replace(state, ledger=replace(state.ledger, claim=replace(claim, seen=seen)))
 

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from durable_core.contract import Turn
-from durable_sqlite import EffectCursor, SqliteDurable, _tx
+from durable_sqlite import EffectCursor, SqliteDurable, _transaction
 
 LONG = timedelta(hours=1)
 NOW = timedelta(0)
@@ -82,11 +82,11 @@ async def test_repeat_leaves_the_same_state(durable: SqliteDurable, name: str) -
 
 async def test_a_pass_that_renews_is_alone(durable: SqliteDurable, other: SqliteDurable, monkeypatch: pytest.MonkeyPatch) -> None:
     """Case 1: for five windows nobody else is granted the claim or given the turn of a pass that renews; then it ends, once."""
-    now = _tx.clock()
-    monkeypatch.setattr(_tx, "clock", lambda: now)
+    now = _transaction.clock()
+    monkeypatch.setattr(_transaction, "clock", lambda: now)
     await durable.arrive("w", "input", 1)
     (turn,) = await durable.begin(NOW, LONG)
-    third = _tx.micros(durable.scheduler.lease) // 3
+    third = _transaction.micros(durable.scheduler.lease) // 3
     for _ in range(15):
         now += third
         assert await durable.renew(turn) == turn
@@ -102,12 +102,12 @@ async def test_a_pass_that_does_not_renew_is_taken_over(
     durable: SqliteDurable, other: SqliteDurable, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """[CKP-CLAIM-LAPSE] [SCH-NEXT-LAPSED] To the microsecond: held until its window is over, and given out again from then on."""
-    now = _tx.clock() + 1_000_000
-    monkeypatch.setattr(_tx, "clock", lambda: now)
-    monkeypatch.setattr(_tx, "time", SimpleNamespace(monotonic_ns=lambda: 0))  # else it would go on beside the clock
+    now = _transaction.clock() + 1_000_000
+    monkeypatch.setattr(_transaction, "clock", lambda: now)
+    monkeypatch.setattr(_transaction, "time", SimpleNamespace(monotonic_ns=lambda: 0))  # else it would go on beside the clock
     await durable.arrive("w", "input", 1)
     (turn,) = await durable.begin(NOW, LONG)
-    lapses = _tx.micros_at(turn.holder.at + durable.scheduler.lease)
+    lapses = _transaction.micros_at(turn.holder.at + durable.scheduler.lease)
     now = lapses - 1_000
     assert await other.begin(NOW, LONG) == []
     now = lapses

@@ -13,7 +13,7 @@ import psycopg
 from psycopg_pool import PoolTimeout
 
 from durable_postgres import sql
-from durable_postgres._connections import Connections
+from durable_postgres._connection import Connections
 from durable_postgres._driver import Connection, fetched
 
 TOLD_POLL, UNTOLD_POLL = 5.0, 0.5  # seconds between two looks, where hints arrive and where they do not

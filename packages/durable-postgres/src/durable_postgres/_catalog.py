@@ -10,7 +10,7 @@ from durable_core.contract import Catalog, Failure, Listed, Minute, State, Wait,
 from durable_core.keys import MAX_BYTES, check_limit, check_moment, check_workflow
 from durable_postgres import sql
 from durable_postgres._coding import instant, moment, number, text
-from durable_postgres._connections import READING, Connections
+from durable_postgres._connection import READING, Connections
 
 # As `Wakeups.answer` writes them.
 _Waits: TypeAlias = Iterable[tuple[Literal["value", "message", "time", "child"], str, str | None, str]]

@@ -12,7 +12,7 @@ from durable_core.errors import Misconfigured
 from durable_core.keys import INBOX, check_ahead, check_once, check_open_key, check_workflow
 from durable_postgres import sql
 from durable_postgres._coding import number, span
-from durable_postgres._connections import NOT_READ_COMMITTED
+from durable_postgres._connection import NOT_READ_COMMITTED
 from durable_postgres._driver import Connection, Rows, fetched
 from durable_postgres.checkpointer import PostgresCheckpointer
 

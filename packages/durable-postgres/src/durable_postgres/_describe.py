@@ -7,7 +7,7 @@ from datetime import timedelta
 from durable_core.contract import Description, Word
 from durable_postgres import sql
 from durable_postgres._bell import Bell
-from durable_postgres._connections import Connections
+from durable_postgres._connection import Connections
 
 
 async def describe(connections: Connections, bell: Bell) -> Description:

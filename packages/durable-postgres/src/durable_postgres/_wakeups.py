@@ -15,7 +15,7 @@ from durable_core.keys import storable
 from durable_postgres import sql
 from durable_postgres._bell import READY, Bell
 from durable_postgres._coding import span
-from durable_postgres._connections import UNREACHABLE, Connections
+from durable_postgres._connection import UNREACHABLE, Connections
 
 T = TypeVar("T")
 

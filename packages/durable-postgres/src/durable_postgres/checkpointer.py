@@ -43,11 +43,11 @@ from durable_core.keys import (
 from durable_postgres import effect, sql
 from durable_postgres._bell import Bell, stream_of
 from durable_postgres._coding import instant, number, span, text
-from durable_postgres._connections import READING, Connections
+from durable_postgres._connection import READING, Connections
 from durable_postgres._describe import describe
 from durable_postgres._driver import Pool, Rows
-from durable_postgres._records import Records
 from durable_postgres._wakeups import Look, Wakeups
+from durable_postgres._writer import Writer
 from durable_postgres.effect import FENCED, SqlEffect
 
 _PART = 2_000  # records that are read at once
@@ -68,7 +68,7 @@ class PostgresCheckpointer:
         self.coding: Coding[str] = Coding(codec, str)
         self.bell: Bell = Bell(self.connections)
         self.wakeups: Wakeups = Wakeups(self.connections, self.bell)
-        self._records = Records(self.connections)
+        self._writer = Writer(self.connections)
 
     def __repr__(self) -> str:
         return f"PostgresCheckpointer({self.connections!r})"
@@ -124,7 +124,7 @@ class PostgresCheckpointer:
     async def _write(self, workflow: str, token: int | None, key: str, value: object, took: timedelta | None) -> Recorded:
         check_key(workflow, key)
         stored, value = self.coding.encode(workflow, key, value)
-        other = await self._records.write(workflow, token, key, stored, took)
+        other = await self._writer.write(workflow, token, key, stored, took)
         if key == OUTCOME:
             self.bell.ended(workflow)
         return self.coding.recorded(workflow, key, value, other)

@@ -21,7 +21,7 @@ from durable_core.contract import Pass
 from durable_core.errors import Fenced, Misconfigured
 from durable_postgres import sql
 from durable_postgres._coding import span, text
-from durable_postgres._connections import ANSWER, Connections
+from durable_postgres._connection import ANSWER, Connections
 from durable_postgres._driver import Connection, undone
 
 SqlEffect: TypeAlias = Callable[[AsyncCursor[TupleRow]], Awaitable[object]]

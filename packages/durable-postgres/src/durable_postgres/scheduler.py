@@ -18,7 +18,7 @@ from durable_core.keys import (
 from durable_postgres import sql
 from durable_postgres._bell import Bell
 from durable_postgres._coding import instant, number, span, text
-from durable_postgres._connections import Connections
+from durable_postgres._connection import Connections
 from durable_postgres._describe import describe
 from durable_postgres._driver import Pool
 from durable_postgres._wakeups import Look, Wakeups, seconds_until

@@ -12,7 +12,7 @@ from psycopg.errors import DuplicateFunction, DuplicateObject, DuplicateTable, L
 
 from durable_core.errors import SchemaMismatch
 from durable_postgres import sql
-from durable_postgres._connections import PATIENCE, Connections, quoted
+from durable_postgres._connection import PATIENCE, Connections, quoted
 from durable_postgres._driver import Connection, fetched
 
 # A session plans each statement once. To plan it for its parameters, five times and more, would take longer than to run it.

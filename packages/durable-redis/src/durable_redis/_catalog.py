@@ -11,9 +11,9 @@ from durable_core.contract import Catalog, Failure, Listed, Minute, State, Worke
 from durable_core.keys import check_limit, check_moment, check_workflow
 from durable_redis._coding import micros, micros_at, moment, number, parts, text
 from durable_redis._connection import Reply
-from durable_redis._keys import Layout
 from durable_redis._listed import listed, what_was_left
 from durable_redis._server import Server
+from durable_redis.schema import Layout
 
 _FIRST_LOOK, _MOST = 100, 5_000  # ids that one script looks for
 _MINUTES = 1_000  # that one script counts

@@ -10,8 +10,8 @@ from redis.exceptions import NoPermissionError, ResponseError
 from durable_core.contract import Description, Word
 from durable_core.errors import Misconfigured
 from durable_redis._coding import parts, text
-from durable_redis._keys import Layout
 from durable_redis._server import Server
+from durable_redis.schema import Layout
 
 
 async def prepare(server: Server, layout: Layout, *, retention: bool = False, evictions: bool = False) -> None:

@@ -10,8 +10,8 @@ from durable_core.contract import Pass
 from durable_core.errors import Fenced
 from durable_redis._coding import micros, number, parts
 from durable_redis._connection import Argument
-from durable_redis._keys import Layout
 from durable_redis._server import Server
+from durable_redis.schema import Layout
 
 
 async def enter(server: Server, layout: Layout, holder: Pass, name: str, step: str, most: int, keep: timedelta | None) -> int:

@@ -32,9 +32,9 @@ from durable_redis import _places, effect
 from durable_redis._coding import RedisCodec, RedisCoding, micros, moment, number, parts
 from durable_redis._connection import Argument, Reply
 from durable_redis._describe import describe, prepare
-from durable_redis._keys import OF_WORKFLOW, Layout
 from durable_redis._server import LISTENING, Client, Server, nonce
 from durable_redis.effect import LuaEffect
+from durable_redis.schema import OF_WORKFLOW, Layout
 
 
 class RedisCheckpointer:

@@ -42,12 +42,12 @@ from durable_redis._catalog import RedisCatalog
 from durable_redis._coding import RedisCodec, RedisCoding, decoded, micros, micros_at, moment, number, parts, text
 from durable_redis._connection import Argument, Reply
 from durable_redis._describe import describe, prepare
-from durable_redis._keys import Layout
 from durable_redis._listed import check_asked, what_to_leave
 from durable_redis._server import Client, Server, nonce
 from durable_redis.checkpointer import RedisCheckpointer, entry, message_id
 from durable_redis.effect import LuaEffect
 from durable_redis.scheduler import LEASE, RedisScheduler, receipt_of, seconds_of
+from durable_redis.schema import Layout
 
 _MOST_TURNS = 100  # of one script
 _FORGETTING = 60.0  # seconds between two looks for what has expired

@@ -11,8 +11,8 @@ from durable_redis._bell import Bell, Partitions
 from durable_redis._coding import micros, micros_at, moment, number, parts, text
 from durable_redis._connection import Argument, Reply
 from durable_redis._describe import describe, prepare
-from durable_redis._keys import Layout
 from durable_redis._server import Client, Server, nonce
+from durable_redis.schema import Layout
 
 LEASE = timedelta(seconds=60)
 

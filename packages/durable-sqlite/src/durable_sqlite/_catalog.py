@@ -10,7 +10,7 @@ from typing import get_args
 
 from durable_core.contract import Failure, Listed, Minute, State, Wait, WorkerSeen
 from durable_sqlite import _claims, _records, sql
-from durable_sqlite._tx import Tx, moment, moment_or_none
+from durable_sqlite._transaction import Tx, moment, moment_or_none
 
 _PART = 200  # workflows that are discarded in one commit
 _MINUTE = 60_000_000

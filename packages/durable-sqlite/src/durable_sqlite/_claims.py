@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from durable_sqlite import _wakeups, sql
-from durable_sqlite._tx import Tx
+from durable_sqlite._transaction import Tx
 
 
 class Claim(NamedTuple):

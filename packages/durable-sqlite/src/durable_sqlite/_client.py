@@ -12,9 +12,9 @@ from durable_core.contract import Client, Entry, Recorded
 from durable_core.errors import Misconfigured
 from durable_core.keys import INBOX, check_ahead, check_once, check_open_key, check_workflow
 from durable_sqlite import _turns, schema, sql
-from durable_sqlite._alive import Alive
 from durable_sqlite._coding import SqliteCoding
-from durable_sqlite._tx import Clock, Tx, micros
+from durable_sqlite._process_lock import Alive
+from durable_sqlite._transaction import Clock, Tx, micros
 
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")

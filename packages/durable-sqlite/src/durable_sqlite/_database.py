@@ -10,9 +10,9 @@ from types import TracebackType
 from typing import TypeVar, TypeVarTuple
 
 from durable_sqlite import sql
-from durable_sqlite._alive import Alive
 from durable_sqlite._file import open_file, unless_busy
-from durable_sqlite._tx import Clock, Tx
+from durable_sqlite._process_lock import Alive
+from durable_sqlite._transaction import Clock, Tx
 from durable_sqlite.effect import codes
 
 T = TypeVar("T")

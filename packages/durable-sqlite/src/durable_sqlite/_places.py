@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from durable_core.errors import Fenced
 from durable_sqlite import _claims, sql
-from durable_sqlite._tx import Tx
+from durable_sqlite._transaction import Tx
 
 
 def enter(tx: Tx, workflow: str, token: int, name: str, step: str, most: int, keep: int | None) -> int | None:

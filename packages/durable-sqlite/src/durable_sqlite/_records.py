@@ -7,7 +7,7 @@ from durable_core.keys import INPUT, LIFE, MAX_INBOX, OUTCOME, inbox_key, inbox_
 from durable_sqlite import _claims, _wakeups, sql
 from durable_sqlite._claims import Claim, Said
 from durable_sqlite._coding import Stored
-from durable_sqlite._tx import Tx
+from durable_sqlite._transaction import Tx
 
 _REMEMBERED = 86_400_000_000  # microseconds for which the sender of a message that went with a restart is known
 

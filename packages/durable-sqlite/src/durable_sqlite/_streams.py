@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from durable_core.errors import Fenced
 from durable_sqlite import _claims, sql
 from durable_sqlite._coding import Stored
-from durable_sqlite._tx import Tx
+from durable_sqlite._transaction import Tx
 
 Row = tuple[int, int, str, int, Stored]  # number, time, step, token, value
 

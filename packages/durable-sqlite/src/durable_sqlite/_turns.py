@@ -11,7 +11,7 @@ from durable_core.keys import OUTCOME, is_for_engine
 from durable_sqlite import _catalog, _claims, _records, _wakeups, sql
 from durable_sqlite._claims import Said
 from durable_sqlite._coding import SqliteCoding, Stored
-from durable_sqlite._tx import Tx, moment
+from durable_sqlite._transaction import Tx, moment
 from durable_sqlite._wakeups import Due
 
 _ROUNDS = 20  # of looking for more in one transaction, when what was due had ended or is held; the next one goes on

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from durable_core.contract import Delivery
 from durable_sqlite import sql
-from durable_sqlite._tx import Tx, moment
+from durable_sqlite._transaction import Tx, moment
 
 
 class Due(NamedTuple):

@@ -15,7 +15,7 @@ from durable_sqlite import _claims
 from durable_sqlite._bell import POLL, Bell
 from durable_sqlite._database import Database
 from durable_sqlite._thread import FileThread, another
-from durable_sqlite._tx import Tx
+from durable_sqlite._transaction import Tx
 
 T_co = TypeVar("T_co", covariant=True)
 

@@ -26,8 +26,8 @@ from durable_core.keys import (
 )
 from durable_sqlite import _claims, _places, _records, _streams, effect
 from durable_sqlite._coding import SqliteCodec, SqliteCoding, Stored
-from durable_sqlite._tx import Tx, duration, micros, moment
-from durable_sqlite.connection import SqliteConnection
+from durable_sqlite._connection import SqliteConnection
+from durable_sqlite._transaction import Tx, duration, micros, moment
 from durable_sqlite.effect import SqliteEffect
 
 

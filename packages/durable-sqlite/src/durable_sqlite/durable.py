@@ -48,9 +48,9 @@ from durable_sqlite import _catalog, _turns, _wakeups
 from durable_sqlite._claims import Said
 from durable_sqlite._client import ClientHalf, JoinedClient
 from durable_sqlite._coding import SqliteCodec
-from durable_sqlite._tx import Tx, micros, micros_at
+from durable_sqlite._connection import BUSY_TIMEOUT, SqliteConnection, Synchronous
+from durable_sqlite._transaction import Tx, micros, micros_at
 from durable_sqlite.checkpointer import SqliteCheckpointer
-from durable_sqlite.connection import BUSY_TIMEOUT, SqliteConnection, Synchronous
 from durable_sqlite.effect import SqliteEffect
 from durable_sqlite.scheduler import LEASE, SqliteScheduler
 

@@ -18,8 +18,8 @@ from durable_core.keys import (
     storable,
 )
 from durable_sqlite import _claims, _wakeups
-from durable_sqlite._tx import Tx, micros, micros_at
-from durable_sqlite.connection import SqliteConnection
+from durable_sqlite._connection import SqliteConnection
+from durable_sqlite._transaction import Tx, micros, micros_at
 
 LEASE = timedelta(seconds=60)
 

@@ -21,7 +21,7 @@ from durable_core.keys import check_duration
 from durable_sqlite._bell import POLL
 from durable_sqlite._database import Database, StoreFile
 from durable_sqlite._thread import FileThread, another
-from durable_sqlite._tx import Clock, Tx, moment
+from durable_sqlite._transaction import Clock, Tx, moment
 from durable_sqlite._writer import Job, Wait, Writer
 
 T = TypeVar("T")

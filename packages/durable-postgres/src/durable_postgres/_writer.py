@@ -13,7 +13,7 @@ import psycopg
 from durable_core.errors import Fenced
 from durable_postgres import sql
 from durable_postgres._coding import span, text
-from durable_postgres._connections import FIRST_PAUSE, HELD, LONGEST_PAUSE, PATIENCE, Connections, held, together
+from durable_postgres._connection import FIRST_PAUSE, HELD, LONGEST_PAUSE, PATIENCE, Connections, held, together
 
 _GROUP = 256  # records in one statement at most,
 _SIZE = 1_000_000  # and so many characters of values, but for a single one
@@ -38,7 +38,7 @@ class _Record:
         return self.workflow, self.token, self.key, self.value, self.took
 
 
-class Records:
+class Writer:
     """Writes what is waiting in one statement, one statement at a time; a lone record is not delayed for company."""
 
     def __init__(self, connections: Connections) -> None:
@@ -49,7 +49,7 @@ class Records:
         self._writing: asyncio.Task[None] | None = None
 
     def __repr__(self) -> str:
-        return f"<Records, {len(self._waiting)} waiting>"
+        return f"<Writer, {len(self._waiting)} waiting>"
 
     async def write(self, workflow: str, token: int | None, key: str, value: str, took: timedelta | None = None) -> str | None:
         """Records, and returns what is stored instead, or `None`. The record of a cancelled caller may still land.
