@@ -67,6 +67,22 @@ async def test_cancel_lets_the_body_clean_up_and_end() -> None:
     assert shop.ran == ["charge", "refund charge", "mail"]
 
 
+@pytest.mark.parametrize("went_on", [False, True])
+async def test_cancel_reaches_a_body_that_cannot_read_its_answer(went_on: bool, caplog: pytest.LogCaptureFixture) -> None:
+    """RUN-CANCEL: unless another version has read it and gone on: only that one knows what there is to undo."""
+    shop = Shop()
+    await start(shop.durable, "order/42")
+    await shop.durable.arrive("order/42", "shipped", {"typed": "wrongly"})
+    await shop.run()
+    assert "An answer cannot be changed" in caplog.text
+    if went_on:
+        await shop.durable.checkpointer.supply("order/42", "invoice", "sent")
+    await cancel(shop.durable, "order/42", "stuck")
+    await shop.run("tomorrow", "the day after")
+    assert await result(shop.durable, "order/42", str) == (None if went_on else Failed("stuck", cancelled=True))
+    assert shop.ran == (["charge"] if went_on else ["charge", "refund charge", "mail"])
+
+
 async def test_cancel_is_refused_where_nothing_is_left_to_cancel() -> None:
     """RUN-CANCEL: an unknown id does not become a workflow, and a finished one stays what it is."""
     shop = Shop()

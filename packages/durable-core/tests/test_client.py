@@ -49,6 +49,13 @@ async def test_start_records_the_input_and_wakes_the_workflow(durable: MemoryDur
     assert await durable.checkpointer.load("greet/1") == {"input": {"name": "ada"}}
 
 
+async def test_start_ahead_overtakes_those_that_came_before(durable: MemoryDurable) -> None:
+    """RUN-START"""
+    await client.start(durable, "a")
+    await client.start(durable, "urgent", ahead=MINUTE)
+    assert (await turn_of(durable)).holder.workflow == "urgent"
+
+
 async def test_start_without_a_value_starts_with_none(durable: MemoryDurable) -> None:
     """RUN-START: a workflow that needs no input has one all the same."""
     assert await client.start(durable, "w") == Recorded(None, True)

@@ -15,9 +15,9 @@ from durable_core._records import Records, last_attempt
 from durable_core._stream import current
 from durable_core.contract import Durable, E_contra, Failed, Finished, T, Wait
 from durable_core.current import running
-from durable_core.errors import Cancelled, DurableError, Fenced, Interruption, Misconfigured, Suspended
-from durable_core.keys import INPUT, OUTCOME
-from durable_core.run import Again, Run
+from durable_core.errors import Cancelled, DurableError, Fenced, Interruption, Misconfigured, NotParsed, Suspended
+from durable_core.keys import CANCEL, INPUT, OUTCOME
+from durable_core.run import WRONG_ANSWER, Again, Run
 
 BUDGET = timedelta(minutes=15)
 
@@ -66,6 +66,8 @@ class ActivePass(Generic[E_contra]):
                     await until_done(calls.rest(), calls.cancel)
             finally:
                 await until_done(calls.close(), calls.cancel)
+            if CANCEL in self.records and not (calls.suspended or task.cancelled() or self.run.unasked):
+                calls.suspended = _wrong_answers(task.exception())
             if calls.suspended and not calls.lost:
                 await self.run.end_suspended()
             if self.records.stream.entries:
@@ -135,6 +137,12 @@ class ActivePass(Generic[E_contra]):
             if error is not None and error.split(Cancelled)[1] is None:
                 return next(leaves(error))  # a `TaskGroup` has wrapped `Cancelled` in an exception group
         return None if isinstance(error, Suspended) else error
+
+
+def _wrong_answers(error: BaseException | None) -> tuple[Wait, ...]:
+    """Returns the waits whose answers made the body fail. It never gets past them, so a cancellation is raised there."""
+    found = () if error is None else leaves(error)
+    return tuple(Wait("value", one.key, None) for one in found if isinstance(one, NotParsed) and one.advice == WRONG_ANSWER)
 
 
 def _has_returned(task: asyncio.Task[T]) -> bool:

@@ -214,15 +214,7 @@ class RunSteps(Generic[E_contra]):
 
     @noted
     async def each(
-        self,
-        key: str,
-        effect: Effect[A, T],
-        items: Iterable[A],
-        /,
-        *,
-        return_failures: bool = False,
-        at_once: int = 10,
-        **options: Unpack[Options],
+        self, key: str, effect: Effect[A, T], items: Iterable[A], /, return_failures: bool = False, **options: Unpack[EachOptions]
     ) -> Sequence[T | StepFailed]:
         """Runs `effect` for each item as a step, and returns the results in the order of the items.
 
@@ -236,7 +228,7 @@ class RunSteps(Generic[E_contra]):
 
         Raises: as `step`.
         """
-        keys.check_limit(at_once, "at_once")
+        keys.check_limit(at_once := options.pop("at_once", 10), "at_once")
         if isinstance(items, (set, frozenset)):
             raise Misconfigured(
                 f"run.each({key!r}, ...) was given a set, which has another order in each process: after a restart "
@@ -245,7 +237,7 @@ class RunSteps(Generic[E_contra]):
         items, places = list(items), asyncio.Semaphore(at_once)
         names = [f"{key} {number}" for number in range(len(items))]
         self._calls.together.update(dict.fromkeys(names, places))
-        steps = [self.step(name, effect, item, **options) for name, item in zip(names, items, strict=True)]
+        steps = [self.step(name, effect, item, **cast("Options", options)) for name, item in zip(names, items, strict=True)]
         ended = await asyncio.gather(*steps, return_exceptions=True)  # noqa: TID251 - one that fails ends no other
         errors = [one for one in ended if isinstance(one, BaseException)]
         error = min(errors, key=_place_in_line, default=None)

@@ -1,7 +1,5 @@
 """One attempt of a step: `Step._run` checks the claim, runs the effect, and records its result."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import inspect
@@ -224,14 +222,10 @@ def _refuse_effect(key: str, effect: object) -> None:
     if not callable(effect):
         raise Misconfigured(f"step {key!r} was given {type(effect).__name__}, and an effect is an async function")
     function = function_of(effect)
-    if inspect.isroutine(function) and not _is_async(function):
+    # A decorator may wrap a plain function in an async one, as in_thread does, or the other way round.
+    if inspect.isroutine(function) and not any(map(inspect.iscoroutinefunction, (function, inspect.unwrap(function)))):
         instead = f"write `async def`, or pass in_thread(function) if it blocks; instead of a lambda {advice}"
         raise Misconfigured(f"step {key!r} was given a plain function: {instead}")
-
-
-def _is_async(function: Callable[..., object]) -> bool:
-    # A decorator may wrap a plain function in an async one, as in_thread does, or the other way round.
-    return inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(inspect.unwrap(function))
 
 
 # Not through the loop's task factory, which costs more. An eager task runs to its first real wait at once.

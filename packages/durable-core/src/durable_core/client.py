@@ -22,8 +22,10 @@ _MINUTE = timedelta(minutes=1)
 _STORES = {"sqlite": "sqlite", "postgresql": "postgres", "postgres": "postgres", "redis": "redis", "rediss": "redis"}
 
 
-async def start(client: Client, workflow: str, value: object = None, /) -> Recorded:
+async def start(client: Client, workflow: str, value: object = None, /, *, ahead: timedelta = _ZERO) -> Recorded:
     """Starts a workflow with its input, in one call.
+
+    `ahead` is a priority: the workflow gets the place in the queue that it would have if it had been started that much earlier.
 
     [RUN-START] It is `arrive` under the key `input`, for which `run.input` waits; `first` is false when the id was started with
         another one.
@@ -32,7 +34,7 @@ async def start(client: Client, workflow: str, value: object = None, /) -> Recor
     """
     if not hasattr(client, "arrive"):
         raise Misconfigured(f"start() was given {shortened(client)} for a store: write start(store, 'order/42', value)")
-    recorded = await client.arrive(workflow, keys.INPUT, value)
+    recorded = await client.arrive(workflow, keys.INPUT, value, ahead=ahead)
     if not recorded.first:
         log.warning("%s was started before with another input, and keeps it: take another id for another workflow", workflow)
     return recorded
@@ -79,6 +81,7 @@ async def cancel(client: Client, workflow: str, reason: str = "", /) -> None:
         workflow has finished. A running pass checks for a cancellation at its next call, if it has not checked for a twentieth of
         its liveness window. A failed workflow is told when it is revived. An `at_most_once` step whose outcome is unknown raises
         `OutcomeUnknown` instead.
+        A body that fails because it cannot read an answer is told at that wait, unless it has recorded steps beyond it.
 
     Raises: `NotAsked` for a workflow that is unknown or finished.
     """

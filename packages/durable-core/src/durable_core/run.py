@@ -16,6 +16,8 @@ from durable_core.parsing import Parser, check_parser, moment, optional, parsed,
 
 __all__ = ["Again", "Ended", "Run"]
 
+WRONG_ANSWER = "An answer cannot be changed: let the body read it, fork the workflow before this wait, or cancel it"
+
 
 class Again(Value, Generic[T_co]):
     """What a body returns to begin again, under the same id and with another input: `return Again(value)`.
@@ -129,7 +131,11 @@ class Run(RunSteps[E_contra]):
             raise TypeError(f"run.awaiting({key!r}, ...) takes timeout and default together, or neither")
         if timeout is not None:
             keys.check_duration(timeout, f"the timeout of {key!r}")
-        return await self._recorded(key, key, check_parser(returns), self._answered, returns, timeout, default)
+        try:
+            return await self._recorded(key, key, check_parser(returns), self._answered, returns, timeout, default)
+        except NotParsed as refused:
+            refused.advice = WRONG_ANSWER if key in self._records else ""  # else it is about the default
+            raise
 
     @noted
     async def input(self, returns: Parser[T]) -> T:

@@ -351,6 +351,11 @@ def _(_real: object, _cancellation: object, _key: str) -> bool:
     return False
 
 
+@breaks("RUN-CANCEL", "durable_core._pass:_wrong_answers", "a body that cannot read its answer is never told")
+def _(_real: object, _error: object) -> tuple[()]:
+    return ()
+
+
 @breaks("RUN-CHILD", "durable_core._turn:ActiveTurn._tell_parent", "nobody tells the parent how its child ended")
 async def _(_real: object, *_arguments: object) -> None:
     pass
@@ -383,7 +388,7 @@ async def _(real: Real, durable: object, turn: object, answer: object) -> object
 
 
 @breaks("RUN-ANSWER", "durable_conformance.memory:MemoryDurable.arrive", "what nobody asked for is taken")
-async def _(real: Real, *arguments: object, asked: bool = False) -> object:
+async def _(real: Real, *arguments: object, **_options: object) -> object:
     return await real(*arguments)
 
 
