@@ -70,6 +70,29 @@ def test_a_workflow_of_another_queue_is_not_said_to_run_again(tmp_path: Path) ->
     assert "102  due" in durable(url, "stats").output
 
 
+def test_a_step_that_waits_for_its_next_attempt_runs_now(tmp_path: Path) -> None:
+    url, hour, prices = f"sqlite:///{tmp_path}/shop.db", timedelta(hours=1), list[int]()
+
+    async def price() -> int:
+        return prices[0]
+
+    async def quote(run: Run) -> int:
+        return await run.step("price", price, retry=Retry(first=hour, most=hour))
+
+    async def work() -> None:
+        async with durable_core.open(url) as store:
+            await start(store, "quote/1")
+            await Worker(store).settle(quote)
+
+    asyncio.run(work())
+    asyncio.run(work())  # which finds that it is too early
+    assert "last failure" not in durable(url, "show", "quote/1").output
+    prices.append(900)
+    assert "1 workflow runs again" in durable(url, "revive", "quote/1").output
+    asyncio.run(work())
+    assert "result  900" in durable(url, "show", "quote/1").output
+
+
 def test_what_failed_for_one_reason_runs_again(shop: str) -> None:
     refused = durable(shop, "revive", "--reason", "mailbox", "--since", "1h", answer="n\n")
     assert (refused.exit_code, "Run 3 workflows again?" in refused.output) == (1, True)
@@ -183,7 +206,7 @@ def test_no_escape_sequence_gets_through_to_the_terminal(shop: str) -> None:
         (["show", "refund/88"], "there is no workflow refund/88, but there is refund/8841\n"),
         (["list", "--since", "soon"], "'soon' is no time: write 14:00, 30d, 2h or 2026-12-01\n"),
         (["answer", "contract/lena", "signed", "yes"], "'yes' is not JSON: write true, or put text into quotation marks\n"),
-        (["supply", "invoice/3", "sent", "true"], "invoice/3 has not failed because nobody knows how 'sent' ended\n"),
+        (["supply", "invoice/3", "sent", "true"], "failed with OutcomeUnknown, and 'sent' of invoice/3 did not\n"),
         (["answer", "contract/lena", "paid", "true"], "waits for"),
         (["delete", "contract/lena"], "nobody answered, and nothing was changed: --yes does it without the question\n"),
         (["stats", "--store", "sqlite:///no-such.db"], "no-such.db' does not exist\n"),

@@ -12,7 +12,8 @@ from urllib.parse import quote
 from starlette.datastructures import FormData
 
 from durable_console import look, words
-from durable_core import answer, cancel, delete, status
+from durable_console.reviving import run_again
+from durable_core import Listed, answer, cancel, delete, status
 from durable_flow.fork import fork
 
 
@@ -63,7 +64,8 @@ class Acts:
 
     async def _revive(self, form: FormData) -> str:
         workflow = await self._own(form)
-        await self._store.scheduler.make_due(workflow, revive=True)
+        if (one := await status(self._store, workflow)) is not None:
+            await run_again(self._store, one)
         return page_of(workflow)
 
     async def _revive_group(self, form: FormData) -> str:
@@ -72,20 +74,20 @@ class Acts:
         groups = await look.broken(self._store, since, str(form.get("text", "")))
         chosen = [group for group in groups if (group.body, group.reason) == name]
         if chosen and name not in self.jobs:
-            ids = [one.workflow for one in chosen[0].workflows if not one.other_queue]
-            if not ids:
+            own = [one for one in chosen[0].workflows if not one.other_queue]
+            if not own:
                 look.check_queue(*chosen[0].workflows)
-            job = self.jobs[name] = Job(chosen[0].reason, len(ids))
-            task = asyncio.create_task(self._revive_all(job, name, ids))
+            job = self.jobs[name] = Job(chosen[0].reason, len(own))
+            task = asyncio.create_task(self._revive_all(job, name, own))
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
         return "failed"
 
-    async def _revive_all(self, job: Job, name: tuple[str, str], ids: Sequence[str]) -> None:
+    async def _revive_all(self, job: Job, name: tuple[str, str], chosen: Sequence[Listed]) -> None:
         """Runs them again one after the other: workers are not flooded, and the page can say how far it is."""
         try:
-            for workflow in ids:
-                await self._store.scheduler.make_due(workflow, revive=True)
+            for one in chosen:
+                await run_again(self._store, one)
                 job.done += 1
         finally:
             self.jobs.pop(name, None)

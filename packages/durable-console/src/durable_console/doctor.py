@@ -100,7 +100,7 @@ def _versions(workers: Sequence[WorkerSeen], now: datetime) -> list[Finding]:
     names = [one.worker for one in workers if one.holds or now - one.at < look.SILENT]
     found = Counter(name.rpartition("@")[2] for name in names if "@" in name)
     said = ", ".join(f"{words.count(number, 'worker')} of version {version}" for version, number in sorted(found.items()))
-    return [Finding("note" if len(found) > 1 else "good", said)] if found else []
+    return [Finding("note" if len(found) > 1 else "good", f"{said}, heard of in the last minutes")] if found else []
 
 
 def _kept(word: Word, what: str, mend: str, *, lost: Verdict = "bad") -> Finding:

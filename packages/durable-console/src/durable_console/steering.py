@@ -9,6 +9,7 @@ import click
 
 from durable_console import look, words
 from durable_console.command import Trouble, known, with_store
+from durable_console.reviving import run_again
 from durable_core import answer as give_answer
 from durable_core import cancel, keys
 from durable_core import delete as forget
@@ -128,7 +129,7 @@ async def revive(store: look.Store, workflow: str | None, reason: str, text: str
         failures = await look.failed(store, prefix=prefix, since=since, reason=reason, states=look.FAILING)
     else:
         raise click.UsageError("name a workflow, or select with --reason, --since or --prefix")
-    chosen = [one.workflow for one in failures if not one.other_queue]
+    chosen = [one for one in failures if not one.other_queue]
     if not chosen:
         look.check_queue(*failures)
         click.echo("nothing failed like that")
@@ -139,7 +140,7 @@ async def revive(store: look.Store, workflow: str | None, reason: str, text: str
     try:
         with click.progressbar(length=len(chosen), label="running again", file=sys.stderr) as bar:
             for first in range(0, len(chosen), _TOGETHER):
-                calls = [store.scheduler.make_due(one, revive=True) for one in chosen[first : first + _TOGETHER]]
+                calls = [run_again(store, one) for one in chosen[first : first + _TOGETHER]]
                 ended = await asyncio.gather(*calls, return_exceptions=True)  # noqa: TID251 - so all that were done are counted
                 done += ended.count(None)
                 bar.update(len(ended))
@@ -163,7 +164,7 @@ async def supply(store: look.Store, workflow: str, step: str, value: str, is_tex
     one, records = await known(store, workflow), await store.checkpointer.load(workflow)
     look.check_queue(one)
     if one.state != "failed" or keys.START + step not in records or step in records or keys.FAILED + step in records:
-        raise Trouble(f"{workflow} has not failed because nobody knows how {step!r} ended")
+        raise Trouble(f"supply is only for a step that failed with OutcomeUnknown, and {step!r} of {workflow} did not")
     await store.checkpointer.supply(workflow, step, value if is_text else words.value_of(value))
     await store.scheduler.make_due(workflow, revive=True)
     click.echo("written down; the workflow runs again")

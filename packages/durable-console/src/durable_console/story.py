@@ -61,8 +61,8 @@ class Row:
 class PassSeen:
     """What the records tell of one pass: from its first sign to its last.
 
-    `was_cut` says that nothing which the workflow waited for explains why another pass followed: it failed, or its worker died or
-    was stopped.
+    `was_cut` says that nothing which the workflow waited for explains why another pass followed: it failed, its worker died or
+    was stopped, or it waited under a limit, of which no record tells.
     """
 
     token: int
@@ -142,6 +142,8 @@ def story(one: Listed, history: Mapping[str, Written], failure: Failure | None, 
 def _failed_step(failure: Failure | None) -> str:
     """Returns what the last line of a traceback names."""
     found = None if failure is None else re.search(r"^in step '(.*)'\n?\Z", failure.trace, re.M)
+    if failure is not None and found is None:  # a pass that only found the next attempt not due yet has no traceback
+        found = re.match(r"step '(.*?)': ", failure.reason)
     return "" if found is None else found[1]
 
 

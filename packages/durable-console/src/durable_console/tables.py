@@ -66,7 +66,8 @@ def doing(one: Listed, now: datetime, children: Mapping[str, str] = MappingProxy
         case "failed":
             return words.headline(one.reason or "")
         case "retrying":
-            return f"attempt {one.attempt} {due}, after {words.headline(one.reason or 'a failure')}"
+            again = "again" if one.attempt == 1 else f"attempt {one.attempt}"  # a step with `retry` counts its own attempts
+            return f"{again} {due}, after {words.headline(one.reason or 'a failure')}"
         case "running":
             return f"on {one.worker or 'a worker without a name'}"
         case "due":
@@ -95,7 +96,7 @@ def workflow(
     """Returns all about one workflow."""
     reason = "" if told.cancelled is None else _value(told.cancelled)
     state, does = ("cancelled", reason) if told.was_cancelled else (one.state, words.spelled(doing(one, now, told.children)))
-    lines = [" ".join((words.spelled(one.workflow), state, does)).rstrip()]
+    lines = [" ".join((words.spelled(one.workflow), state, does.removeprefix(f"{state} "))).rstrip()]
     if told.cancelled is not None and not told.was_cancelled:
         lines.append(f"asked to end {words.relative(told.cancelled.at, now)}" + f": {reason}" * bool(reason))
     if told.input is not None:
@@ -199,7 +200,8 @@ def stats(counts: Mapping[State, int], ended: Sequence[Minute], workers: Sequenc
     """Returns the figures of a store."""
     lines = [f"{words.grouped(counts.get(state, 0)):>10}  {state}" for state in words.STATES]
     lines += ["", _rate("last hour", 60, ended, now), _rate("last 5 minutes", 5, ended, now), ""]
-    rows = [(one.worker, words.grouped(one.holds), words.relative(one.at, now)) for one in workers]
+    living_first = sorted(workers, key=lambda one: (one.holds > 0, one.at), reverse=True)
+    rows = [(one.worker, words.grouped(one.holds), words.relative(one.at, now)) for one in living_first]
     said = table(("WORKER", "WORKS ON", "HEARD OF"), rows) if rows else "no worker was heard of in the last five minutes"
     return "\n".join([*lines, said])
 
