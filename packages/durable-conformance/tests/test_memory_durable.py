@@ -527,3 +527,20 @@ async def _transact(store: MemoryCheckpointer, workflow: str) -> object:
     holder = await store.claim(workflow + "/other", BUDGET, BUDGET)
     assert holder is not None
     return await store.transact(holder, "inner", lambda data: None)
+
+
+async def test_a_worker_that_waits_hears_of_every_new_timer() -> None:
+    """[DUR-BEGIN] Also of the one with which the queue tidies itself up, whichever that is."""
+    durable, hour = MemoryDurable(), timedelta(hours=1)
+    for number in range(150):
+        await durable.arrive("w", "input", 1)
+        (turn,) = await durable.begin(hour, hour)
+        if number % 2:
+            await durable.renew(turn)
+        waiting = asyncio.create_task(durable.begin(hour, hour))
+        for _ in range(5):
+            await asyncio.sleep(0)
+        await durable.pause(turn, await durable.scheduler.now() + timedelta(milliseconds=2))
+        async with asyncio.timeout(20):
+            assert await waiting
+        await durable.delete("w")

@@ -94,7 +94,7 @@ class Queue:
             self._forget_stale_hints()
         self._drawn += 1
         heapq.heappush(self._hints, (due, self._drawn, workflow))
-        if due <= now or self._hints[0][1] == self._drawn:
+        if due <= now or due <= self._hints[0][0]:
             for sleeper in self.sleepers:
                 sleeper.wake()
 
