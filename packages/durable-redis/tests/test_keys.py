@@ -11,7 +11,7 @@ from redis.asyncio import Redis
 from redis.crc import key_slot
 
 from durable_core.contract import Pass
-from durable_core.errors import Misconfigured
+from durable_core.errors import Misconfigured, SchemaMismatch
 from durable_redis import LuaEffect, RedisCheckpointer, RedisDurable, RedisScheduler, RedisStreamScheduler
 from durable_redis.schema import Layout
 
@@ -94,6 +94,15 @@ async def test_a_stream_and_a_set_are_not_mixed_up(client: Redis, namespace: str
     with pytest.raises(Misconfigured, match="was made as a"):
         await second.prepare()
     await kinds[1](client, namespace=namespace, queue="other").prepare()
+
+
+@pytest.mark.usefixtures("durable")
+async def test_a_format_of_a_later_release_is_refused(client: Redis, namespace: str) -> None:
+    """The version is written down with the layout."""
+    assert await client.getset(f"{{{namespace}}}:layout", "partitions 1, version 2") == b"partitions 1, version 1"
+    with pytest.raises(SchemaMismatch, match="knows version 2 of its format, and this one knows 1: upgrade it"):
+        async with RedisDurable(client, namespace=namespace):
+            pass
 
 
 async def test_another_number_of_partitions_is_refused(durable: RedisDurable, client: Redis, namespace: str) -> None:

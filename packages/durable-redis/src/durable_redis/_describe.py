@@ -8,16 +8,16 @@ from datetime import timedelta
 from redis.exceptions import NoPermissionError, ResponseError
 
 from durable_core.contract import Description, Word
-from durable_core.errors import Misconfigured
+from durable_core.errors import Misconfigured, SchemaMismatch
 from durable_redis._coding import parts, text
 from durable_redis._server import Server
-from durable_redis.schema import Layout
+from durable_redis.schema import VERSION, Layout
 
 
 async def prepare(server: Server, layout: Layout, *, retention: bool = False, evictions: bool = False) -> None:
     """Refuses a server that may forget by itself, and another layout than the one that is written down.
 
-    Raises: `Misconfigured`.
+    Raises: `Misconfigured`, `SchemaMismatch`.
     """
     said = await _settings(server, "maxmemory-policy") or await _info(server, "memory")
     policy = said.get("maxmemory-policy", said.get("maxmemory_policy", "noeviction"))
@@ -29,10 +29,17 @@ async def prepare(server: Server, layout: Layout, *, retention: bool = False, ev
         )
     wanted, kind = f"partitions {layout.partitions}", "stream" if layout.stream else "set"
     for keys in layout.written:
-        found, found_kind = parts(await server.run("prepare", keys, wanted, layout.queue, kind, keys[0] + b":probe"))
-        if text(found) != wanted:
+        written = f"{wanted}, version {VERSION}"
+        stored, found_kind = parts(await server.run("prepare", keys, written, layout.queue, kind, keys[0] + b":probe"))
+        found, _, oldest = text(stored).partition(", version ")
+        if int(oldest or 1) > VERSION:
+            raise SchemaMismatch(
+                f"namespace {layout.namespace!r} needs a durable-redis that knows version {oldest} of its format, and this one "
+                f"knows {VERSION}: upgrade it"
+            )
+        if found != wanted:
             raise Misconfigured(
-                f"namespace {layout.namespace!r} was laid out with {text(found)}, and this store was opened with {wanted}: it "
+                f"namespace {layout.namespace!r} was laid out with {found}, and this store was opened with {wanted}: it "
                 "would not find its workflows. Open it with the first number, or take another namespace"
             )
         if text(found_kind) != kind:

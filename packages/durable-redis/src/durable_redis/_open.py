@@ -42,7 +42,10 @@ def open(
 
     Raises: `Misconfigured` for another URL.
     """
-    scheme = urlsplit(url).scheme
+    try:
+        scheme = urlsplit(url).scheme
+    except ValueError:  # its text may repeat the password
+        raise Misconfigured("the URL cannot be read: percent-encode the password in it, such as %5B for [") from None
     made = _MAKERS.get(scheme)
     if made is None:
         raise Misconfigured(f"{scheme}:// is none of {', '.join(sorted(_MAKERS))}")

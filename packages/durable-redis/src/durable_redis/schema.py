@@ -13,6 +13,9 @@ from durable_core.keys import check_name, check_queue, check_workflow
 from durable_redis._connection import Keys
 from durable_redis._server import Client
 
+# Of the format of all keys. A namespace keeps the oldest version that can work with it. A release raises that number only
+# when older ones would do harm, so that two releases can work side by side during a deploy.
+VERSION = 1
 MAX_PARTITIONS = 1_024
 OF_WORKFLOW = 8  # keys that a script takes which has nothing to do with the queue
 

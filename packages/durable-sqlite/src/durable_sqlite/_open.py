@@ -35,7 +35,10 @@ def open(
 def _path_of(url: str) -> str:
     from urllib.parse import unquote, urlsplit  # only whoever has a URL pays for its import
 
-    parts = urlsplit(url)
+    try:
+        parts = urlsplit(url)
+    except ValueError:  # its text may repeat a password
+        raise Misconfigured("this is not sqlite:///relative/path or sqlite:////absolute/path") from None
     if parts.scheme != "sqlite" or parts.netloc or parts.query or parts.fragment:
         found = f"{parts.scheme}://…" if parts.scheme else "this"  # and not all of it: a URL of another store has a password
         raise Misconfigured(f"{found} is not sqlite:///relative/path or sqlite:////absolute/path, and options are keywords")
