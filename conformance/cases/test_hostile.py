@@ -14,7 +14,7 @@ import durable_sqlite
 from conformance.cases.conftest import Started
 from conformance.cases.place import MINUTE, recorded
 from durable_conformance.proxy import Proxy
-from durable_core.contract import Catalog, Durable, Failed, Finished
+from durable_core.contract import Catalog, Durable, Failed, Finished, Places, Streams, Wait
 from durable_core.errors import Misconfigured
 
 NOW = timedelta(0)
@@ -74,12 +74,36 @@ async def test_a_prefix_is_no_pattern(durable: Durable[object]) -> None:
     assert [listed.workflow for listed in await catalog.workflows()] == ["neighbour"]
 
 
+async def test_streams_places_waits_and_new_lives_take_any_text(durable: Durable[object]) -> None:
+    """Each text comes back as it was."""
+    store, catalog = durable.checkpointer, cast("Catalog", durable)  # all of ours are one
+    assert isinstance(store, Streams)
+    assert isinstance(store, Places)
+    for text in HOSTILE:
+        await durable.arrive(text, "input", text)
+        (turn,) = await durable.begin(NOW, MINUTE)
+        await store.publish(turn.holder, text, [text])
+        assert [(entry.step, entry.value) for entry in await store.published(text)] == [(text, text)]
+        assert await store.enter(turn.holder, text, text, most=1) is None
+        await durable.pause(turn, None, waiting=[Wait("value", text, None)])
+        assert (await catalog.workflows(prefix=text))[0].waiting == (Wait("value", text, None),)
+        await durable_core.cancel(durable, text, text)
+        (turn,) = await durable.begin(NOW, MINUTE)
+        await durable.restart(turn, text)
+        assert list((await store.load(text)).values())[:2] == [text, text]
+        assert not await catalog.workflows(prefix=text + "\0")
+        assert not await catalog.workflows(after=text + "\0")
+        await durable.delete(text)
+
+
 SECRET = "hunter2"
 WITH_SECRETS = [
     f"postgresql://ada:{SECRET}/x@127.0.0.1/shop",
     f"postgresql://ada:x@{SECRET}@127.0.0.1/shop",
     f"redis://:{SECRET}/x@127.0.0.1/0",
     f"redis://:{SECRET}@127.0.0.1:port/0",
+    f"redis://:x[{SECRET}]@127.0.0.1:port/0",
+    f"redis://:{SECRET}\N{FULLWIDTH NUMBER SIGN}@127.0.0.1/0",
     f"redis+sentinel://:{SECRET}@127.0.0.1",
     f"redis+cluster://:{SECRET}@127.0.0.1",
     f"sqlite://ada:{SECRET}@host/shop.db",

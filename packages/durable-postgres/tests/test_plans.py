@@ -232,6 +232,8 @@ async def walked_catalog(durable: PostgresDurable, plans: Plans) -> None:
     pages, plans.pages = plans.pages, None if plans.pages is None else 50 * PAGES
     assert await durable.workflows(prefix="w/", limit=3)
     plans.check("workflows")
+    await durable.workflows(state="failed", limit=3)
+    plans.check("workflows that have failed")
     assert await durable.sweep(await durable.scheduler.now() - timedelta(days=2)) == 0
     plans.check("sweep")
     plans.pages = pages

@@ -31,7 +31,9 @@ class PostgresCatalog:
     ) -> Sequence[Listed]:
         """Returns a page of workflows in the order of their ids, by code point. [CAT-LIST]"""
         check_limit(limit)
-        params = state, after or "", prefix, prefix + _LAST, limit
+        if "\0" in prefix:  # no id has one, and Postgres takes no text that has
+            return []
+        params = state, (after or "").partition("\0")[0], prefix, prefix + _LAST, limit
         return [_listed(row, self._queue) for row in await self._connections.call(sql.WORKFLOWS, params, answer=READING)]
 
     async def counts(self, /) -> Mapping[State, int]:
