@@ -12,7 +12,7 @@ _AT_LEAST_EVERY = 5.0
 
 
 class Bell:
-    """Says when the database is worth a look, by the state of its write-ahead log.
+    """Watches the write-ahead log, and says when to query the database again.
 
     The log changes before the commit can be seen (by as long as the sync takes), and two changes within one tick of the file
     system's clock look like one: so after each change it asks for some more looks, at growing pauses.
@@ -42,7 +42,7 @@ class Bell:
         return True
 
     def asks_for_the_dead(self) -> bool:
-        """Says whether it is time to look for processes that have died, which changes no file."""
+        """Says whether it is time to look for dead processes. It needs a timer: a process that dies changes no file."""
         now = time.monotonic()
         if now < self._next_dead:
             return False

@@ -53,7 +53,7 @@ def _waits(stored: str | None) -> tuple[Wait, ...]:
 
 @contextmanager
 def _one_moment(tx: Tx) -> Generator[None]:
-    """Has all statements of a read see the same."""
+    """Makes all statements in the block read the same snapshot."""
     tx.execute(sql.SNAPSHOT)
     try:
         yield

@@ -31,9 +31,9 @@ class Claim(NamedTuple):
 
 
 class Said(NamedTuple):
-    """What a pass says when it ends. Without `waiting`, what an earlier one waited for stays. [DUR-PAUSE-SAID] [DUR-FAIL-SAID]
+    """What a pass reports when it ends. If `waiting` is `None`, the earlier value stays. [DUR-PAUSE-SAID] [DUR-FAIL-SAID]
 
-    `queue` is where it paused, and `None` when it failed: then what stood there stays.
+    `queue` is the queue where it paused. It is `None` after a failure, and then the stored queue stays.
     """
 
     waiting: str | None = ""
@@ -72,7 +72,7 @@ def live_until(tx: Tx, workflow: str) -> int | None:
 
 
 def end_of_dead(tx: Tx) -> None:
-    """Ends what processes hold that have died, and lets their workflows run now. [CKP-CLAIM-LAPSE]"""
+    """Ends the claims of dead processes, and lets their workflows run now. [CKP-CLAIM-LAPSE]"""
     for process in dead(tx):
         tx.execute(sql.DEAD_DELIVERIES, (tx.now, process))
         tx.execute(sql.DEAD_CLAIMS, (process,))
@@ -119,7 +119,7 @@ def extend(tx: Tx, workflow: str, token: int, budget: int, alive: int) -> bool:
 
 
 def renew(tx: Tx, workflow: str, token: int, alive: int) -> bool:
-    """Takes a sign of life. [CKP-RENEW-LIVE] [CKP-RENEW-BUDGET] [CKP-HOLD-LOST]"""
+    """Notes a sign of life. [CKP-RENEW-LIVE] [CKP-RENEW-BUDGET] [CKP-HOLD-LOST]"""
     claim = unless_fenced(tx, workflow, token)
     if claim is None or not claim.held or tx.now >= claim.until:
         return False
@@ -143,7 +143,7 @@ def release(tx: Tx, workflow: str, token: int, said: Said | None = None) -> None
 
 
 def released(tx: Tx, workflow: str, claim: Claim, said: Said | None) -> None:
-    """Takes back a claim that is held, and keeps what its pass says; without a word, what an earlier one said stays."""
+    """Releases a held claim and stores what its pass reports. Without `said`, the earlier report stays."""
     if said is None:
         tx.execute(sql.RELEASE, (tx.now, workflow))
     else:

@@ -110,7 +110,7 @@ class JoinedClient(ClientHalf):
 
 
 class _plain_text:
-    """Has a connection of the application's give text as `str` meanwhile."""
+    """Makes the application's connection return text as `str` inside the block."""
 
     def __init__(self, connection: sqlite3.Connection) -> None:
         self._connection = connection

@@ -85,7 +85,7 @@ class SqliteConnection(Opened):
         await self.read(_nothing)
 
     async def aclose(self) -> None:
-        """Does what was asked for, then closes the file. Calls that wait end as if their wait were over; later are refused."""
+        """Finishes pending calls and closes the file. Waiting calls end as if their wait were over. Later calls are refused."""
         self._send_reads(self._check_home())
         if not self._closed:
             self._closed = True
@@ -139,7 +139,7 @@ class SqliteConnection(Opened):
         return loop
 
     async def read(self, work: Callable[[Tx, *Ts], T], *args: *Ts, is_short: bool = False) -> T:
-        """Returns what a read gives; it is one statement, and waits for no writer. Short ones are answered together."""
+        """Runs a read and returns its result. It waits for no writer. Short reads are answered together."""
         loop = self.check()
         future: asyncio.Future[object] = loop.create_future()
         read = future, partial(self._reads.read, work, *args)
@@ -159,11 +159,14 @@ class SqliteConnection(Opened):
             self._reader.call(partial(_read, self._reads, loop, asked))
 
     async def write(self, work: Callable[[Tx, *Ts], T], *args: *Ts, take_back: Callable[[Tx, T], object] | None = None) -> T:
-        """Returns what a write gives once it is committed; it refuses before it writes, and is made again where it was undone."""
+        """Runs a write, and returns its result after the commit.
+
+        `work` must refuse before it writes anything. It may be run again if its transaction is rolled back.
+        """
         return await self._done(Job(self.check(), lambda tx: work(tx, *args), take_back))
 
     async def alone(self, work: Callable[[Tx, *Ts], T], *args: *Ts) -> T:
-        """Returns what a call gives in a transaction of its own, in a copy of the caller's context."""
+        """Runs a call in a transaction of its own and in a copy of the caller's context, and returns its result."""
         return await self._done(Job(self.check(), lambda tx: work(tx, *args), context=contextvars.copy_context()))
 
     async def wait(
@@ -174,7 +177,7 @@ class SqliteConnection(Opened):
         wait: timedelta,
         take_back: Callable[[Tx, T], object] | None = None,
     ) -> T:
-        """Returns what a write gives as soon as that is not `None`, or `nothing` when the wait is over: see `Wait`."""
+        """Repeats a write until its result is not `None`, and returns that, or `nothing` when the wait is over: see `Wait`."""
         return await self._done(Wait(self.check(), work, take_back, look, nothing, time.monotonic() + wait.total_seconds()))
 
     async def _done(self, job: Job[T]) -> T:
@@ -193,7 +196,7 @@ def _nothing(_tx: Tx) -> None:
 
 
 def _read(database: Database, loop: asyncio.AbstractEventLoop, asked: list[_Read]) -> None:
-    """Runs in the thread that reads. To wake the event loop takes longer than many a read, so it wakes it once."""
+    """Runs in the reading thread. It wakes the event loop only once, because that often takes longer than a read."""
     answers: list[_Read] = []
     for future, read in asked:
         try:

@@ -1,4 +1,4 @@
-"""One connection to the file, for one thread: it is opened when it is needed, and again after an error that may be its own."""
+"""One connection to the file, for one thread. It is opened on first use, and again after an error that may have broken it."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _LONG_LOG = 32 << 20  # bytes; from there on the log is emptied, which waits for
 _COMMITS = 32  # between two looks at the size of the log
 _FOR_READERS = 1.0  # seconds to wait for them at most, and a tenth of the time
 
-# A fork must not close the connections of its parent. Nobody forgets them there, because only `close` takes them out.
+# A forked process must not close its parent's connections. This set keeps them from the garbage collector until `close`.
 _open: set[sqlite3.Connection] = set()
 
 
@@ -42,7 +42,7 @@ class StoreFile:
         self._file = self._found()
 
     def check(self) -> None:
-        """Refuses another file than that: what is written to a file without a name is lost."""
+        """Raises if the file was removed or replaced since it was opened: writes to a removed file are lost."""
         if self._file is not None and self._found() != self._file:
             raise sqlite3.OperationalError(f"{self.path!r} was removed or replaced while it was open: open the store again")
 
@@ -55,7 +55,7 @@ class StoreFile:
 
 
 class Database:
-    """Reads as they are, and writes in transactions: `with database as tx:` is one."""
+    """Runs reads directly, and writes in transactions. `with database as tx:` is one transaction."""
 
     def __init__(
         self, store_file: StoreFile, synchronous: str, patience: float, create: bool, clock: Clock, *, writes: bool = False
@@ -88,14 +88,14 @@ class Database:
         return (due - self._clock.read()) / 1e6
 
     def read(self, work: Callable[[Tx, *Ts], T], *args: *Ts) -> T:
-        """Returns what a read gives; it is one statement, and so it sees one state."""
+        """Runs a read and returns its result. A read of several statements has to take its own snapshot."""
         tx = self._opened()
         self._store_file.check()
         tx.tick()
         return unless_busy(self._patience, work, tx, *args)
 
     def __enter__(self) -> Tx:
-        """Begins a transaction, which commits what is done inside, or nothing of it when something is raised there."""
+        """Begins a transaction. It is committed at the end of the block, or rolled back if the block raises."""
         tx = self._opened()
         waited = 0.0 if self.asked is None else time.monotonic() - self.asked
         self.asked = None
@@ -121,7 +121,7 @@ class Database:
             self._empty_long_log(tx)
 
     def _empty_long_log(self, tx: Tx) -> None:
-        """Empties the log where it has grown: while somebody always reads, SQLite never comes to it by itself."""
+        """Empties the log when it is large. SQLite never does that by itself as long as there is always a reader."""
         try:
             if os.path.getsize(self.path + "-wal") < _LONG_LOG:
                 return
@@ -132,10 +132,10 @@ class Database:
                     return
                 time.sleep(0.001)
         except (OSError, sqlite3.Error):
-            pass  # the commit before it stands, and the next one will tell what is wrong
+            pass  # the commit has succeeded, and the next one will report what is wrong
 
     def doubt(self, error: BaseException) -> None:
-        """Opens the file again after an error that may be the connection's."""
+        """Closes the connection after an error that may have broken it. The next call opens a new one."""
         if isinstance(error, sqlite3.Error) and getattr(error, "sqlite_errorcode", 0) & 0xFF in _SUSPECT:
             self._close()
 

@@ -104,7 +104,7 @@ def _mounts() -> str:
 
 
 def _refuse_no_file(path: str, create: bool) -> None:
-    """Says what SQLite calls "unable to open database file"."""
+    """Gives a clear error where SQLite would only say "unable to open database file"."""
     if os.path.isdir(path):
         raise Misconfigured(f"{path!r} is a folder, and the store needs a file")
     if not os.path.isdir(os.path.dirname(path)):

@@ -26,7 +26,7 @@ def leave(tx: Tx, workflow: str, token: int, name: str, step: str) -> None:
 
 
 def _ends(tx: Tx, name: str) -> list[int]:
-    """Says when each place under a name ends, and removes those that have: they never come back. [PLC-END]"""
+    """Removes the places under a name that have ended, for good, and says when the others end. [PLC-END]"""
     tx.execute(sql.PLACES_OVER, (name, tx.now))
     count, first = tx.execute(sql.PLACES_KEPT, (name,)).fetchone()
     ends: list[int] = [first] * count

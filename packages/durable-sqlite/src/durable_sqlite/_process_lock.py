@@ -58,7 +58,7 @@ class Alive:
         except OSError:
             os.close(descriptor)
             return
-        # Were the file replaced, its locks would say nothing about who holds one on the old file.
+        # The name includes the inode: if the file is replaced, the new one says nothing about locks on the old one.
         self._file = str(os.fstat(descriptor).st_ino)
         self._descriptor, self.name = descriptor, f"{self._file}:{place}"
 

@@ -9,11 +9,11 @@ from durable_sqlite._claims import Claim, Said
 from durable_sqlite._coding import Stored
 from durable_sqlite._transaction import Tx
 
-_REMEMBERED = 86_400_000_000  # microseconds for which the sender of a message that went with a restart is known
+_REMEMBERED = 86_400_000_000  # microseconds for which a sender's id is kept after a restart removed its message
 
 
 def load(tx: Tx, workflow: str, skip: int) -> dict[str, Stored]:
-    """Returns the records in order, but for the first `skip`. [CKP-LOAD-ORDER] [CKP-LOAD-PREFIX] [CKP-LOAD-SKIP]"""
+    """Returns the records in order, except for the first `skip`. [CKP-LOAD-ORDER] [CKP-LOAD-PREFIX] [CKP-LOAD-SKIP]"""
     return dict(tx.execute(sql.LOAD, (workflow, skip)))
 
 
@@ -34,7 +34,7 @@ def history(tx: Tx, workflow: str) -> list[tuple[str, Stored, int, int | None, i
 
 
 def record(tx: Tx, workflow: str, token: int, key: str, value: Stored, took: int | None) -> Stored | None:
-    """Writes as the holder: `None` when the value is what is stored now, else what is. [CKP-RECORD-ONCE] [CKP-RECORD-FENCED]"""
+    """Writes as the holder. Returns `None`, or the stored value if that differs. [CKP-RECORD-ONCE] [CKP-RECORD-FENCED]"""
     claim = _claims.unless_fenced(tx, workflow, token)
     if claim is None:
         raise Fenced(workflow, token, key)
@@ -43,7 +43,7 @@ def record(tx: Tx, workflow: str, token: int, key: str, value: Stored, took: int
 
 
 def supply(tx: Tx, workflow: str, key: str, value: Stored, claim: Claim | None = None, took: int | None = None) -> Stored | None:
-    """Writes, whoever asks for it: `None` when the value is what is stored now, else what is. [CKP-SUPPLY-ONCE]"""
+    """Writes without checking the claim. Returns `None`, or the stored value if that differs. [CKP-SUPPLY-ONCE]"""
     if key == OUTCOME:  # whoever waits for the workflow, or for its claim, need wait no longer
         tx.ended = True
         _wakeups.look_again(tx, workflow)
@@ -51,7 +51,7 @@ def supply(tx: Tx, workflow: str, key: str, value: Stored, claim: Claim | None =
 
 
 def write(tx: Tx, workflow: str, key: str, value: Stored, claim: Claim | None, took: int | None = None) -> Stored | None:
-    """Writes and tells nobody. [CKP-RECORD-STILL]"""
+    """Writes a record without waking anybody. [CKP-RECORD-STILL]"""
     token, worker = (None, None) if claim is None else (claim.token, claim.worker)
     if tx.execute(sql.RECORD, (workflow, key, value, tx.now, took, token, worker, None)).rowcount == 1:
         if key == OUTCOME:
@@ -73,7 +73,7 @@ def recorded(tx: Tx, workflow: str, key: str) -> Stored | None:
 
 
 def sent(tx: Tx, workflow: str, once: str) -> tuple[str, Stored | None] | None:
-    """Returns what a sender's id stands for already: a key, and its value unless that went with a restart. [DUR-RESTART-ONCE]"""
+    """Returns the key that a sender's id already has, and its value unless a restart removed it. [DUR-RESTART-ONCE]"""
     first: tuple[str, Stored | None] | None = tx.execute(sql.APPENDED, (workflow, once)).fetchone()
     return first or tx.execute(sql.SENT_BEFORE, (workflow, once)).fetchone()
 
@@ -100,7 +100,10 @@ def last_message(tx: Tx, workflow: str) -> str:
 
 
 def restart(tx: Tx, workflow: str, token: int, value: Stored, life: Stored, after: str) -> None:
-    """Leaves unread messages and what stays, records a new input, and releases the claim. [CKP-RESTART] [DUR-RESTART-FENCED]"""
+    """Removes the old records, records a new input, and releases the claim. [CKP-RESTART] [DUR-RESTART-FENCED]
+
+    Unread messages, the parent and a pending cancellation stay.
+    """
     claim = _claims.unless_fenced(tx, workflow, token)
     if claim is None or not claim.held or recorded(tx, workflow, OUTCOME) is not None:
         if tx.execute(sql.BEGAN_BY, (workflow,)).fetchone() != (token,):

@@ -24,7 +24,7 @@ def publish(tx: Tx, workflow: str, token: int, step: str, values: Sequence[Store
         number += 1
         tx.execute(sql.PUBLISH, (workflow, number, tx.now, step, token, value))
     tx.execute(sql.FORGET_PUBLISHED, (workflow, number - keep))
-    tx.ended = True  # whoever waits for an entry looks
+    tx.ended = True  # wakes readers that wait for an entry
     return number
 
 

@@ -23,14 +23,14 @@ class FileThread:
         return f"<FileThread {self._name!r}>"
 
     def call(self, call: Callable[[], object]) -> None:
-        """Has a call made."""
+        """Queues a call for the thread."""
         if self._thread is None:
             self._thread = threading.Thread(target=_run, args=(self._calls, self._database), name=self._name, daemon=True)
             self._thread.start()
         self._calls.put(call)
 
     def stop(self) -> None:
-        """Lets it end when it has made the calls that it has."""
+        """Tells the thread to end after the calls that are queued."""
         self._calls.put(None)
 
     async def end(self) -> None:
@@ -53,7 +53,7 @@ def _run(calls: queue.SimpleQueue[Callable[[], object] | None], database: Databa
 
 
 def another(error: BaseException, path: str) -> BaseException:
-    """Returns an error of SQLite's for one more caller, with the file in its message; any other as it is.
+    """Returns a copy of a SQLite error, with the path in its message. Other errors are returned unchanged.
 
     An exception that is raised in two places gathers the traces of both.
     """

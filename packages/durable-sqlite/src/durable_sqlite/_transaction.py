@@ -37,7 +37,7 @@ class Clock:
         return now
 
     def go_on_from(self, last: int) -> None:
-        """Begins at the last time that the file knows; more than a day ahead of the machine's clock it is not believed."""
+        """Continues from the last time stored in the file, unless that is more than a day ahead of the machine's clock."""
         if last < clock() + _DAY:
             self._last = (max(self._last[0], last), time.monotonic_ns())
 

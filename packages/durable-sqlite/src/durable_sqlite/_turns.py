@@ -14,7 +14,7 @@ from durable_sqlite._coding import SqliteCoding, Stored
 from durable_sqlite._transaction import Tx, moment
 from durable_sqlite._wakeups import Due
 
-_ROUNDS = 20  # of looking for more in one transaction, when what was due had ended or is held; the next one goes on
+_ROUNDS = 20  # how often one transaction looks for more when due workflows are finished or held; the next one continues
 _ROWS = 50  # wakeups that each round but the first looks at, at least
 _RECORDS = 1_000  # a turn brings so many records at most,
 _SIZE = 1_000_000  # and so many characters or bytes of values
@@ -89,7 +89,7 @@ def begin(tx: Tx, taking: Taking) -> list[Turn] | None:
 
 
 def _free(tx: Tx, queue: str, limit: int, look_at: int) -> list[Due] | None:
-    """Returns some wakeups whose workflows can run, or `None` when nothing is due; the others are not met again."""
+    """Returns wakeups whose workflows can run, or `None` when nothing is due. Others that it finds are removed or put off."""
     rows = tx.execute(sql.NEXT_TURNS, (queue, tx.now, look_at)).fetchall()
     free: list[Due] = []
     for *due, finished, lapses in rows:

@@ -21,15 +21,15 @@ T_co = TypeVar("T_co", covariant=True)
 
 _ASKED = attrgetter("asked")
 _GROUP = 256  # calls in one transaction at most
-_CHAIN = 3  # after so many transactions of one call each, the next call does not wait for company
+_CHAIN = 3  # after so many transactions of one call each, the next call does not wait for others to join it
 _TURNS = 3  # of the event loop, from the answer to a step until the body has asked for the next one
 
 
 class Job(Generic[T_co]):
-    """A call that writes, and then its answer. `work` refuses before it writes, so that the others of its transaction stand.
+    """A call that writes, and its answer. `work` refuses before it writes, so other calls in the transaction are not affected.
 
-    With a `context` it has a transaction of its own, which anything that it raises undoes. `take_back` undoes an answer that
-    nobody was there to hear.
+    With a `context` it has a transaction of its own, which is rolled back if it raises. `take_back` undoes the call if its caller
+    was cancelled before it got the answer.
     """
 
     value: T_co | None = None
@@ -51,7 +51,7 @@ class Job(Generic[T_co]):
         return f"<{type(self).__name__} {self.work}>"
 
     def make(self, tx: Tx) -> None:
-        """Makes the call; a refusal is its answer, and one that waits may have none yet."""
+        """Runs the call. A refusal counts as its answer. A `Wait` may have no answer yet."""
         tx.tick()
         try:
             self.value = self.work(tx)
@@ -122,7 +122,7 @@ class Writer:
     # ------------------------------------------------------------------------------------------------ in the event loop
 
     def submit(self, job: Job[object]) -> None:
-        """Has a call made; its future is set when it is committed."""
+        """Queues a call. Its future is set after the commit."""
         if isinstance(job, Wait):
             if not self._waits:
                 self._bell.begin()
@@ -140,7 +140,7 @@ class Writer:
         self._send()
 
     async def end(self) -> None:
-        """Does what was asked for. Calls that wait end as if their wait were over."""
+        """Finishes pending calls. Calls that wait end as if their wait were over."""
         for wait in self._waits:
             wait.deadline = 0.0
         self._idle = asyncio.Event()
@@ -149,7 +149,7 @@ class Writer:
             await self._idle.wait()
 
     def moved(self, loop: asyncio.AbstractEventLoop) -> None:
-        """Goes on in an event loop, and forgets the callers of one that is closed."""
+        """Moves to a new event loop, and forgets the callers of the old, closed one."""
         self._loop = loop
         self._jobs, self._waits, self._timer, self._working, self._gathering = [], [], None, False, False
 
@@ -178,9 +178,9 @@ class Writer:
             self._wake_later()
 
     def _send_after(self, turns: int) -> None:
-        """Sends what has come by then. Several callers that were answered together have some turns of the loop to ask together.
+        """Sends pending calls after `turns` turns of the event loop, so that callers that were answered together stay together.
 
-        Else they would soon go in two halves, and then the thread and the event loop are always in each other's way.
+        Otherwise they would soon split into two groups, and the thread and the event loop would keep slowing each other down.
         """
         self._gathering = turns > 0
         if self._gathering:
@@ -191,7 +191,7 @@ class Writer:
             self._idle.set()
 
     def _over(self) -> list[Wait[object]]:
-        """Takes out those that wait no longer; at its deadline a call has nothing only if nothing is due for it."""
+        """Removes and returns the waits that are over. A wait continues past its deadline while something is due for it."""
         now = time.monotonic()
         over: list[Wait[object]] = []
         left: list[Wait[object]] = []
@@ -223,7 +223,7 @@ class Writer:
             self._answer((), looked=False)
 
     def unheard(self, job: Job[object]) -> None:
-        """Takes back what nobody was there to hear, before anything else is done."""
+        """Undoes a call whose caller was cancelled, before any other pending call runs."""
         take_back, value = job.take_back, job.value
         if take_back is not None and value is not None:
             self._jobs.insert(0, Job(self._loop, lambda tx: take_back(tx, value)))
@@ -254,7 +254,7 @@ class Writer:
             pass  # the loop is closed, and nobody hears; what they took comes back with its lease
 
     def _due(self, waits: Sequence[Wait[object]]) -> list[Wait[object]]:
-        """Returns those for which there may be something now, and notes for the others when."""
+        """Notes when each wait is due, and returns those that are due now."""
         if not waits:
             return []
         if self._bell.asks_for_the_dead() and self._database.read(_claims.dead):
@@ -265,7 +265,7 @@ class Writer:
         return [wait for wait in waits if wait.due is not None and self._database.until(wait.due) <= 0]
 
     def _together(self, jobs: Sequence[Job[object]], waits: Sequence[Wait[object]]) -> bool:
-        """Makes calls in one transaction, and serves in it those that wait for what they do; says whether others should look."""
+        """Runs calls in one transaction, with the waits that they may satisfy. Says whether other waits should look again."""
         begun = False
         self._database.asked = max(map(_ASKED, jobs))  # so nobody waits longer than twice the busy timeout [ANY-ENDS]
         try:
@@ -284,7 +284,7 @@ class Writer:
                 job.again()
             again = begun and bool(waits or len(jobs) > 1)
             for job in jobs:
-                if again:  # each alone: only one of them need be at fault
+                if again:  # repeat each alone: perhaps only one of them caused the error
                     self._together((job,), ())
                 else:
                     job.fail(another(error, self._database.path))

@@ -72,7 +72,7 @@ class SqliteCheckpointer:
         """Applies an effect and records its result in one commit, or does neither. [CKP-TRANSACT-ATOMIC] [CKP-TRANSACT-OWN]
 
         The effect runs in the store's thread, in a copy of the caller's context, and holds SQLite's only writer meanwhile: keep
-        it well below a third of the liveness window. It must not call the store, nor wait for the event loop to.
+        it well below a third of the liveness window. It must not call the store, nor wait for a task that does.
 
         Raises: `Fenced`, `NotEncodable`, `Misconfigured`, and whatever the effect raises, unchanged.
         """

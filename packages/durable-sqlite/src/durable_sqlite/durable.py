@@ -105,7 +105,7 @@ class SqliteDurable(ClientHalf, Opened):
         await self._connection.prepare()
 
     async def aclose(self) -> None:
-        """Does what was asked for, then closes the file: see `SqliteConnection.aclose`."""
+        """Finishes pending calls, then closes the file: see `SqliteConnection.aclose`."""
         await self._connection.aclose()
 
     @property
@@ -131,12 +131,13 @@ class SqliteDurable(ClientHalf, Opened):
         calls run in the thread that awaits them. Nobody is told of the commit: `nudge()` afterwards wakes the takers of this
         process.
 
-        Raises: `Misconfigured` for a connection to another file or without the schema; its methods, without an open transaction.
+        Raises: `Misconfigured` for a connection to another file, without the schema, or without an open transaction. The client's
+        methods raise it too when no transaction is open.
         """
         return JoinedClient(connection, self._connection.path, self._connection.clock, self._queue, self._coding)
 
     def nudge(self) -> None:
-        """Has whoever waits in this process look now: after the commit of a transaction that was `joined`."""
+        """Wakes the calls that wait in this process. Call it after the commit of a `joined` transaction."""
         self._connection.nudge()
 
     # ---------------------------------------------------------------------------------------------------------- worker
@@ -180,7 +181,7 @@ class SqliteDurable(ClientHalf, Opened):
     async def finish(self, turn: Turn, value: object, /, *, seen: str | None = None) -> Recorded:
         """Ends the workflow with its outcome. Raises: `Fenced`, `NotEncodable`, `Unread`. [DUR-FINISH] [DUR-FINISH-UNREAD]"""
         if seen:
-            inbox_number(seen)  # refuses what is no key of an entry
+            inbox_number(seen)  # raises if this is not an inbox key
         workflow = turn.holder.workflow
         answer = self._answer(turn)
         stored, loaded = self._coding.encode(workflow, OUTCOME, value)
@@ -215,7 +216,7 @@ class SqliteDurable(ClientHalf, Opened):
             await self._connection.write(_turns.again, *answer, micros(again_in), attempt, 0, said)
 
     async def hand_back(self, turn: Turn, again_in: timedelta, /) -> None:
-        """Ends the pass untouched; an `again_in` of zero means at once. [DUR-HAND-BACK] [DUR-TURN-FENCED]"""
+        """Ends the pass without counting an attempt; an `again_in` of zero means at once. [DUR-HAND-BACK] [DUR-TURN-FENCED]"""
         delay, delivery = micros(check_wait(again_in, "again_in")), turn.delivery
         await self._connection.write(_turns.again, *self._answer(turn), delay, delivery.attempt, delivery.lapses)
 

@@ -118,7 +118,7 @@ def check(effect: SqliteEffect) -> None:
 
 
 class Guard:
-    """The authorizer of a connection, which asks it about each statement that is prepared; it minds only those of effects."""
+    """The authorizer that SQLite asks about each statement it prepares. It restricts only the statements of effects."""
 
     __slots__ = ("effect",)
 

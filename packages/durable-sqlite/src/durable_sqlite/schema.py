@@ -76,7 +76,7 @@ def _found(connection: sqlite3.Connection, path: str) -> tuple[int, int]:
 
 
 def _foreign(path: str, error: sqlite3.OperationalError) -> Exception:
-    """Returns what to raise: names that somebody else uses are no fault of the file's."""
+    """Returns the error to raise: `SchemaMismatch` if another application uses one of our table names."""
     if error.sqlite_errorcode != sqlite3.SQLITE_ERROR:
         return error
     return SchemaMismatch(

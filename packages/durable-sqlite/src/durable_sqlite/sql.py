@@ -4,8 +4,8 @@ import os
 
 # ------------------------------------------------------------------------------------------------- opening and closing
 
-# SQLite asks the authorizer when it prepares a statement, and `sqlite3` keeps prepared ones by their text: with this comment an
-# effect that runs COMMIT never meets the store's own. [CKP-TRANSACT-OWN]
+# SQLite asks the authorizer only when it prepares a statement, and `sqlite3` caches prepared statements by their text. This
+# random comment keeps an effect that runs COMMIT from getting the store's cached statement. [CKP-TRANSACT-OWN]
 _OURS = f" -- {os.urandom(8).hex()}"
 BEGIN = "BEGIN IMMEDIATE" + _OURS
 COMMIT = "COMMIT" + _OURS
@@ -23,7 +23,7 @@ SCHEMA_VERSION = "SELECT version, oldest FROM workflow_schema ORDER BY version D
 
 # ------------------------------------------------------------------------------------------------------- Checkpointer
 
-# The lowest and the highest id that a record of the workflow can have, by any one of them: see the schema.
+# The lowest and the highest id that a record of the workflow can have, computed from any of its records: see the schema.
 _LOWEST = "(SELECT id & ~0xFFFFFFF FROM workflow_checkpoint WHERE workflow = ?1)"
 _HIGHEST = "(SELECT id | 0xFFFFFFF FROM workflow_checkpoint WHERE workflow = ?1)"
 _LAST = f"(SELECT max(id) FROM workflow_checkpoint WHERE id <= {_HIGHEST})"
@@ -37,7 +37,7 @@ INSERT INTO workflow_checkpoint (id, workflow, key, value, at, took, token, work
 VALUES (ifnull({_LAST}, {_NEW}) + 1, ?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)
 ON CONFLICT (workflow, key) DO NOTHING
 """
-# With a record from outside, and with the first one of a pass that found none. [CAT-COUNTS]
+# Runs for a record from outside, and for the first record of a pass that found no records. [CAT-COUNTS]
 OPENED = """
 INSERT OR IGNORE INTO workflow_open (workflow) SELECT ?1
 WHERE NOT EXISTS (SELECT 1 FROM workflow_checkpoint WHERE workflow = ?1 AND key = 'outcome:')
@@ -82,7 +82,7 @@ UNION ALL SELECT queue FROM workflow_queue WHERE workflow = ?1 LIMIT 1
 """
 
 PROCESSES = "SELECT DISTINCT process FROM workflow_claim WHERE held = 1"
-# What a dead process had taken is due now. What met its claim need not wait for the lapse.
+# The deliveries of a dead process are due now. Wakeups that were put off because of its claims need not wait for the lapse.
 DEAD_DELIVERIES = """
 UPDATE workflow_queue
 SET due = iif(receipt IS NULL, due, min(due, ?1)), look = iif(receipt IS NULL, due, min(due, ?1))
@@ -136,7 +136,7 @@ PLACES_HELD = "SELECT workflow, token FROM workflow_place WHERE name = ? AND unt
 ENTER = "INSERT INTO workflow_place (name, until, workflow, token, step) VALUES (?, ?, ?, ?, ?)"
 LEAVE = "DELETE FROM workflow_place WHERE name = ? AND until = 0 AND workflow = ? AND token = ? AND step = ?"
 LEAVE_ALL = "DELETE FROM workflow_place WHERE name = ? AND until = 0 AND workflow = ? AND token = ?"
-# Of names that nobody uses any more. [CAT-SWEEP]
+# Removes places that have ended, also under names that nobody uses any more. [CAT-SWEEP]
 SWEEP_PLACES = """
 DELETE FROM workflow_place WHERE iif(until > 0, until <= ?, NOT EXISTS (
     SELECT 1 FROM workflow_claim AS claim WHERE claim.workflow = workflow_place.workflow AND claim.token = workflow_place.token
@@ -207,9 +207,9 @@ DATABASES = "PRAGMA database_list"
 
 # ------------------------------------------------------------------------------------------------------------ Catalog
 
-SNAPSHOT = "BEGIN" + _OURS  # of what several statements read
+SNAPSHOT = "BEGIN" + _OURS  # so that several statements read the same state
 
-# One workflow as operators see it; of wakeups in several queues the one with the first state that applies. [CAT-LIST]
+# One workflow as operators see it. If it has wakeups in several queues, the first state that applies is shown. [CAT-LIST]
 FIND = f"""
 SELECT state, records, first, last, due, held_until, attempt, reason, failed, waiting, worker, moved, home
 FROM (
@@ -238,8 +238,8 @@ FROM (
 WHERE state IS NOT NULL
 """
 
-# Ids from `:low` on and below `:high`, in their order: of whatever there is, each found with a look into an index; or of what may
-# be in a state, so that hardly any is looked at in vain.
+# These list the ids from `:low` up to, but not including, `:high`, in order. `IDS` finds all ids, each by index lookups. `IDS_IN`
+# finds the ids that may be in a state, so that few are checked in vain.
 _RANGE = "workflow >= :low AND workflow < :high"
 _UNFINISHED = "NOT EXISTS (SELECT 1 FROM workflow_checkpoint WHERE workflow = one.workflow AND key = 'outcome:')"
 _FAILED = "EXISTS (SELECT 1 FROM workflow_claim AS claim WHERE claim.workflow = one.workflow AND failed IS NOT NULL)"
@@ -326,7 +326,7 @@ SELECT workflow FROM workflow_queue AS one WHERE reason IS NULL AND due <= :befo
 GROUP BY workflow ORDER BY min(due), workflow LIMIT :limit OFFSET :passed_over
 """
 
-# Each minute begins where the next one that ended is found.
+# Skips empty minutes: it jumps to the next minute in which a workflow finished.
 ENDED = """
 WITH RECURSIVE minutes (minute) AS (
     SELECT min(at) / 60000000 FROM workflow_checkpoint INDEXED BY workflow_checkpoint_outcome

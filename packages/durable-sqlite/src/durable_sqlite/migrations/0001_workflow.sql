@@ -19,8 +19,8 @@ INSERT INTO workflow_counter (one, last, at) VALUES (1, 0, 0);
 
 -- The records of a workflow, at the positions 0, 1, 2 and so on. The low 28 bits of `id` are the position, and the others are a number that
 -- the workflow got with its first record. Why not (workflow, position): ids are random, so a commit for fifty workflows would write pages all
--- over the file. Like this, those that began together lie together. The value comes last, so that a long one is not read for what stands
--- before it. [CKP-LOAD-ORDER] [CKP-LOAD-SKIP]
+-- over the file. This way, workflows that began together are stored together. The value comes last, so that the other columns can be read
+-- without reading a long value. [CKP-LOAD-ORDER] [CKP-LOAD-SKIP]
 CREATE TABLE workflow_checkpoint (
     id INTEGER PRIMARY KEY CONSTRAINT "too many records" CHECK (id > 0 AND id & 0xFFFFFFF < 0xFFFFFFF),
     workflow TEXT NOT NULL,
@@ -40,13 +40,13 @@ CREATE INDEX workflow_checkpoint_outcome ON workflow_checkpoint (at, key) WHERE 
 -- The workflows that have records and no outcome: among many that have finished, operators find them here. [CAT-COUNTS]
 CREATE TABLE workflow_open (workflow TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;
 
--- Messages that went when their workflow began again, by the sender's id. [DUR-RESTART-ONCE]
--- Under an empty id stands the last key that the inbox had then, since numbers go on from there. [CKP-APPEND-ABOVE]
+-- The sender ids of messages that a restart removed. [DUR-RESTART-ONCE]
+-- The row with an empty id holds the last inbox key at that time, because the numbers continue from there. [CKP-APPEND-ABOVE]
 CREATE TABLE workflow_sent (
     workflow TEXT NOT NULL,
     once TEXT NOT NULL,
     key TEXT NOT NULL,
-    at INTEGER NOT NULL, -- when it went
+    at INTEGER NOT NULL, -- when it was removed
     PRIMARY KEY (workflow, once)
 ) STRICT, WITHOUT ROWID;
 
@@ -84,12 +84,12 @@ CREATE TABLE workflow_claim (
     until INTEGER NOT NULL, -- the end of the budget
     alive INTEGER NOT NULL, -- the liveness window
     seen INTEGER NOT NULL, -- the last sign of life
-    wanted INTEGER NOT NULL, -- somebody met it and waits for its end [DUR-BEGIN]
+    wanted INTEGER NOT NULL, -- a worker found it held, and waits for its end [DUR-BEGIN]
     worker TEXT NOT NULL,
     process TEXT NOT NULL, -- which process holds it, as others can look it up; empty when they cannot
     began INTEGER NOT NULL,
     ended INTEGER, -- when a pass was last released
-    listed INTEGER NOT NULL, -- whether workflow_open has been given the workflow
+    listed INTEGER NOT NULL, -- whether the workflow was already added to workflow_open
     failed INTEGER, -- when it failed, and why
     reason TEXT,
     trace TEXT,
