@@ -22,7 +22,7 @@ _AGAIN = 5.0  # seconds before listening is tried again
 _GAP = 0.002  # seconds between two hints
 _LAST = 1.0  # seconds that the last hint may take
 _LEAST = 3  # connections that a pool must have for one to listen
-_NAMED = 100  # workflows that one hint names; of more it says so
+_NAMED = 100  # topics that one hint names at most; with more it wakes everybody
 
 READY = "ready"
 
@@ -39,7 +39,7 @@ class Topic:
 class Bell:
     """Wakes takers when something may have become due, and watchers when their workflow may have ended.
 
-    A ring here wakes those who wait here, and sends one hint, after the commit, for all rings meanwhile.
+    A ring wakes the calls that wait in this process. Other processes get a hint after the commit; one hint may cover many rings.
     """
 
     def __init__(self, connections: Connections) -> None:
@@ -77,7 +77,7 @@ class Bell:
         self._owe("*")
 
     async def _channel(self) -> str:
-        """Names where those meet who share a schema."""
+        """Returns the name of the NOTIFY channel that all users of this schema share."""
         return "durable_" + hashlib.sha256((await self._connections.located()).encode()).hexdigest()[:16]
 
     def _ring(self, name: str) -> None:
@@ -111,7 +111,7 @@ class Bell:
                 topic.sleepers.discard(sleeper)
 
     async def aclose(self) -> None:
-        """Sends what is owed, and stops listening."""
+        """Sends the pending hints, and stops listening."""
         if self._sending is not None and not self._sending.done():
             await asyncio.wait((self._sending,), timeout=_LAST)
         for task in (self._listening, self._sending):
@@ -180,7 +180,7 @@ class Bell:
 
 
 async def _silent(connection: Connection) -> None:
-    """Has a connection listen no more before somebody else uses it."""
+    """Stops listening on a connection before somebody else uses it."""
     try:
         await connection.execute(b"UNLISTEN *")
     except psycopg.Error:
@@ -188,7 +188,7 @@ async def _silent(connection: Connection) -> None:
 
 
 async def is_pooled(connection: Connection) -> bool:
-    """Says whether a pooler stands in between, which may give this process of the server to somebody else next."""
+    """Says whether the connection goes through a pooler, which may give its server process to another client next."""
     ((server,),) = await fetched(connection, b"SELECT pg_backend_pid()", ())
     return server != connection.info.backend_pid
 

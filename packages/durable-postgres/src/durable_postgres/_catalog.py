@@ -1,4 +1,4 @@
-"""What operators see, and the sweep, in parts that leave others room."""
+"""What operators see, and the sweep, which works in small parts so that it does not block other calls."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _Waits: TypeAlias = Iterable[tuple[Literal["value", "message", "time", "child"],
 
 _PART = 50  # workflows that are discarded at once: the server keeps a lock in memory for each
 _FIRST = datetime.min.replace(tzinfo=UTC)
-_LAST = "\U0010ffff" * (MAX_BYTES // 4)  # no id is beyond a prefix and this
+_LAST = "\U0010ffff" * (MAX_BYTES // 4)  # a prefix plus this is the upper bound of all ids with that prefix
 
 
 class PostgresCatalog:

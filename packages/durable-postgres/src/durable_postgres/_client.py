@@ -61,7 +61,7 @@ class PostgresClient:
         return number((await self._call(sql.DISCARD, (workflow, self._queue, self._alone), locks=True))[0][0])
 
     async def _call(self, statement: str, params: tuple[object, ...], *, locks: bool) -> Rows:
-        """Makes a call; `locks` says that it takes the lock of the workflow wherever it is made."""
+        """Makes a call. `locks` says that it takes the workflow's lock even in a transaction of the application."""
         rows = await self._checkpointer.connections.call(statement, params)
         self._checkpointer.bell.ready()
         return rows

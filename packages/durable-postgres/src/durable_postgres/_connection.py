@@ -54,7 +54,7 @@ HELD = (
     LockNotAvailable,
     DeadlockDetected,
     UniqueViolation,
-)  # somebody else is at the workflow: nothing was written, so ask again
+)  # somebody else is using the workflow: nothing was written, so ask again
 ANSWER = 10.0  # seconds that the server may take for an answer
 READING = 25.0  # seconds that it may take to send many records
 PATIENCE = 30.0  # seconds that a call asks again while somebody else holds its workflow
@@ -62,7 +62,7 @@ OPENING = 5.0  # seconds that a store that is being opened asks for a connection
 FIRST_PAUSE, LONGEST_PAUSE = 0.01, 1.0  # seconds between two such tries: meanwhile others have the connection
 _RECORD = b"durable_record"  # the name of a prepared statement
 _GROUP = 50  # claims and ends of passes in one commit at most
-_SIZE = 1_000_000  # and so many characters, but for a single one
+_SIZE = 1_000_000  # and so many characters, unless a single call is larger
 _FREE = 0.1  # seconds in which the pool must have a connection: else the call takes the store's own
 _AGAIN, _CONNECTING = 0.5, 5.0  # seconds between two tries to connect, and for each
 
@@ -75,8 +75,8 @@ else:
 class Connections:
     """Runs statements: each by itself in autocommit, with nothing left behind on the connection.
 
-    What passes write and their signs of life take the store's own connection, which nobody else can use up: so a pass that can
-    give signs of life can also record, and effects that hold the whole pool stop nobody.
+    Records and signs of life use the store's own connection, which nobody else can take. So a pass that can give signs of life
+    can also record, even when effects hold the whole pool.
     """
 
     def __init__(self, pool: Pool, schema: str | None) -> None:
@@ -146,7 +146,7 @@ class Connections:
         return await self._patiently(text, params, own, patience, ANSWER) if rows is None else rows
 
     async def _commit(self, text: str, own: bool) -> None:
-        """Runs what is waiting, one group at a time; a lone statement is not delayed for company."""
+        """Runs the waiting calls, one group at a time. A single call does not wait for others to join it."""
         waiting, group = self._waiting[text], list[_Waiting]()
         try:
             while waiting:
@@ -169,7 +169,7 @@ class Connections:
             waiting.clear()
 
     async def _in_one_commit(self, text: str, group: Sequence[_Waiting], own: bool) -> Sequence[Rows | None]:
-        """Returns the rows of each, or `None` for each when nothing was written and they had better go one by one."""
+        """Returns the rows of each call, or `None` for each if nothing was written and they should be sent one by one."""
         apart = [None] * len(group)
         try:
             text, params = together(text, [params for params, _ in group])
@@ -192,7 +192,7 @@ class Connections:
 
     @asynccontextmanager
     async def _free(self) -> AsyncGenerator[Connection]:
-        """Lends a connection that the pool has to have now, in autocommit."""
+        """Lends a connection of the pool in autocommit. Raises: `PoolTimeout` unless one is free almost at once."""
         connection = await self._taken(_FREE)
         switched = not connection.autocommit
         try:
@@ -301,7 +301,7 @@ class Connections:
 
     @asynccontextmanager
     async def answering(self, connection: Connection, seconds: float, what: str) -> AsyncGenerator[None]:
-        """Gives the server so long for its answer, and then hangs up: to cancel a statement would need another answer."""
+        """Hangs up if the server does not answer within `seconds`. Cancelling the statement would need an answer too."""
         timer = asyncio.get_running_loop().call_later(seconds, hang_up, connection)
         try:
             yield
@@ -320,12 +320,12 @@ class Connections:
         params: Params = (),
     ) -> psycopg.Error:
         """Returns the error or, when time was up, one that says so."""
-        if isinstance(error, ReadOnlySqlTransaction):  # after a failover this may lead to a standby, where nobody may stay
+        if isinstance(error, ReadOnlySqlTransaction):  # after a failover the server may be a standby: do not keep the connection
             self._met_standby = True
             await connection.close()
         if deadline > asyncio.get_running_loop().time():
             return error
-        await self.pool.drain()  # those that lie in the pool are probably as silent
+        await self.pool.drain()  # the idle connections of the pool probably get no answer either
         return psycopg.OperationalError(f"Postgres gave no answer for {seconds:.0f} s to {_named(what, params)}")
 
     async def connect(self) -> None:
@@ -350,7 +350,7 @@ class Connections:
             if self.pool.closed:
                 raise PoolClosed(f"the pool {self.pool.name!r} is not open")
             at, said = self._refused
-            if time.monotonic() > until and time.monotonic() < at + _AGAIN:  # who waited behind others need not try as well
+            if time.monotonic() > until and time.monotonic() < at + _AGAIN:  # another caller has just tried and failed
                 raise psycopg.OperationalError(said)
             try:
                 self._own = await self._configured(await connect_like(self.pool, _CONNECTING))
@@ -395,12 +395,12 @@ class Connections:
             if switched:
                 await connection.set_autocommit(True)
             yield connection
-        finally:  # though the caller be cancelled again: else the pool would be one short for ever
+        finally:  # shielded against a second cancellation, or the pool would lose this connection for ever
             await asyncio.shield(_start_task(self._put(connection, switched), loop=asyncio.get_running_loop()))
 
     @asynccontextmanager
     async def transaction(self) -> AsyncGenerator[Connection]:
-        """Lends a connection that begins a transaction at READ COMMITTED by itself, and again should somebody end it.
+        """Lends a connection that begins a transaction at READ COMMITTED by itself, and a new one if somebody ends it.
 
         The block commits; whatever it leaves open is rolled back.
         """
@@ -419,12 +419,12 @@ class Connections:
                         await connection.set_isolation_level(level)
                         restored = True
                 finally:
-                    if not restored:  # cancelled twice, or lost: a connection outside autocommit would keep what it acknowledges
+                    if not restored:  # cancelled twice, or lost: outside autocommit, later writes would not be committed
                         await connection.close()
 
     async def _taken(self, patience: float) -> Connection:
-        """Takes a connection that the server has not closed while it lay there: to see that takes no round trip."""
-        if self._met_standby:  # the others probably lead there too. Not sooner: new ones would have led there again
+        """Takes a connection from the pool, and skips those that the server has closed. The check needs no round trip."""
+        if self._met_standby:  # the pool probably leads to the standby too; drained earlier, it would have reconnected there
             self._met_standby = False
             await self.pool.drain()
         while True:

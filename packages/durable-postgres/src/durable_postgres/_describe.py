@@ -15,8 +15,8 @@ async def describe(connections: Connections, bell: Bell) -> Description:
     ((version, fsync, commit, pages, standbys),) = await connections.call(sql.SETTINGS)
     kept: Word = "no" if commit == "off" else "yes"
     flushed: Word = "yes" if kept == "yes" and fsync == "on" and pages == "on" else "no"
-    # Without a standby that commits wait for, one that takes over may lack the last of them; whether such a one takes over, and
-    # whether it is there at all, cannot be seen from here.
+    # Without a synchronous standby, a failover may lose the last commits. With one configured, we cannot see from here whether it
+    # exists, or whether it is the one that takes over.
     elsewhere: Word = "unknown" if standbys and commit in ("on", "remote_apply", "remote_write") else "no"
     return Description(
         product="PostgreSQL",

@@ -70,7 +70,7 @@ async def in_read_committed(cursor: AsyncCursor[TupleRow], statement: bytes, par
                 refused = error  # the driver would log a warning for those that did not run after it
         if refused is not None:
             raise refused
-        return await cursor.fetchall()  # only now: within the pipeline it would be a flight of its own
+        return await cursor.fetchall()  # only now: within the pipeline it would cost another round trip
     except psycopg.Error as error:
         await undone(connection)
         if refused is None and isinstance(error, PipelineAborted) and isinstance(error.__context__, psycopg.Error):

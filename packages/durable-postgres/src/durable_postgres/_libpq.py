@@ -88,7 +88,7 @@ class Answers:
             self.stop()  # at once: libpq has closed the socket, and the next one that is opened may get its number
 
     def _listen_anew(self) -> None:
-        """uvloop tells only once of a socket that was reset, and libpq may have read just the server's last words then."""
+        """Registers the socket again: uvloop reports a reset only once, and libpq may have read only the last message then."""
         self._loop.remove_reader(self._socket)
         if self._is_sending:
             self._loop.remove_writer(self._socket)

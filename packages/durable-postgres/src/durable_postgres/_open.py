@@ -28,7 +28,7 @@ class _Connection(AsyncConnection[TupleRow]):
 
     @classmethod
     async def connect(cls, conninfo: str = "", **options: object) -> Self:
-        """Connects, and looks who answers."""
+        """Connects, and checks whether there is a pooler in between."""
         connect = cast("Callable[..., Awaitable[Self]]", super().connect)  # the options are the pool's
         made = await connect(conninfo, **options)
         try:
@@ -48,7 +48,7 @@ class _Pool(AsyncConnectionPool[Connection]):
 
     @cached_property
     def _kept_until(self) -> dict[Connection, float]:
-        """When each goes back to the pool beneath, which alone replaces those that are too old or were drained."""
+        """When each connection must go back to the base pool. Only that pool replaces old or drained connections."""
         return {}
 
     async def getconn(self, timeout: float | None = None) -> Connection:

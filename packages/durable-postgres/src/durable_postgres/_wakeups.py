@@ -19,7 +19,7 @@ from durable_postgres._connection import UNREACHABLE, Connections
 
 T = TypeVar("T")
 
-_LEAST_PAUSE, _LONGEST_BUSY = 0.002, 0.25  # seconds before what is due, and somebody is at, is looked at again
+_LEAST_PAUSE, _LONGEST_BUSY = 0.002, 0.25  # seconds before another look at a wakeup that is due but locked
 _LONGEST_PEEK = 0.03  # and the longest such pause of a caller who does not wait
 _ANSWERING = 2.0  # seconds that a take may still need once its caller is cancelled
 
@@ -49,7 +49,7 @@ class Wakeups:
         wait: timedelta,
         topic: str = READY,
     ) -> T | None:
-        """Looks, and looks again when a ring comes or something is due. What a cancelled caller did not hear of is taken back."""
+        """Looks, and looks again after a ring or when something is due. If the caller is cancelled, its take is put back."""
         self._connections.home.check()
         deadline, busy = time.monotonic() + wait.total_seconds(), _LEAST_PAUSE
         with self._bell.topic(topic) as heard:
@@ -61,7 +61,7 @@ class Wakeups:
                     return seen.taken
                 if seen.more:
                     continue
-                if seen.due is not None and seen.due <= 0:  # it is there, and somebody is at it
+                if seen.due is not None and seen.due <= 0:  # something is due, but another transaction has locked it
                     if left <= 0 and busy > _LONGEST_PEEK:
                         return None
                     await asyncio.sleep(busy)
@@ -88,7 +88,7 @@ class Wakeups:
         reason: str | None = None,
         trace: str = "",
     ) -> None:
-        """Answers for a delivery, releases a claim, or both in one commit; with `waiting` or a reason it keeps how that went."""
+        """Answers for a delivery, releases a claim, or both in one commit. It also stores `waiting` and `reason`, if given."""
         said = None if waiting is None else waits_as_json(waiting)
         given_up, reason = (None if text is None else storable(text) for text in (given_up, reason))
         after = None if delay is None else span(delay)

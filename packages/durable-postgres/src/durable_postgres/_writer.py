@@ -16,7 +16,7 @@ from durable_postgres._coding import span, text
 from durable_postgres._connection import FIRST_PAUSE, HELD, LONGEST_PAUSE, PATIENCE, Connections, held, together
 
 _GROUP = 256  # records in one statement at most,
-_SIZE = 1_000_000  # and so many characters of values, but for a single one
+_SIZE = 1_000_000  # and so many characters of values, unless a single value is larger
 
 
 @dataclass(slots=True)
@@ -39,12 +39,12 @@ class _Record:
 
 
 class Writer:
-    """Writes what is waiting in one statement, one statement at a time; a lone record is not delayed for company."""
+    """Writes the waiting records in one statement, one statement at a time. A single record does not wait for others."""
 
     def __init__(self, connections: Connections) -> None:
         self._connections = connections
         self._waiting: list[_Record] = []
-        self._came_alone = False  # whether the last statement had one record: then the next one probably has no company either
+        self._came_alone = False  # whether the last statement had one record: then the next one probably comes alone too
         self._held: set[str] = set()
         self._writing: asyncio.Task[None] | None = None
 
@@ -82,7 +82,7 @@ class Writer:
             self._waiting.clear()
 
     def _next(self) -> list[_Record]:
-        """Takes from the front what fits into one statement. What somebody else holds goes alone: nobody waits with it."""
+        """Takes the first records that fit into one statement. A record of a locked workflow goes alone, to delay no others."""
         count = size = 0
         for record in self._waiting[:_GROUP]:
             size += len(record.value)
@@ -118,7 +118,7 @@ class Writer:
                 self._answer(record, "=" if said is None else text(said))
 
     def _apart(self, group: Sequence[_Record]) -> None:
-        """The statement is undone as a whole, and one record need be at fault: each goes again alone."""
+        """Queues each record again, to be sent alone: a single record can make the whole statement fail."""
         self._held.update(record.workflow for record in group)
         self._waiting[:0] = group
 

@@ -87,8 +87,8 @@ class PostgresCheckpointer:
     async def _read(self, statement: str, workflow: str, skip: int) -> Rows:
         """Reads in parts, since each answer may take only so long.
 
-        Each part begins with the last record of the one before. If that is another one now, the workflow was deleted or began
-        again meanwhile, and so does the reading.
+        Each part begins with the last record of the previous part. If that record has changed, the workflow was deleted or
+        restarted meanwhile, and the reading starts again.
         """
         rows: Rows = []
         while True:
@@ -108,8 +108,8 @@ class PostgresCheckpointer:
     async def transact(self, holder: Pass, key: str, effect_: SqlEffect, /) -> object:
         """Applies an effect and records its result in one commit, or does neither. [CKP-TRANSACT-ATOMIC] [CKP-TRANSACT-OWN]
 
-        No lock of the store is held while the effect runs. A long effect holds a connection, and the horizon of the whole
-        database: bound it with `statement_timeout`.
+        No lock of the store is held while the effect runs. A long effect holds a connection, and keeps VACUUM from removing dead
+        rows in the whole database: limit it with `statement_timeout`.
 
         Raises: `Fenced`, `NotEncodable`, and whatever the effect raises, unchanged; `Misconfigured` for an effect that ended its
         transaction, or went on after an error of the database.
@@ -260,7 +260,7 @@ class PostgresCheckpointer:
         return await describe(self.connections, self.bell)
 
     async def aclose(self) -> None:
-        """Closes what is the store's own; the pool stays open. A `PostgresDurable` does it for its halves."""
+        """Closes the store's own connections; the pool stays open. A `PostgresDurable` does it for its halves."""
         await self.bell.aclose()
         await self.connections.aclose()
 

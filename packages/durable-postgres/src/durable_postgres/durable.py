@@ -47,9 +47,9 @@ from durable_postgres.effect import FENCED, SqlEffect
 from durable_postgres.scheduler import LEASE, PostgresScheduler
 
 _UNREAD = "DU006"
-_MOST = 250  # workflows that one `begin` takes,
+_MOST = 250  # workflows that one `begin` takes at most
 _SAID = 50.0  # seconds after which a worker says again that it asks for work [CAT-WORKERS]
-_ROOM = 16_000  # and bytes of records that come with them; a pass with more loads it itself
+_ROOM = 16_000  # bytes of records that one `begin` returns at most; a pass with more loads them itself
 
 
 class PostgresDurable(PostgresClient, PostgresCatalog, Opened):
@@ -94,7 +94,7 @@ class PostgresDurable(PostgresClient, PostgresCatalog, Opened):
         await schema.prepare(self._connections, create=self._create)
 
     async def aclose(self) -> None:
-        """Closes what is the store's own; the pool stays open."""
+        """Closes the store's own connections; the pool stays open."""
         await self._checkpointer.aclose()
 
     @property
@@ -121,7 +121,7 @@ class PostgresDurable(PostgresClient, PostgresCatalog, Opened):
         return JoinedClient(connection, self._checkpointer, self._queue)
 
     def nudge(self) -> None:
-        """Has whoever waits look now, here and in other processes: after the commit of a transaction that was `joined`."""
+        """Wakes the calls that wait, here and in other processes. Call it after the commit of a `joined` transaction."""
         self._connections.home.check()
         self._bell.everybody()
 
@@ -216,7 +216,7 @@ class PostgresDurable(PostgresClient, PostgresCatalog, Opened):
         )
 
     async def hand_back(self, turn: Turn, again_in: timedelta, /) -> None:
-        """Ends the pass untouched; an `again_in` of zero means at once. [DUR-HAND-BACK] [DUR-TURN-FENCED]"""
+        """Ends the pass without counting an attempt; an `again_in` of zero means at once. [DUR-HAND-BACK] [DUR-TURN-FENCED]"""
         delay, delivery = check_wait(again_in, "again_in"), turn.delivery
         await self._wakeups.answer(*self._of(turn), delay=delay, attempt=delivery.attempt, lapses=delivery.lapses)
 

@@ -67,7 +67,7 @@ class _Guest(AsyncConnection[TupleRow]):
 
 @asynccontextmanager
 async def _lent(connection: Connection) -> AsyncGenerator[AsyncCursor[TupleRow]]:
-    """Lends a cursor for as long as the block runs, also to tasks that the effect has started and forgotten."""
+    """Lends a cursor until the block ends. After that nobody can use it, not even tasks that the effect left running."""
     guest = _Guest(connection)
     try:
         yield guest.cursor(row_factory=tuple_row)
@@ -102,7 +102,7 @@ async def transact(connections: Connections, coding: Coding[str], holder: Pass, 
                         value = await _applied(effect, cursor)
                     took = timedelta(seconds=time.monotonic() - began)
                     encoded, value = coding.encode(workflow, key, value)
-                    # Record and commit are one message, in the role that the effect found.
+                    # Record and commit are one message, in the role that was set before the effect ran.
                     await connections.ask(connection, sql.TRANSACTED, (role, workflow, token, key, encoded, span(took)), _COMMIT)
                 return value
             finally:
@@ -132,7 +132,7 @@ async def _applied(effect: SqlEffect, cursor: AsyncCursor[TupleRow]) -> object:
 
 @contextmanager
 def _explained(workflow: str, key: str) -> Generator[None]:
-    """Says in our own words what an effect may not do."""
+    """Turns the database errors of an effect that misused its transaction into `Misconfigured`."""
     what = f"the effect {key!r} of workflow {workflow!r}"
     try:
         yield

@@ -30,8 +30,8 @@ _NOW = timedelta(0)
 class PostgresScheduler:
     """A `Scheduler`: the clauses of `durable_core.contract.Scheduler` hold.
 
-    A wakeup made in this process is seen at once; one made elsewhere by a NOTIFY where that arrives, else at the next look, which
-    `describe()` states. Every method may raise `psycopg.Error`.
+    A wakeup made in this process is seen at once. One made elsewhere is seen when its NOTIFY arrives, or else at the next poll;
+    `describe()` states the interval. Every method may raise `psycopg.Error`.
     """
 
     def __init__(self, pool: Pool, *, schema: str | None = None, queue: str = "default", lease: timedelta = LEASE) -> None:
@@ -125,7 +125,7 @@ class PostgresScheduler:
         return await describe(self.connections, self.bell)
 
     async def aclose(self) -> None:
-        """Closes what is the store's own; the pool stays open. A `PostgresDurable` does it for its halves."""
+        """Closes the store's own connections; the pool stays open. A `PostgresDurable` does it for its halves."""
         await self.bell.aclose()
         await self.connections.aclose()
 

@@ -16,7 +16,7 @@ from durable_postgres._connection import PATIENCE, Connections, quoted
 from durable_postgres._driver import Connection, fetched
 
 # A session plans each statement once. To plan it for its parameters, five times and more, would take longer than to run it.
-# Before version 18 Postgres takes what needs a scan all the same for so expensive that it compiles it first, for half a second.
+# JIT is off: before version 18, Postgres rates an unavoidable scan as so expensive that it first compiles it, for half a second.
 _OWNER = (
     "LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off "
     "SET jit = off SET plan_cache_mode = force_generic_plan"
@@ -24,8 +24,8 @@ _OWNER = (
 _TABLE = re.compile(r"CREATE TABLE @schema@\.(\w+) \(([^;]*)\) /\* partitions \*/( WITH \([^;]*\))?;")
 _MADE = re.compile(r"CREATE (TABLE|VIEW|FUNCTION) @schema@\.(\w+)")
 
-# One statement, so that it is applied as a whole, with `psql` as well as from here. It waits for nobody long, since whoever comes
-# after it would wait as well.
+# One statement, so that it is applied as a whole, with `psql` as well as from here. It waits only briefly for locks, because
+# later statements would have to wait behind it.
 _MIGRATION = """DO $migration$
 DECLARE
     applied_version integer := 0;
@@ -61,7 +61,7 @@ def made(*kinds: str) -> list[str]:
 
 
 def printed(schema: str = "public", *, partitions: int = 0) -> str:
-    """Returns what applies whatever is missing; with `partitions`, the large tables in so many, by workflow."""
+    """Returns the SQL that applies all missing migrations. `partitions` splits each large table into so many, by workflow."""
     parts = [
         _PART.format(version=version, name=name, body=_partitioned(body, partitions) if partitions else body)
         for version, name, body in migrations()

@@ -1,5 +1,5 @@
 """Every statement of the store, named after its method, in contract order. `{schema}` is the quoted schema and a dot. Instants
-come back without a zone, in UTC: a session's own zone cannot hold the last of them.
+come back without a zone, in UTC: a session's own zone could push the latest possible instant out of range.
 
 Those that do not name a workflow are listed in `SCANS`: they look for due work, for operators, or at the schema.
 """
@@ -118,7 +118,7 @@ SELECT reason, at AT TIME ZONE 'UTC', trace FROM (
 """
 SWEEP = "SELECT at AT TIME ZONE 'UTC', workflow, swept FROM {schema}workflow_sweep_v1(%s, %s, %s, %s)"
 
-# ------------------------------------------------------------------------------------------------------ what it stands on
+# ------------------------------------------------------------------------------------------------------ server and schema
 
 READ_COMMITTED = "BEGIN ISOLATION LEVEL READ COMMITTED"
 COMMIT = "COMMIT"

@@ -25,8 +25,8 @@ CREATE TABLE @schema@.workflow_checkpoint (
 ) /* partitions */;
 ALTER TABLE @schema@.workflow_checkpoint ALTER COLUMN value SET STORAGE EXTERNAL;  -- to compress a value takes longer than to write it
 CREATE UNIQUE INDEX workflow_checkpoint_once ON @schema@.workflow_checkpoint (workflow, once) WHERE once IS NOT NULL;
--- `position > 0` is always true. Only who reads the outcomes of many says it. Else the planner, when there are few outcomes, would read all of
--- this index to find that of one workflow, and keep that plan when there are many.
+-- `position > 0` is always true. Only queries for the outcomes of many workflows include it, so only they can use this index. Otherwise, while
+-- there are few outcomes, the planner would scan the whole index to find a single one, and keep that plan when there are many.
 CREATE INDEX workflow_checkpoint_outcome ON @schema@.workflow_checkpoint (at, workflow) WHERE key = 'outcome:' AND position > 0;
 COMMENT ON TABLE @schema@.workflow_checkpoint IS 'What each workflow has recorded: its input, results of steps, messages, its outcome.';
 COMMENT ON COLUMN @schema@.workflow_checkpoint.position IS 'The place among the records of this workflow: 1, 2, 3 and so on, without a gap.';
@@ -38,8 +38,8 @@ COMMENT ON COLUMN @schema@.workflow_checkpoint.took IS 'How long the effect ran 
 COMMENT ON COLUMN @schema@.workflow_checkpoint.worker IS 'The worker that wrote it.';
 COMMENT ON COLUMN @schema@.workflow_checkpoint.once IS 'The id that the sender of a message gave it, so that a repeat adds nothing.';
 
--- Without it, who looks for what waits would meet all that has finished. Most workflows never come here: they have a wakeup until they finish.
--- So one that runs again keeps its row, which costs less than to delete it and to write it again, until it ends or sleeps for long.
+-- Without this table, a search for waiting workflows would read all finished ones too. Most workflows never get a row: they have a wakeup until
+-- they finish. A workflow that runs again keeps its row until it ends or sleeps for long, which is cheaper than deleting and inserting it.
 -- [CAT-LIST] [CAT-COUNTS]
 CREATE TABLE @schema@.workflow_waiting (
     workflow text COLLATE "C" PRIMARY KEY
@@ -75,7 +75,7 @@ CREATE TABLE @schema@.workflow_claim (
     workflow text COLLATE "C" PRIMARY KEY,
     token bigint NOT NULL,
     held boolean NOT NULL,
-    moved timestamptz NOT NULL,  -- beside `held`: the log holds what lies between two changes
+    moved timestamptz NOT NULL,  -- next to `held`: the write-ahead log also stores the bytes between two changed columns
     until timestamptz NOT NULL,
     alive interval NOT NULL,
     seen timestamptz NOT NULL,
@@ -101,8 +101,8 @@ COMMENT ON COLUMN @schema@.workflow_claim.waiting IS 'What the last pass waited 
 COMMENT ON COLUMN @schema@.workflow_claim.queue IS 'The queue where the workflow paused last, if it ever did: there it is woken.';
 COMMENT ON COLUMN @schema@.workflow_claim.reason IS 'Why the last pass failed, if it did; trace is the traceback, and failed is when.';
 
--- A row is in one of three indexes: it waits to run, somebody is at it, or it has failed. So a look at what is due meets nothing else.
--- [DUR-BEGIN-ALL] [SCH-NEXT-DEEP]
+-- A row is in one of three indexes: it waits to run, it is held, or it has failed. So a search for due rows reads no others. [DUR-BEGIN-ALL]
+-- [SCH-NEXT-DEEP]
 CREATE TABLE @schema@.workflow_queue (
     workflow text COLLATE "C" NOT NULL,
     queue text COLLATE "C" NOT NULL,

@@ -1,11 +1,11 @@
 -- The operations, as functions: under READ COMMITTED each statement in a function sees what was committed before it, also what was committed
--- while the function waited for a lock. A plain statement would not. A function that changes gets a new name, so that two releases can be at
--- work. Where @owner@ stands, the function runs with the rights of its owner, so that the role of an application needs none to change tables.
+-- while the function waited for a lock. A plain statement would not. A function that changes gets a new name, so that two releases can run side
+-- by side. A function marked @owner@ runs with the rights of its owner, so the role of an application needs no right to change tables.
 --
 -- Locks are taken in this order everywhere: rows of the queue, the lock of the workflow, its claim, its records. The lock of a workflow is
 -- held for one short transaction of the store. A transaction of the application's (`joined`) does not take it to add records, since the server
--- keeps each such lock in memory until the commit. What keeps it apart from others are rows: only one can write the next position, and whoever
--- deletes records waits for whoever shares the first of them.
+-- keeps each such lock in memory until the commit. It relies on row locks instead: only one transaction can write the next position, and a
+-- transaction that deletes records waits for all that hold a shared lock on the first record.
 --
 -- SQLSTATEs of ours: DU001 another isolation than READ COMMITTED, DU002 fenced, DU003 the effect ended its transaction, DU004 somebody else
 -- recorded it, DU006 a message is unread.
@@ -32,7 +32,7 @@ BEGIN
     ON CONFLICT DO NOTHING;
 END $durable$;
 
--- Record a value after all others; `t` is NULL for a supply. Who is not `patient` leaves a workflow alone whose lock is taken.
+-- Record a value after all others; `t` is NULL for a supply. Without `patient` it does not wait for the lock of the workflow.
 -- Gives NULL when it is written, '=' when the same is there already, ':' and what is there instead, '!' when fenced, '?' when busy: one text,
 -- since the server takes longer for a row. [CKP-RECORD-ONCE] [CKP-RECORD-FENCED] [CKP-RECORD-LIVE] [CKP-RECORD-STILL] [CKP-LOAD-PREFIX]
 -- [CKP-HISTORY-MAKER]
@@ -98,8 +98,8 @@ BEGIN
 END $durable$;
 
 -- Add a record from outside any pass, and let the workflow run where `q` names a queue. Without a key it is a message: its key is above every
--- other, and the second of one `sender` is the first. Gives its key, and what is stored instead of `val`, if that is something else. With
--- `asked` it may give no key: nothing was changed, since the workflow is in this state (NULL: unknown) and waits for something else.
+-- other, and a repeat with the same `sender` returns the first message. Returns the key, and the stored value if that differs from `val`. With
+-- `asked` it may refuse: then it changes nothing and returns no key, only the `state` of the workflow (NULL: unknown) and what it `waits` for.
 -- A workflow that has paused is woken in its own queue. [DUR-ARRIVE-QUEUE]
 -- [DUR-ARRIVE] [DUR-ARRIVE-ASKED] [DUR-DELIVER] [DUR-DELIVER-ASKED] [DUR-JOINED] [CKP-APPEND-ABOVE] [CKP-APPEND-ONCE] [CKP-APPEND-SORTED]
 CREATE FUNCTION @schema@.workflow_add_v1(
@@ -165,7 +165,7 @@ BEGIN
         SELECT p.position INTO last FROM @schema@.workflow_checkpoint p WHERE p.workflow = w ORDER BY p.position DESC LIMIT 1;
         IF shared OR last IS NULL THEN
             key := coalesce(k, 'inbox:' || lpad((coalesce(number, 0) + 1)::text, 20, '0'));
-            -- This waits for whoever writes the same position now; if he commits, all is looked at again.
+            -- This waits for any transaction that is writing the same position. If that one commits, the loop starts again.
             INSERT INTO @schema@.workflow_checkpoint AS p (workflow, key, value, position, at, once)
             VALUES (w, key, val, coalesce(last, 0) + 1, clock_timestamp(), sender) ON CONFLICT DO NOTHING;
             IF FOUND THEN
@@ -179,7 +179,8 @@ BEGIN
     END LOOP;
 END $durable$;
 
--- Have takers look again at what waits for the claim of a workflow: at another time, or now. Who holds such a row looks himself. [DUR-BEGIN]
+-- Make takers look again, at `ends` or now, at the wakeups that wait for the claim of a workflow. Locked rows are skipped: the transaction that
+-- locked them checks them itself. [DUR-BEGIN]
 CREATE FUNCTION @schema@.workflow_look_v1(w text, ends timestamptz) RETURNS void LANGUAGE plpgsql AS $durable$
 BEGIN
     UPDATE @schema@.workflow_queue r SET look = ends
@@ -208,7 +209,7 @@ DECLARE
 BEGIN
     PERFORM @schema@.workflow_cancel_v1(w, q, alone);
     PERFORM pg_advisory_xact_lock(hashtextextended(w, @lock@));
-    PERFORM 1 FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.position = 1 FOR UPDATE;  -- waits for who has joined
+    PERFORM 1 FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.position = 1 FOR UPDATE;  -- waits for joined transactions
     DELETE FROM @schema@.workflow_claim c WHERE c.workflow = w RETURNING c.wanted INTO met;
     IF met THEN
         PERFORM @schema@.workflow_look_v1(w, NULL);
@@ -221,7 +222,7 @@ BEGIN
     RETURN gone;
 END $durable$;
 
--- Take a workflow for one pass. Without a token another pass holds it, until `ends` at most. A token is the time in microseconds, or one more
+-- Take a workflow for one pass. If no token is returned, another pass holds it, until `ends` at most. A token is the time in microseconds, or one more
 -- than the last: so it also rises for ids that were deleted, and after a failover that lost some commits.
 -- [CKP-CLAIM-ONE] [CKP-CLAIM-RISING] [CKP-CLAIM-REFUSED] [CKP-CLAIM-CLOCK] [CKP-CLAIM-BACK]
 CREATE FUNCTION @schema@.workflow_claim_v1(
@@ -249,8 +250,9 @@ BEGIN
         seen = excluded.seen, wanted = false, moved = excluded.moved, worker = excluded.worker;
 END $durable$;
 
--- Note a sign of life, and with `budget` a longer one; false when the claim is not held by this token any more. Who waits for the claim looks
--- earlier where it lapses earlier now. [CKP-EXTEND-GRANT] [CKP-EXTEND-LAPSED] [CKP-RENEW-LIVE] [CKP-RENEW-BUDGET] [CKP-HOLD-LOST]
+-- Note a sign of life, and extend the budget if `budget` is given. Returns false when this token no longer holds the claim. If the claim now
+-- lapses earlier, workers that wait for it look again earlier. [CKP-EXTEND-GRANT] [CKP-EXTEND-LAPSED] [CKP-RENEW-LIVE] [CKP-RENEW-BUDGET]
+-- [CKP-HOLD-LOST]
 CREATE FUNCTION @schema@.workflow_renew_v1(w text, t bigint, budget interval, window_ interval) RETURNS boolean @owner@ AS $durable$
 DECLARE
     met boolean;
@@ -288,11 +290,11 @@ BEGIN
         SELECT o.worker FROM @schema@.workflow_worker o WHERE o.at < now() - interval '1 hour' FOR UPDATE SKIP LOCKED);
 END $durable$;
 
--- Take up to `most` workflows that can run, oldest first, and claim them for `budget`; without a budget take the deliveries only. Records come
--- along while there is `room` for them: no more than the network takes from the server at once, so that a client which does not read cannot
--- hold up the commit, and with it the locks. Where nothing was taken one row without a workflow says when to look again; `more` says that this
--- look met many that cannot run and ended early, so as not to hold many locks. Nothing that others hold is waited for. `asks` notes that the
--- worker asked, which it need not say each time. [CAT-WORKERS]
+-- Take up to `most` workflows that can run, oldest first, and claim them for `budget`. Without a budget, take only the deliveries. Records are
+-- included while they fit into `room`, which is no more than the network takes from the server at once. So a client that does not read cannot
+-- delay the commit and keep the locks. If nothing was taken, one row without a workflow says when to look again. `more` says that the search
+-- found many workflows that cannot run, and stopped early to avoid holding many locks. Locked workflows are skipped. `asks` notes that the
+-- worker asked for work, which is not needed in every call. [CAT-WORKERS]
 -- [DUR-BEGIN] [DUR-BEGIN-ALL] [DUR-BEGIN-FRESH] [SCH-NEXT-OLDEST] [SCH-NEXT-ONE] [SCH-NEXT-LAPSED] [SCH-NEXT-DEEP]
 CREATE FUNCTION @schema@.workflow_begin_v1(
     q text, lease_ interval, budget interval, most integer, room integer, worker_ text, asks boolean
@@ -317,7 +319,7 @@ DECLARE
     size_ bigint;
 BEGIN
     PERFORM @schema@.workflow_check_v1(true);
-    -- Nobody looks later than after a lease, unless the clock was set back since. Then it counts from now on. [CKP-CLAIM-BACK]
+    -- `look` is at most one lease away, unless the clock was set back. In that case the lease counts from now. [CKP-CLAIM-BACK]
     IF (SELECT x.look > moment + x.lease + interval '1 second' FROM @schema@.workflow_queue x
         WHERE x.queue = q AND x.look IS NOT NULL ORDER BY x.look DESC LIMIT 1) THEN
         UPDATE @schema@.workflow_queue x SET look = moment + x.lease, seen = least(x.seen, moment)
@@ -395,8 +397,8 @@ BEGIN
     END IF;
 END $durable$;
 
--- Record the outcome, release, answer. With `seen_` a message whose key is later refuses it. `stored` is what is there instead; `met` says that
--- somebody waits for the claim. [DUR-FINISH] [DUR-FINISH-UNREAD] [DUR-TURN-FENCED]
+-- Record the outcome, release, answer. With `seen_`, refuse if there is a message with a later key. `stored` is the stored outcome if that
+-- differs from `val`. `met` says that somebody waits for the claim. [DUR-FINISH] [DUR-FINISH-UNREAD] [DUR-TURN-FENCED]
 CREATE FUNCTION @schema@.workflow_finish_v1(
     w text, t bigint, q text, receipt_ bigint, val text, seen_ text, OUT stored text, OUT met boolean
 ) @owner@ AS $durable$
@@ -448,7 +450,7 @@ BEGIN
         seen = NULL, lease = NULL
     WHERE r.workflow = w AND r.queue = q AND r.receipt = receipt_;
     PERFORM pg_advisory_xact_lock(hashtextextended(w, @lock@));
-    PERFORM 1 FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.position = 1 FOR UPDATE;  -- waits for who has joined
+    PERFORM 1 FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.position = 1 FOR UPDATE;  -- waits for joined transactions
     moment := clock_timestamp();
     UPDATE @schema@.workflow_claim c SET held = false, waiting = NULL, reason = NULL, trace = NULL, failed = NULL, moved = moment
     WHERE c.workflow = w AND c.token = t AND c.held
@@ -529,7 +531,7 @@ BEGIN
             failed = CASE WHEN reason_ IS NOT NULL THEN moment END
         WHERE c.workflow = w AND c.token = t AND c.held RETURNING c.wanted INTO met;
     END IF;
-    IF due_ > moment + interval '1 minute' THEN  -- who looks for what waits would else meet all that have waited once, and sleep now
+    IF due_ > moment + interval '1 minute' THEN  -- otherwise a search for waiting workflows would also read all that waited once and sleep now
         DELETE FROM @schema@.workflow_waiting x WHERE x.workflow = w;
     END IF;
     IF met THEN
@@ -572,7 +574,7 @@ BEGIN
     PERFORM @schema@.workflow_check_v1(false);
     PERFORM set_config('lock_timeout', '10s', true);
     PERFORM pg_advisory_xact_lock(hashtextextended(w, @lock@));
-    PERFORM 1 FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.position = 1 FOR UPDATE;  -- waits for who has joined
+    PERFORM 1 FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.position = 1 FOR UPDATE;  -- waits for joined transactions
     state := @schema@.workflow_record_v1(w, t, k, val, took_, true);
     IF state IS NOT NULL THEN
         RAISE EXCEPTION 'the effect is undone' USING ERRCODE = CASE state WHEN '!' THEN 'DU002' ELSE 'DU004' END;
@@ -580,7 +582,7 @@ BEGIN
 END $durable$;
 
 -- Add to the stream of a workflow; gives the number of the last entry, or NULL when the pass is fenced. Old entries go five hundred at a time.
--- The lock has the entries come in the order of their numbers. [STR-PUBLISH-FENCED] [STR-PUBLISH-RISING] [STR-PUBLISH-KEEP]
+-- The lock makes entries commit in the order of their numbers. [STR-PUBLISH-FENCED] [STR-PUBLISH-RISING] [STR-PUBLISH-KEEP]
 CREATE FUNCTION @schema@.workflow_publish_v1(w text, t bigint, step_ text, vals text[], keep integer) RETURNS bigint @owner@ AS $durable$
 DECLARE
     before bigint;
@@ -722,8 +724,8 @@ BEGIN
     END LOOP;
 END $durable$;
 
--- A page of the overview, the last to move first, before a place in the order of (moved, workflow). No index has that order: each pass would pay
--- for it. [CAT-RECENT]
+-- A page of the overview, latest `moved` first, before the given (moved, workflow). There is no index for that order, because every pass would
+-- have to update it. [CAT-RECENT]
 CREATE FUNCTION @schema@.workflow_recent_v1(before_at timestamptz, before_workflow text, most integer)
 RETURNS SETOF @schema@.workflow_overview LANGUAGE plpgsql STABLE
 SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off AS $durable$
@@ -743,7 +745,7 @@ BEGIN
     END LOOP;
 END $durable$;
 
--- Who may use the schema is for its owner to say: see the how-to.
+-- The owner of the schema decides who may use it: see the how-to.
 REVOKE ALL ON FUNCTION @schema@.workflow_record_v1, @schema@.workflow_make_due_v1, @schema@.workflow_add_v1, @schema@.workflow_cancel_v1,
     @schema@.workflow_discard_v1, @schema@.workflow_claim_v1, @schema@.workflow_renew_v1, @schema@.workflow_waits_v1, @schema@.workflow_keep_v1,
     @schema@.workflow_begin_v1, @schema@.workflow_finish_v1, @schema@.workflow_restart_v1, @schema@.workflow_end_v1, @schema@.workflow_transact_v1,
