@@ -21,18 +21,18 @@ logger = logging.getLogger("durable_redis")
 
 _LONGEST, _SHORTEST = 10.0, 0.25  # seconds for which one read waits
 _FIRST_PAUSE, _LONGEST_PAUSE = 0.05, 1.0  # seconds between two tries to listen
-_GOODBYE = 1.0  # seconds that closing may take for the sake of others
+_GOODBYE = 1.0  # seconds that closing may spend on waking other workers
 _LONGEST_TIMER = 3_600.0
 _LEFT_ALONE, _LONGEST_LEFT_ALONE = 1.0, 30.0  # seconds for which a partition that gives an error is left alone
-_TURNS_FOR_OTHERS = 8  # turns of the event loop for what was taken, before the next look
+_TURNS_FOR_OTHERS = 8  # turns of the event loop in which taken workflows can start, before the next look
 _ERRORS = (RedisError, RedisClusterException, OSError)
 
 
 class Bell:
     """Listens while somebody waits, on one connection for each partition. `heard` counts what was heard from each.
 
-    Whoever makes something due puts the token there. When a worker dies with the token, or with the only knowledge of when
-    something is due, the others look again after `block` seconds.
+    Whoever makes a workflow due puts the token into the list. A worker may die while it has the token, or while only it knows the
+    next due time. So the others look again after `block` seconds in any case.
     """
 
     def __init__(self, server: Server, layout: Layout, lease: timedelta) -> None:
@@ -100,7 +100,7 @@ class Bell:
             await self._server.run("ring", self._layout.of_partition(partition))
 
     async def aclose(self) -> None:
-        """Stops listening, and has another worker look, who may not know what this one waited for."""
+        """Stops listening, and wakes another worker, which may not know the due time that this one waited for."""
         listening = [(partition, task) for partition, task in enumerate(self._listening) if task and not task.done()]
         left = {task for _, task in listening}
         while left:  # a client that loses a cancellation is asked again
@@ -132,7 +132,7 @@ class Partitions:
         self._gave = False
 
     async def first(self, look: Callable[[int], Awaitable[tuple[T | None, float | None]]], wait: float, nothing: T) -> T:
-        """Returns what the first partition had that had anything.
+        """Returns the first result that any partition has, or `nothing` when the wait is over.
 
         `look` gives that, or `None` and in how many seconds to look there again (`None`: only a change can tell). A partition is
         looked into once, and then when its bell has rung or its time has come. An error is raised when all of them had one.

@@ -156,7 +156,7 @@ class RedisCatalog:
         return await self._sweep(micros_at(check_moment(finished_before, "finished_before")))
 
     async def _forget(self, retention: timedelta) -> None:
-        """Takes out of the index what has expired: a key that expires takes nothing else with it."""
+        """Removes expired workflows from the index: Redis does not do that when their keys expire."""
         now = moment(await self._server.run("now", self._layout.of_partition(0)))
         await self._sweep(micros_at(now - retention), expired=True)
 
@@ -173,7 +173,7 @@ class RedisCatalog:
 
 
 def _shown(reply: Sequence[Reply]) -> list[Listed]:
-    """Returns the workflows of a reply, which begins with the clock, but for those of which nothing is left."""
+    """Returns the workflows of a reply that still exist. The reply begins with the clock."""
     now, found = reply
     return [one for each in parts(found) if (one := listed(moment(now), parts(each))) is not None]
 

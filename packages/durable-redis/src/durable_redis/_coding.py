@@ -105,7 +105,7 @@ class RedisCoding:
         records = cast("Sequence[bytes]", parts(reply))
         if self.is_json and records:
             # One text for all of them is split faster. JSON has no NUL, so each record has three parts.
-            with suppress(UnicodeDecodeError):  # which one it is, is said below
+            with suppress(UnicodeDecodeError):  # the loop below reports which record it is
                 split = b"\0".join(records).decode().split("\0")
                 if len(split) == 3 * len(records) and {about[0] for about in split[1::3]} == {" "}:
                     return self._coding.decode_all(workflow, dict(zip(split[::3], split[2::3], strict=True)))
@@ -146,6 +146,6 @@ def decoded(coding: RedisCoding, workflow: str, reply: Reply) -> Decoded[bytes]:
 
 
 def _split(reply: Reply) -> list[tuple[bytes, bytes, bytes]]:
-    """Returns for each record its key, its mark with what there is to say about it, and its encoding."""
+    """Returns the three parts of each record: its key, its mark with time and maker, and its encoding."""
     records = cast("Sequence[bytes]", parts(reply))
     return [cast("tuple[bytes, bytes, bytes]", tuple(record.split(b"\0", 2))) for record in records]

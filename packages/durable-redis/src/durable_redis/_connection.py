@@ -57,7 +57,7 @@ class SharedConnection(asyncio.Protocol):
         return self._lost.done() or self._task.done()
 
     def send(self, command: bytes) -> asyncio.Future[Reply]:
-        """Sends a command, and returns what will be its answer. Whoever stops waiting for it disturbs nobody."""
+        """Sends a command, and returns a future for its answer. Cancelling that future does not affect other calls."""
         answer: asyncio.Future[Reply] = self._loop.create_future()
         if self._task.done():
             answer.set_exception(RedisConnectionError("the connection was closed before the call"))
@@ -66,7 +66,7 @@ class SharedConnection(asyncio.Protocol):
             self._silent_since = self._loop.time()
         self._unsent.append(command)
         self._unanswered.append(answer)
-        if len(self._unanswered) == 1 or len(self._unsent) == _TOGETHER:  # a single call does not wait for company
+        if len(self._unanswered) == 1 or len(self._unsent) == _TOGETHER:  # a single call does not wait for others
             self._flush()
         elif len(self._unsent) == 1:
             self._loop.call_soon(self._flush)
@@ -103,7 +103,7 @@ class SharedConnection(asyncio.Protocol):
             # What a stream writes to is the transport of a socket, encrypted or not, which can be read as well.
             transport = self._transport = cast("asyncio.Transport", writer.transport)
             reader: asyncio.StreamReader | None = getattr(made, "_reader", None)
-            # Only the stream was told of that, and nobody is told again.
+            # If the connection is closed already, only the stream was told: `connection_lost` will not be called.
             if transport.is_closing() or (reader is not None and reader.at_eof()):
                 raise RedisConnectionError("the server closed the connection at once")
             transport.set_protocol(self)
@@ -142,7 +142,7 @@ class SharedConnection(asyncio.Protocol):
 class ConfirmedConnection(SharedConnection):
     """Lets its callers wait until replicas, or disks, have what they wrote.
 
-    One WAIT stands for all that was sent together. What comes meanwhile is sent when that is over, so that nobody waits for more
+    One WAIT covers all that was sent together. What comes meanwhile is sent when that is over, so that nobody waits for more
     than two of them. `confirmation` is a small write and the WAIT: a server waits for what was written on the same connection,
     and a call that is repeated may write nothing.
     """
@@ -154,7 +154,7 @@ class ConfirmedConnection(SharedConnection):
         self._next = self._two_answers()
 
     def confirmed(self) -> tuple[asyncio.Future[Reply], asyncio.Future[Reply]]:
-        """Returns the answers to the small write and the WAIT behind what is sent next. Others wait too: shield them."""
+        """Returns futures for the small write and the WAIT that follow the next commands. They are shared: shield them."""
         return self._next
 
     def _two_answers(self) -> tuple[asyncio.Future[Reply], asyncio.Future[Reply]]:

@@ -15,7 +15,7 @@ from durable_redis.schema import VERSION, Layout
 
 
 async def prepare(server: Server, layout: Layout, *, retention: bool = False, evictions: bool = False) -> None:
-    """Refuses a server that may forget by itself, and another layout than the one that is written down.
+    """Refuses a server that may evict keys, and a layout that differs from the stored one.
 
     Raises: `Misconfigured`, `SchemaMismatch`.
     """

@@ -55,13 +55,13 @@ def _at(score: Reply) -> datetime | None:
 
 
 def _moved(score: Reply) -> datetime | None:
-    """Returns the time, from which `lua/include/clock.lua` sets some apart."""
+    """Returns the time in a score, without the offset `APART` that some scores have: see `lua/include/clock.lua`."""
     at = 0 if score is None else int(float(text(score))) % _APART
     return moment(at) if at else None
 
 
 def _state(now: datetime, finished: bool, held: datetime | None, receipt: str, due: datetime | None, *, is_retry: bool) -> State:
-    """Returns the first that applies. A delivery that is out counts as running: somebody is at it."""
+    """Returns the first state that applies. A workflow whose delivery is taken counts as running."""
     if finished:
         return "finished"
     if receipt == "!":
@@ -76,7 +76,7 @@ def _state(now: datetime, finished: bool, held: datetime | None, receipt: str, d
 
 
 def what_to_leave(reason: str | None, waiting: Sequence[Wait]) -> str:
-    """Returns the failure of a pass and what it waits for as one text, of which `lua/include/claims.lua` speaks."""
+    """Encodes the failure of a pass and what it waits for as one text: see `lua/include/claims.lua`."""
     waits = [
         f"{wait.kind} {'' if wait.due is None else micros_at(wait.due)} {wait.type} {storable(wait.key)}" for wait in waiting
     ]

@@ -46,7 +46,7 @@ async def leave(server: Server, layout: Layout, holder: Pass, name: str, step: s
 
 
 def place(holder: Pass, step: str) -> str:
-    """Returns what stands for a step of a workflow. [PLC-REPEAT]"""
+    """Returns the name of a step's place in the set. [PLC-REPEAT]"""
     return f"{holder.workflow}\0{step}"
 
 

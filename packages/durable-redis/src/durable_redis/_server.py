@@ -34,7 +34,7 @@ Client: TypeAlias = "Redis | RedisCluster"
 T = TypeVar("T")
 
 LISTENING = 5.0  # seconds for which a reader waits without another look
-_MOST_LISTENERS = 100  # readers that wait on a connection; more of them look now and then
+_MOST_LISTENERS = 100  # readers that may block on a connection; any further readers poll
 PATIENCE = 10.0  # seconds for which a call is repeated: a restart, a failover, a slot that moves
 _FIRST_PAUSE, _LONGEST_PAUSE = 0.01, 0.5  # seconds between two tries
 _LARGE = 64 * 1024  # bytes of a command that others should not have to wait for
@@ -43,7 +43,7 @@ _SMALL_WRITE = b"redis.call('SET', KEYS[1], '')"
 
 # Calls that look for work: their callers repeat them, and look elsewhere meanwhile.
 _LOOKING = frozenset({"begin", "next_delivery"})
-# Replies that may be long, so that others do not wait for them.
+# Calls whose replies may be long. They use another connection, so that short calls do not wait for them.
 _LONG = frozenset({"begin", "workflows", "find", "recent", "due", "counts", "ended", "workers"})
 # What has to last when `replicas` or `flushed` is asked for. The others may be lost with a server: a claim and a wakeup then come
 # back by themselves.
@@ -64,7 +64,7 @@ _LASTING = frozenset(
     }
 )
 _LOST = (RedisConnectionError, RedisTimeoutError, OSError)
-# Of a server that has not, or no longer, what was asked for. AskError is also MOVED.
+# Errors of a server that does not have the key, or no longer has it. AskError also covers MOVED.
 _ELSEWHERE = (AskError, ClusterDownError, MasterDownError, ReadOnlyError, TryAgainError, RedisClusterException)
 
 
@@ -105,7 +105,7 @@ class Server:
         return await self._ask("long", key, (command, key, *arguments))
 
     async def listen(self, stream: bytes, after: int, seconds: float) -> None:
-        """Returns when a stream has an entry after a number, when time is up, or sooner. Whoever waits has a connection alone."""
+        """Returns when a stream has an entry after a number, when time is up, or sooner. Each caller has its own connection."""
         if not self._idle_listeners:
             return await asyncio.sleep(min(seconds, _LONGEST_PAUSE))
         number = self._idle_listeners.pop()
@@ -129,7 +129,7 @@ class Server:
         return _flat(await self._ask("short", b"", command))
 
     async def _ask(self, purpose: str, key: bytes, command: tuple[Argument, ...], name: str = "") -> Reply:
-        """Sends a command, or what follows the name of a script, until there is an answer or time is up."""
+        """Sends a command until there is an answer or time is up. With `name`, `command` holds the arguments of that script."""
         data = packed(b"EVALSHA", script(name, old=self._is_old).sha, *command) if name else packed(*command)
         if purpose == "short" and len(data) > _LARGE:
             purpose = "long"
@@ -232,7 +232,7 @@ class Server:
             raise
 
     def tidy(self, call: Coroutine[object, object, None]) -> None:
-        """Does something that nobody waits for, but for `aclose`, and that for a while."""
+        """Runs a call in the background. Only `aclose` waits for it, and only for a limited time."""
         task = asyncio.ensure_future(call)
         self._tidying.add(task)
         task.add_done_callback(self._tidied)
@@ -240,7 +240,7 @@ class Server:
     def _tidied(self, task: asyncio.Task[None]) -> None:
         self._tidying.discard(task)
         if not task.cancelled():
-            task.exception()  # what it was to put right is put right another time
+            task.exception()  # ignored: the cleanup happens another time
 
     async def aclose(self) -> None:
         """Waits for what is being put back, and ends what is under way with an error.
@@ -250,7 +250,7 @@ class Server:
         try:
             self._home.check()
         except Misconfigured:
-            return  # its event loop is gone and everything with it, or it is the parent's
+            return  # its event loop is gone, with all connections, or the store belongs to the parent process
         if self._tidying:
             _, late = await asyncio.wait(self._tidying, timeout=_TIDYING)
             for task in late:
@@ -279,7 +279,7 @@ def _flat(reply: object) -> Reply:
 
 
 def _may_pass(error: Exception) -> bool:
-    """Whether an error is about the connection, about a slot or what the server is doing, and not about the call."""
+    """Whether an error may be temporary: it is about the connection, a slot or the server's state, and not about the call."""
     if isinstance(error, (AuthenticationError, NotConfirmed)):
         return False
     return isinstance(error, (*_LOST, *_ELSEWHERE)) or "non local key" in str(error)

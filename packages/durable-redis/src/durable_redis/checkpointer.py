@@ -75,7 +75,7 @@ class RedisCheckpointer:
         await self._server.aclose()
 
     def hash_key(self, name: str, workflow: str | None = None) -> str:
-        """Returns the key of the application's that effects can reach beside a workflow; with one partition, beside every one.
+        """Returns a key for application data that the workflow's effects can use. With one partition, all workflows can.
 
         Raises: `Misconfigured` with several partitions, when no workflow is named.
         """
@@ -239,7 +239,7 @@ class RedisCheckpointer:
         return found == 1
 
     async def publish(self, holder: Pass, step: str, values: Sequence[object], /, *, keep: int = 10_000) -> int:
-        """Adds entries to what the workflow tells. Raises: `Fenced`, `NotEncodable`. [STR-PUBLISH-RISING] [STR-PUBLISH-KEEP]"""
+        """Adds entries to the workflow's stream. Raises: `Fenced`, `NotEncodable`. [STR-PUBLISH-RISING] [STR-PUBLISH-KEEP]"""
         workflow = holder.workflow
         check_publish(workflow, step, values, keep)
         encoded = [self._coding.encode(workflow, step, value).marked for value in values]
@@ -252,7 +252,7 @@ class RedisCheckpointer:
     async def published(
         self, workflow: str, /, *, after: int = 0, wait: timedelta = timedelta(0), limit: int = 1_000
     ) -> Sequence[Published[object]]:
-        """Returns the entries after a number; one who waits has a connection for that. Raises: `NotParsed`. [STR-READ]"""
+        """Returns the entries after a number; a caller that waits uses its own connection. Raises: `NotParsed`. [STR-READ]"""
         check_workflow(workflow)
         check_limit(limit)
         deadline = time.monotonic() + check_wait(wait).total_seconds()

@@ -70,10 +70,10 @@ class RedisDurable(Opened, RedisCatalog):
     all workflows can touch the same keys; on a cluster, more use more nodes. It is written down when the store is first
     prepared, and another number is refused. `retention` is how long a finished workflow is kept: for ever by default.
 
-    With `replicas` a write returns when so many replicas have it, or raises redis-py's `TimeoutError` after a second: it narrows
-    what a failover can lose and does not close it. `flushed` has it wait until the server's disk has it, and those of so many
-    replicas (`WAITAOF`, from Redis 7.2 on): with everysec that takes a second. `evictions` accepts a server that forgets under
-    pressure.
+    With `replicas` a write returns when so many replicas have it, or raises redis-py's `TimeoutError` after a second at most. A
+    failover then loses less, but can still lose writes. With `flushed` a write waits until it is on the disks of the server and
+    of those replicas (`WAITAOF`, from Redis 7.2 on): with everysec that takes a second. `evictions` accepts a server that evicts
+    keys when memory is short.
 
     `async with` prepares it; the client stays open: it is the application's, unless `open` made it.
 
@@ -137,7 +137,7 @@ class RedisDurable(Opened, RedisCatalog):
         return self._scheduler
 
     def hash_key(self, name: str, workflow: str | None = None) -> str:
-        """Returns the key of the application's that effects can reach beside a workflow; with one partition, beside every one.
+        """Returns a key for application data that the workflow's effects can use. With one partition, all workflows can.
 
         Raises: `Misconfigured` with several partitions, when no workflow is named.
         """
@@ -198,7 +198,7 @@ class RedisDurable(Opened, RedisCatalog):
             again, more, *turns = parts(await self._server.run("begin", keys, nonce(), *arguments, worker, to_note))
             if turns:
                 return [self._turn(parts(turn), worker) for turn in turns], None
-            if more == 0:  # else what stood in front could not run, and has been put out of the way [DUR-BEGIN-ALL]
+            if more == 0:  # otherwise the first wakeups could not run and were moved away, so look again [DUR-BEGIN-ALL]
                 return None, seconds_of(again)
 
     def _turn(self, turn: Sequence[Reply], worker: str) -> Turn:
@@ -260,7 +260,7 @@ class RedisDurable(Opened, RedisCatalog):
         self._tell()
 
     async def hand_back(self, turn: Turn, again_in: timedelta, /) -> None:
-        """Ends the pass untouched; an `again_in` of zero means at once. [DUR-HAND-BACK] [DUR-TURN-FENCED]"""
+        """Ends the pass without counting an attempt; an `again_in` of zero means at once. [DUR-HAND-BACK] [DUR-TURN-FENCED]"""
         delay, delivery = micros(check_wait(again_in, "again_in")), turn.delivery
         await self._end("hand_back", turn, delay, delivery.attempt, delivery.lapses)
 
@@ -310,7 +310,7 @@ class RedisDurable(Opened, RedisCatalog):
         return await describe(self._server, lists=True, co_commits=True, poll=timedelta(seconds=self._scheduler.bell.block))
 
     def _forget_expired(self) -> None:
-        """Takes what has expired out of the index, once a minute. A key that expires takes nothing else with it."""
+        """Removes expired workflows from the index, once a minute: Redis does not do that when their keys expire."""
         now = time.monotonic()
         if self._retention is not None and now - self._forgotten > _FORGETTING:
             self._forgotten = now

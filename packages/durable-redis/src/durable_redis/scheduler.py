@@ -136,7 +136,7 @@ class RedisScheduler:
 
 
 class RedisStreamScheduler(RedisScheduler):
-    """The same with a stream that shows the queue, for those who watch queues with the commands of streams.
+    """A `RedisScheduler` that mirrors its queue in a stream, so that it can be monitored with stream commands.
 
     XLEN counts what is due or taken, XPENDING what is taken, by the one consumer of the group `durable`. The stream decides
     nothing: when somebody trims it, no workflow is lost.
@@ -146,7 +146,7 @@ class RedisStreamScheduler(RedisScheduler):
 
 
 def receipt_of(delivery: Delivery) -> str:
-    """Returns the receipt; for one that no delivery of this store can have, one that is never current. [SCH-DONE-STALE]"""
+    """Returns the receipt. One that cannot be from this store is replaced by one that is never current. [SCH-DONE-STALE]"""
     receipt = delivery.receipt
     return receipt if receipt.isascii() and receipt.replace(".", "").isalnum() else "?"
 

@@ -13,11 +13,11 @@ from durable_core.keys import check_name, check_queue, check_workflow
 from durable_redis._connection import Keys
 from durable_redis._server import Client
 
-# Of the format of all keys. A namespace keeps the oldest version that can work with it. A release raises that number only
+# The format version of all keys. A namespace keeps the oldest version that can work with it. A release raises that number only
 # when older ones would do harm, so that two releases can work side by side during a deploy.
 VERSION = 1
 MAX_PARTITIONS = 1_024
-OF_WORKFLOW = 8  # keys that a script takes which has nothing to do with the queue
+OF_WORKFLOW = 8  # how many keys a script takes if it does not use the queue
 
 
 class Layout:
@@ -47,7 +47,7 @@ class Layout:
         self.namespace: str = namespace
         self.queue: str = queue
         self.stream: bool = stream
-        # With its colons escaped, no namespace is another one and the number of a partition.
+        # Colons are escaped, so that the namespace "a:1" differs from partition 1 of the namespace "a".
         name = namespace.replace("%", "%25").replace(":", "%3A")
         numbers = range(self.partitions)
         self._tags = [f"{{{name}}}"] if self.partitions == 1 else [f"{{{name}:{number}}}" for number in numbers]
@@ -79,7 +79,7 @@ class Layout:
         return self.names(workflow)[:count]
 
     def of_partition(self, partition: int, *more: bytes) -> Keys:
-        """Returns the keys for a script that picks workflows itself, and adds their ids to names that end without one."""
+        """Returns the keys for a script that picks workflows itself. They have an empty id, and the script appends each id."""
         return (*self.names("", partition), *more)
 
     def of_stream(self, workflow: str) -> Keys:
@@ -100,7 +100,7 @@ class Layout:
         return [shared[7] for shared in self._shared]
 
     def hash_key(self, name: str, workflow: str | None = None) -> str:
-        """Returns the key of the application's that effects can reach beside a workflow; with one partition, beside every one.
+        """Returns a key for application data that the workflow's effects can use. With one partition, all workflows can.
 
         Raises: `Misconfigured` with several partitions, when no workflow is named.
         """

@@ -3,7 +3,7 @@
 -- KEYS: all
 -- ARGV: workflow, key, marked encoding, how far ahead of others it goes, and what it takes to write it: '', 'waited for', or 'known' where every
 --   workflow that has not finished takes it
--- returns: 1 when the value is what is stored, else what is, with its mark
+-- returns: 1, or the stored value with its mark if that differs
 -- refuses: -1, the clock and the workflow as include/listed.lua gives it, when nobody waits for the value
 -- What is torn wakes nobody. Nor does a message to a finished workflow: its wakeup could outlive the records, and begin a new life. [DUR-ARRIVE]
 -- [DUR-ARRIVE-ASKED] [DUR-ARRIVE-ENGINE] [DUR-ARRIVE-QUEUE] [DUR-ARRIVE-AHEAD] [DUR-CO-COMMIT]

@@ -17,7 +17,7 @@ local function count(state, number)
   sure[state] = sure[state] + number
 end
 
--- Takes back what the sets say of a workflow, and counts what it is. [CAT-LIST]
+-- Removes a workflow from the counts that came from the sets, and counts it in its real state. [CAT-LIST]
 local function correct(workflow, is_listed, is_finished, has_failed, is_unfinished, time, again)
   local waits = time and (time <= now and DUE or again and again > now and RETRYING or SLEEPING)
   count(FINISHED, is_finished and -1 or 0)

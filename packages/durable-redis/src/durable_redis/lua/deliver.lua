@@ -1,7 +1,7 @@
 #!lua
 -- deliver: append, then make_due.
 -- KEYS: all
--- ARGV: workflow, marked encoding, the sender's id or this call's nonce, behind a letter that says which, '1' to write only what somebody can read
+-- ARGV: workflow, marked encoding, the sender's id or this call's nonce, prefixed with 'o' or 'n', '1' to write only what somebody can read
 -- returns: the entry's number and its marked encoding
 -- refuses: nil when there is no number left below 2^53; -1, the clock and the workflow as include/listed.lua gives it, when nobody can read it
 -- A finished workflow is not woken: see arrive. [DUR-DELIVER] [DUR-DELIVER-ASKED] [DUR-ARRIVE-QUEUE] [DUR-CO-COMMIT]

@@ -1,9 +1,8 @@
 #!lua
 -- enter: takes one of the places under a name.
--- KEYS: the places: a set, in which one that ends by time has that time, and one that ends with a pass has the token of that, below zero
--- ARGV: the place, how many there are, the token or '', for how many microseconds or '', then places that have ended, each followed by what it has
---   in the set
--- returns: 1; 0 when a later pass has this place; or, when all are taken, the clock, and each followed by what it has
+-- KEYS: the places, as a sorted set. The score is the time when a place ends or, if it ends with a pass, the negated token of that pass
+-- ARGV: the place, how many there are, the token or '', for how many microseconds or '', then places that have ended, each followed by its score
+-- returns: 1; 0 when a later pass has this place; or, when all are taken, the clock, and each place followed by its score
 -- The claims of those who have a place may be in another slot: the caller asks for them. A pass that runs a step again removes the place that
 -- a dead worker had for it. [PLC-MOST] [PLC-END] [PLC-REPEAT] [PLC-FULL]
 --@include clock

@@ -7,16 +7,16 @@
 --@include keys
 --@include clock
 local state, count = ARGV[2], tonumber(ARGV[3])
-if state == 'running' then -- as many as passes are at work: all of them at once
+if state == 'running' then -- there are only as many as there are running passes, so return them all at once
   return {0, false, redis.call('ZRANGEBYSCORE', M, int(APART), '+inf'), redis.call('HVALS', X)}
 end
 
--- The set by time that has them, and from when to when.
+-- The sorted set that holds the workflows of this state, and the range of their times.
 local later = '(' .. clock
 local times, from, to = unpack(({
   due = {Z, '-inf', clock}, sleeping = {Z, later, '+inf'}, retrying = {Y, later, '+inf'}, failed = {B, '-inf', '+inf'}, finished = {F, '-inf', '+inf'},
 })[state] or {})
-if times and redis.call('ZCOUNT', times, from, to) <= 4 * count then -- among many others it would take long to meet these few
+if times and redis.call('ZCOUNT', times, from, to) <= 4 * count then -- there are few: finding them among all ids would take long
   return {0, false, redis.call('ZRANGEBYSCORE', times, from, to)}
 end
 

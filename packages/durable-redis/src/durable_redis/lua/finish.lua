@@ -2,7 +2,7 @@
 -- finish: records the outcome, releases, answers.
 -- KEYS: all
 -- ARGV: workflow, token, receipt, marked encoding, number of the last message that the pass knows or '', retention in milliseconds or ''
--- returns: 1 when the value is the outcome that is stored, else what is, with its mark
+-- returns: 1, or the stored outcome with its mark if that differs
 -- refuses: -1 when the pass is superseded, or its turn ended otherwise; -2 when there is a later message
 -- [DUR-FINISH] [DUR-FINISH-UNREAD] [DUR-TURN-FENCED] [DUR-CO-COMMIT]
 --@include keys

@@ -1,6 +1,6 @@
 #!lua
 -- publish: adds entries to what a workflow tells.
--- KEYS: the claim, the stream, and the last calls: the last number that each has given. They are forgotten after a minute
+-- KEYS: the claim, the stream, and the recent calls with the number that each returned. Calls are forgotten after a minute
 -- ARGV: token, nonce, step, how many entries to keep, then the marked encodings
 -- returns: the number of the last entry
 -- refuses: -1 when the token is not the last one, or there is no claim

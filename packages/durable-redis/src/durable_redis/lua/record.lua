@@ -2,7 +2,7 @@
 -- record: writes a value as the holder of the claim.
 -- KEYS: those of the workflow and its partition
 -- ARGV: workflow, key, marked encoding, number of an inbox key or '', token, how long the effect took or ''
--- returns: 1 when the value is what is stored, else what is, with its mark
+-- returns: 1, or the stored value with its mark if that differs
 -- refuses: -1 when the token is not the last one, or there is no claim
 -- [CKP-RECORD-ONCE] [CKP-RECORD-FIRST] [CKP-RECORD-FENCED] [CKP-RECORD-LAPSED] [CKP-RECORD-LIVE] [CKP-RECORD-STILL] [CKP-HISTORY-MAKER]
 --@include keys

@@ -21,7 +21,7 @@ if not claim or known[2] then
   return input and string.match(input, '^%Z*%z.%d* %d* (%d*)') == token and 1 or -1
 end
 
--- Senders' ids stay for a day at least. Once a day those go that belong to messages which had gone a day ago.
+-- Senders' ids are kept for at least a day. Once a day, remove the ids of messages that were already gone at the previous check.
 local gone = math.max(tonumber(known[4] or '0'), math.min(read, tonumber(known[3] or '0')))
 local checked, gone_then = string.match(known[5] or '0 0', '^(%d+) (%d+)$')
 if now - tonumber(checked) > DAY then

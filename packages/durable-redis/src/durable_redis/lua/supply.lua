@@ -2,7 +2,7 @@
 -- supply: writes a value from outside any pass.
 -- KEYS: those of the workflow and its partition
 -- ARGV: workflow, key, marked encoding, number of an inbox key or ''
--- returns: 1 when the value is what is stored, else what is, with its mark
+-- returns: 1, or the stored value with its mark if that differs
 -- [CKP-SUPPLY-FREE] [CKP-SUPPLY-ONCE] [CKP-RECORD-STILL]
 --@include keys
 --@include clock

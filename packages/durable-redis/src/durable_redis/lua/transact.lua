@@ -25,7 +25,7 @@ if found then
   return {1, found}
 end
 
--- The server's clock stands still in a script from 7.2 on; before 7.0 a script has no other.
+-- From 7.2 on, TIME does not advance inside a script, so use os.clock. Before 7.0 a script has only TIME.
 local os = rawget(_G, 'os')
 local began, ran_since = now, os and os.clock()
 local ok, given = effect(ARGV[7], {unpack(KEYS, 9)}, {unpack(ARGV, 8)})

@@ -1,7 +1,7 @@
 #!lua flags=no-writes
 -- workers: says which workers were heard of, and whose claims there are.
 -- KEYS: all, with the names of an empty id, as in begin
--- ARGV: since when a worker may have been silent
+-- ARGV: for how long a worker may have been silent
 -- returns: the clock, each worker followed by when it last asked for work, and of each claim the worker, when it lapses, its window and when it was
 --   granted
 -- [CAT-WORKERS]

@@ -3,9 +3,10 @@
 -- p is what the last pass left: the time, 'f' and its failure or '-', and what it waits for, with NUL between them; b is the traceback.
 -- [DUR-PAUSE-SAID]
 -- z is the set Z of the queue where it paused last or, before it ever did, where it first ran. [DUR-ARRIVE-QUEUE]
--- e is there when the workflow had no records when it was granted; w when somebody wanted it meanwhile. Then 'w:' and a queue's set gives for when its wakeup was put off.
+-- e is set if the workflow had no records when the claim was granted. w is set if somebody wanted it meanwhile: then the field 'w:' plus the key of a
+-- queue's set holds the time until which the wakeup in that queue was put off.
 
--- Returns these fields of the claim behind the token, or nil when a pass may not write any more: this is where a stale worker is found out. Only the
+-- Returns the token and these fields of the claim, or nil when a pass may not write any more: this is where a stale worker is found out. Only the
 -- last token counts: with that a pass may write even when its claim has lapsed or was released. [CKP-RECORD-FENCED] [CKP-RECORD-LAPSED]
 local function unless_fenced(c, token, ...)
   local claim = redis.call('HMGET', c, 't', ...)
@@ -56,7 +57,7 @@ local function grant(c, workflow, last_token, nonce, budget, window, worker, is_
   return token
 end
 
--- Lets those look again now who wanted the workflow while it was held, in whatever queue. The keys of another queue are in the same slot, but
+-- Wakes the workers that wanted the workflow while it was held, in whatever queue. The keys of another queue are in the same slot, but
 -- not in KEYS. [DUR-BEGIN]
 local function let_others_look(c, workflow)
   local fields = redis.call('HGETALL', c)
@@ -114,7 +115,7 @@ local function keep(c, workflow, claim, budget, window)
   end
 end
 
--- Takes a sign of life. Returns false when the claim is lost, or its budget spent. [CKP-RENEW-LIVE] [CKP-RENEW-BUDGET] [CKP-HOLD-LOST]
+-- Notes a sign of life. Returns false when the claim is lost, or its budget spent. [CKP-RENEW-LIVE] [CKP-RENEW-BUDGET] [CKP-HOLD-LOST]
 local function renew(c, workflow, token, window)
   local claim = while_held(c, token, 'u', 'w')
   if not claim or now >= tonumber(claim[3]) then

@@ -7,8 +7,8 @@ local function read_clock()
 end
 read_clock()
 
--- M has this added to the time of a workflow whose state the other sets do not say: it is held, or has finished and may still have a wakeup, or has
--- no records. Operators' views look at these one by one.
+-- This is added to a workflow's time in M when the other sets do not show its state: it is held, or has finished and may still have a wakeup, or has
+-- no records. Such a workflow is "set apart", and the catalog checks each of them separately.
 local APART = 4000000000000000
 
 -- All digits of a whole number: `..` and `tostring` keep only fourteen of them.

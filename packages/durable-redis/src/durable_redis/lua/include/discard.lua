@@ -1,6 +1,7 @@
--- Forgets every record and what was published, and makes the token higher, so that a pass that is still at work can write nothing. It is then also
--- above all numbers of the stream. [STR-PUBLISH-RISING] The token is kept for an hour; after that the clock is higher. So is the answer, for a repeat of this call. Returns how many records there were, and whether this call has
--- already been answered. [CKP-DISCARD-ALL] [CKP-DISCARD-FENCE] [CKP-DISCARD-UNKNOWN]
+-- Removes every record and the stream, and raises the token, so that a pass that is still running cannot write. The new token is at least as high as
+-- every number of the stream. It is kept for an hour; after that the clock is higher anyway. The answer is kept just as long, for a repeat of this
+-- call. Returns how many records there were, and whether this call is a repeat. [STR-PUBLISH-RISING] [CKP-DISCARD-ALL] [CKP-DISCARD-FENCE]
+-- [CKP-DISCARD-UNKNOWN]
 local KEPT = 3600000
 
 local function discard(workflow, nonce)

@@ -2,7 +2,7 @@
 -- SELECT would move the store's own record, set_repl would keep it from the log, Valkey's `server` would go round this one, and _G and
 -- the debug library would give back the real ones. [CKP-TRANSACT-OWN]
 local FORBIDDEN = ' SELECT SWAPDB MOVE FLUSHALL FLUSHDB SCRIPT FUNCTION '
--- Whatever is not here counts as a write: once it has succeeded when the server knows it, else before it is tried.
+-- Any other command counts as a write once it has succeeded. A module command (with a dot in its name) counts even if it fails.
 local READS = ' GET MGET STRLEN GETRANGE SUBSTR GETBIT BITCOUNT BITPOS BITFIELD_RO LCS EXISTS TYPE TTL PTTL EXPIRETIME PEXPIRETIME'
   .. ' OBJECT DUMP RANDOMKEY KEYS SCAN DBSIZE SORT_RO HGET HMGET HGETALL HKEYS HVALS HLEN HEXISTS HSTRLEN HSCAN HRANDFIELD LLEN LRANGE'
   .. ' LINDEX LPOS SCARD SMEMBERS SISMEMBER SMISMEMBER SRANDMEMBER SINTER SUNION SDIFF SINTERCARD SSCAN ZCARD ZCOUNT ZLEXCOUNT ZSCORE'

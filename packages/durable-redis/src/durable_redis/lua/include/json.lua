@@ -1,4 +1,4 @@
--- Says whether a text is JSON as Python reads it: `cjson` alone also takes NaN, 0x10 and whatever bytes.
+-- Says whether a text is JSON as Python reads it: `cjson` alone also takes NaN, 0x10 and invalid UTF-8.
 local function is_number(word)
   local whole, rest = string.match(word, '^%-?(%d+)(.*)$')
   if not whole or #whole > 4300 or (#whole > 1 and string.sub(whole, 1, 1) == '0') then -- Python reads no more digits

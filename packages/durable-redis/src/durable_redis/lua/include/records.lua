@@ -1,4 +1,4 @@
--- A record in the list L is: key NUL mark time SPACE took SPACE token SPACE worker NUL encoding. The last three are empty where no pass wrote it.
+-- A record in the list L is: key NUL mark time SPACE took SPACE token SPACE worker NUL encoding. Took, token and worker are empty where no pass wrote it.
 -- The mark says what the encoding is: a space for text, 'b' for bytes, 't' for torn, and then it is a reason. [CKP-HISTORY-MAKER]
 -- R is a hash that gives the place of each key in the list. A key cannot begin with NUL, so these fields are not keys: the number of the last
 -- message, up to which number messages went with a restart, the time of the first record, the time of the last one, the size of all encodings, and
@@ -42,7 +42,7 @@ local function keep_above(number)
   end
 end
 
--- Has operators' views look at a workflow by itself.
+-- Marks a workflow so that the catalog checks its state separately: see APART.
 local function set_apart(workflow)
   local moved = tonumber(redis.call('ZSCORE', M, workflow) or '0')
   if moved < APART then
@@ -50,7 +50,7 @@ local function set_apart(workflow)
   end
 end
 
--- Writes a value from outside any pass. Returns 1 when it is what is stored now, else what is. [CKP-SUPPLY-ONCE]
+-- Writes a value from outside any pass. Returns 1, or the stored value if that differs. [CKP-SUPPLY-ONCE]
 local function supply(workflow, key, marked, number)
   local found = stored(key)
   if found and found ~= marked then
@@ -75,7 +75,7 @@ local function append(workflow, marked, id)
   if found then
     return number, found
   elseif number and tonumber(number) <= tonumber(sent[2] or '0') then
-    return number, marked -- it went with a restart [DUR-RESTART-ONCE]
+    return number, marked -- a restart removed it [DUR-RESTART-ONCE]
   end
   number = tonumber(redis.call('HGET', R, MESSAGES) or '0') + 1
   if number >= MOST_MESSAGES then

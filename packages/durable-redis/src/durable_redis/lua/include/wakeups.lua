@@ -32,8 +32,8 @@ local function set_state(workflow, ...)
   redis.call('HSET', D, workflow, table.concat({...}, '|'))
 end
 
--- The stream S, where there is one, shows what the other keys decide: entries for what is due, pending ones for what somebody has. A field of D has
--- the entry of each workflow.
+-- The optional stream S only mirrors the other keys: it has an entry for each due workflow, and a pending entry for each taken one. A field of D
+-- holds the entry id of each workflow.
 local function show(workflow, taken)
   local field = '\0s' .. workflow
   local entry = redis.call('HGET', D, field)
@@ -94,7 +94,7 @@ local function make_due(workflow, revive, ahead)
   end
 end
 
--- What a take under this receipt gave, or nil: for its repeat. [SCH-NEXT-REPEAT]
+-- Returns what was already taken under this receipt, or nil, so that a repeated call gets the same answer. [SCH-NEXT-REPEAT]
 local function taken(receipt)
   local found = redis.call('HMGET', X, receipt, LOOKED)
   local workflow = found[1]
@@ -120,8 +120,7 @@ local function follow_clock(lease)
   end
 end
 
--- What is due, each with its time, the longest due first. `taken` comes before it, and reads when somebody looked last. [SCH-NEXT-OLDEST]
--- [SCH-NEXT-DEEP]
+-- Returns the due workflows with their times, oldest first. Call `taken` first: it reads the time of the last look. [SCH-NEXT-OLDEST] [SCH-NEXT-DEEP]
 local function due_now(limit, lease)
   if looked and tonumber(looked) > now + 1000000 then
     follow_clock(lease)
