@@ -1,4 +1,4 @@
-"""`SplitDurable`: any checkpointer and any scheduler as one, by ordered writes where one commit is not to be had."""
+"""`SplitDurable`: any checkpointer and any scheduler as one store. They cannot share a commit, so it writes in a fixed order."""
 
 from __future__ import annotations
 
@@ -44,9 +44,9 @@ class _SplitTurn(Turn):
 
 
 class SplitDurable(Generic[E_contra]):
-    """Any two stores as one: each transition is several writes, in the order of DUR-SPLIT-ORDER, and asking again heals a crash.
+    """Any two stores as one. Each transition is several writes, in the order of DUR-SPLIT-ORDER. After a crash, repeat the call.
 
-    What one datastore promises and two cannot:
+    How this differs from a single datastore:
 
     * A crash, an error or a cancellation between two writes is seen: a value without its wakeup (`arrive`, `deliver`: ask again),
       an outcome whose claim and delivery have to lapse (`finish`), records without a wakeup (`delete`: ask again). No value is
@@ -55,24 +55,24 @@ class SplitDurable(Generic[E_contra]):
       and after another claim, but not by an end of the same turn that runs at the same time. And one that landed is `Fenced` when
       it is repeated after another `begin` has looked at the workflow, since that took a claim.
     * A workflow whose claim is held comes back after half a lease, not when the claim is released. [DUR-BEGIN]
-    * There are two clocks: a due instant goes over as a duration, and `holder.at` is never before `delivery.due`. [ANY-CLOCK]
+    * There are two clocks: a due instant is passed on as a duration, and `holder.at` is never before `delivery.due`. [ANY-CLOCK]
     * `result` and `watch` read the records, and `watch` looks at growing intervals of at most a second, which `describe` states.
     * [DUR-FINISH-UNREAD] `finish` looks for unread messages and then writes: a message that arrives in between is not seen.
     * [DUR-RESTART] `restart` replaces the records and releases the claim in one commit, and then answers the delivery. After a
       crash in between, the workflow runs with its new input once the delivery's lease is over.
     * [DUR-ARRIVE-ASKED] Neither half keeps what a workflow waits for, so `arrive(asked=True)` is refused with `Misconfigured`.
-    * [DUR-DELIVER-ASKED] `deliver(asked=True)` looks whether the workflow has ended and then writes. It does not know a repeat,
-      which it refuses once the workflow has ended.
+    * [DUR-DELIVER-ASKED] `deliver(asked=True)` looks whether the workflow has ended and then writes. It cannot detect a repeat,
+      so it refuses a repeat too once the workflow has ended.
     * Streams and places are those of the checkpointer: ask `checkpointer` for them.
     * There is no catalog. Of what a pass says when it ends only the reason of a failed workflow is kept, and not `waiting`, a
       traceback, or the failure of a workflow that is tried again. [DUR-PAUSE-SAID] [DUR-FAIL-SAID]
     * Each half says where it may be used and how long its calls may take. A call here makes up to five of them, one after the
       other; `begin` does so for each delivery. [ANY-HOME] [ANY-ENDS]
 
-    `monotonic` gives seconds that pass as the stores' clocks do: only for stores whose clock a test moves.
+    `monotonic` returns seconds that advance with the stores' clocks. Pass it only in tests that move those clocks.
     """
 
-    # Ids are checked by the first call of either half. Here is checked what would else be refused after a write.
+    # Each half checks ids in its first call. This class checks what would otherwise be refused only after a write.
 
     def __init__(
         self, checkpointer: Checkpointer[E_contra], scheduler: Scheduler, *, monotonic: Callable[[], float] = time.monotonic
@@ -111,7 +111,7 @@ class SplitDurable(Generic[E_contra]):
         recorded = await self._checkpointer.supply(workflow, key, value)
         if ahead:
             await self._scheduler.make_due(workflow, ahead=ahead)
-        else:  # which every store knows
+        else:  # every scheduler supports the call without `ahead`
             await self._scheduler.make_due(workflow)
         return recorded
 
@@ -131,8 +131,8 @@ class SplitDurable(Generic[E_contra]):
     async def begin(self, wait: timedelta, budget: timedelta, /, *, limit: int = 1, worker: str = "") -> Sequence[Turn]:
         """Takes, claims and loads up to `limit` workflows, waiting for the first only. [DUR-BEGIN] [DUR-BEGIN-ALL]
 
-        An error after the first turn ends the batch and is left for the next call to meet. What was taken and cannot be given to
-        the caller goes back with its counts unchanged, as far as the stores answer.
+        An error after the first turn ends the batch and is not raised: if it lasts, the next call raises it. Deliveries that
+        cannot be returned to the caller are put back with unchanged counts, if the stores still answer.
         """
         wait = keys.check_wait(wait)
         keys.check_duration(budget, "budget")
@@ -214,7 +214,7 @@ class SplitDurable(Generic[E_contra]):
         await self._put_back(turn.delivery, again_in)
 
     async def result(self, workflow: str, /) -> Finished[object] | Failed | None:
-        """Gives how the workflow ended. [DUR-RESULT]"""
+        """Returns how the workflow ended. [DUR-RESULT]"""
         records = await self._checkpointer.load(workflow)
         if keys.OUTCOME in records:
             return Finished(records[keys.OUTCOME])
@@ -226,7 +226,7 @@ class SplitDurable(Generic[E_contra]):
         wait = keys.check_wait(wait)
         began, pause, seen = self.monotonic(), _FIRST_PAUSE, 0
         while True:
-            # From the last record seen, by CKP-LOAD-PREFIX: where it is gone there was a discard.
+            # Load from the last record seen (CKP-LOAD-PREFIX). If that record is gone, there was a discard or a restart.
             latest = await self._checkpointer.load(workflow, skip=max(seen - 1, 0))
             if keys.OUTCOME in latest or (seen and not latest) or await self._scheduler.given_up(workflow) is not None:
                 return
@@ -237,7 +237,7 @@ class SplitDurable(Generic[E_contra]):
             pause, seen = min(pause * 2, _LONGEST_PAUSE), max(seen - 1, 0) + len(latest)
 
     async def describe(self, /) -> Description:
-        """Says what the two are, with the weaker word of each. [DUR-DESCRIBE]"""
+        """Describes both stores as one. Where their promises differ, it reports the weaker one. [DUR-DESCRIBE]"""
         one, other = await self._checkpointer.describe(), await self._scheduler.describe()
         return Description(
             product=f"{one.product} + {other.product}",
@@ -281,7 +281,7 @@ class SplitDurable(Generic[E_contra]):
     async def _check_finish(self, turn: Turn, value: object, seen: str | None) -> None:
         """Refuses what cannot be encoded, unread messages, and a turn that ended otherwise than by this same `finish`.
 
-        `extend` says whether the claim is held, be it lapsed; of a claim that is not, `record` will say whether it is superseded.
+        `extend` says whether the pass still has the claim, even a lapsed one. If not, `record` will say whether it is superseded.
         """
         holder, workflow = turn.holder, turn.holder.workflow
         try:
@@ -307,7 +307,7 @@ class SplitDurable(Generic[E_contra]):
             raise NotAsked(workflow, key, "finished" if records else None)
 
     async def _over_there(self, turn: Turn, due: datetime) -> datetime:
-        """Gives a due instant of the pass's clock by the scheduler's clock; that of a foreign turn is taken as it is."""
+        """Converts a due time from the pass's clock to the scheduler's. For a turn that was made elsewhere it stays unchanged."""
         if not isinstance(turn, _SplitTurn):
             return due
         passed = timedelta(seconds=max(self.monotonic() - turn.claimed, 0.0))
@@ -315,7 +315,7 @@ class SplitDurable(Generic[E_contra]):
 
 
 async def _tidied(calls: Iterable[Callable[[], Awaitable[None]]]) -> None:
-    """Makes each call, whatever becomes of the others, within a time."""
+    """Makes each call, even if others fail, within one time limit for all."""
     try:
         async with asyncio.timeout(_TIDYING):
             for call in calls:
