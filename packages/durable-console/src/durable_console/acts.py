@@ -27,7 +27,7 @@ class Job:
 
 
 class Acts:
-    """Changes workflows of a store. What takes long goes on by itself, and `jobs` says how far it is."""
+    """Changes workflows of a store. Long work runs in the background, and `jobs` shows its progress."""
 
     def __init__(self, store: look.Store) -> None:
         self._store = store
@@ -44,8 +44,8 @@ class Acts:
 
     async def _answer(self, form: FormData) -> str:
         workflow, key = _text(form, "workflow"), _text(form, "key")
-        reason = str(form.get("why", "")).strip()  # of a no
-        is_said = reason.lower() not in ("", "yes", "true")  # which an agent takes for a yes
+        reason = str(form.get("why", "")).strip()  # why the answer is no
+        is_said = reason.lower() not in ("", "yes", "true")  # an agent would read "yes" or "true" as approval
         value = reason if is_said else await look.answer_of(self._store, workflow, key, _text(form, "value"))
         recorded = await answer(self._store, workflow, key, value)
         if not recorded.first:

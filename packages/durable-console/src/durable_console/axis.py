@@ -35,7 +35,7 @@ class Piece:
 
 
 class Axis:
-    """Places moments on a line. `now` is where the line of the present stands, `None` for what has ended."""
+    """Places moments on a line. `now` is the moment marked as the present, or `None` if the workflow has ended."""
 
     def __init__(self, told: Story, now: datetime, *, has_ended: bool) -> None:
         self.now: datetime | None = None if has_ended else now
@@ -102,7 +102,7 @@ def _busy(spans: Sequence[tuple[datetime, datetime]]) -> timedelta:
 
 
 def _stretches(spans: Sequence[tuple[datetime, datetime]], longest: timedelta) -> list[tuple[datetime, datetime, bool]]:
-    """Joins spans that lie close together, and put a fold where a pause is longer."""
+    """Joins spans that lie close together, and puts a fold where a pause is longer."""
     found: list[tuple[datetime, datetime, bool]] = []
     began, ended = spans[0]
     for start, end in spans[1:]:

@@ -58,7 +58,7 @@ def use(url: str | None, queue: str | None, options: Sequence[str], command: Cal
     """Opens a store for a function, and turns errors into one sentence and an exit code."""
     if not url:
         raise Trouble("which store? Name it with --store sqlite:///shop.db, or set DURABLE_URL")
-    logging.getLogger("psycopg.pool").setLevel("ERROR")  # it would tell of each try, and the sentence at the end says it all
+    logging.getLogger("psycopg.pool").setLevel("ERROR")  # it would log every try, and the final error message is enough
     try:
         asyncio.run(_opened(url, _options(url, queue, options), command))
     except KeyboardInterrupt:
@@ -66,7 +66,7 @@ def use(url: str | None, queue: str | None, options: Sequence[str], command: Cal
     except (click.ClickException, click.exceptions.Exit, click.Abort):
         raise
     except (DurableError, ValueError, OSError) as error:
-        raise Trouble(str(error).partition(", and create=False")[0]) from None  # nobody wrote that here
+        raise Trouble(str(error).partition(", and create=False")[0]) from None  # the user did not pass that option
     except Exception as error:  # the driver's own: a server that is away, a password that is wrong
         if os.environ.get("DURABLE_DEBUG"):
             raise
@@ -77,7 +77,7 @@ def use(url: str | None, queue: str | None, options: Sequence[str], command: Cal
 
 
 def _options(url: str, queue: str | None, own: Sequence[str]) -> dict[str, object]:
-    """Returns how to open a store. Who looks changes nothing, where the store has something to create."""
+    """Returns the options for opening a store. By default, a command creates no file and no schema."""
     found: dict[str, object] = {} if url.startswith("redis") else {"create": False}
     if queue is not None:
         found["queue"] = queue

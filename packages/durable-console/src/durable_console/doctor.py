@@ -40,8 +40,8 @@ class Finding:
 async def examined(store: look.Store) -> list[Finding]:
     """Looks at a store as it is configured now.
 
-    That it could be opened says that its schema fits, and that its isolation and its way to evict keys do no harm: a store
-    refuses to open otherwise.
+    The store is open, so its schema fits and its isolation and eviction settings are safe. Otherwise it would have refused to
+    open.
     """
     described, workers, counts = await store.describe(), await store.workers(), await store.counts()
     mend = _MEND.get(described.product, "see the settings in the store's documentation")

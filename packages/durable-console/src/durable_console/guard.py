@@ -28,8 +28,8 @@ _COOKIE = "durable-console"
 class Guard:
     """Lets a request through, or refuses it.
 
-    The host name is looked at because another site may have its own name lead to this machine: to a browser the console would
-    then be a part of that site.
+    The host name is checked because another site can point its own name at this machine (DNS rebinding). A browser would then
+    treat the console as a part of that site.
     """
 
     def __init__(self, inner: ASGIApp, hosts: frozenset[str], token: str | None) -> None:
@@ -59,7 +59,7 @@ class Guard:
 
 
 def _is_from_elsewhere(request: Request, host: str) -> bool:
-    """Says whether a page of another site sent the form. Browsers tell, and what is no browser has nobody's cookies."""
+    """Says whether a page of another site sent the form. Browsers report that, and other clients have no user's cookies."""
     site, origin = request.headers.get("sec-fetch-site"), request.headers.get("origin")
     if site is not None:
         return site not in ("same-origin", "none")

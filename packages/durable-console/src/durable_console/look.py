@@ -14,7 +14,7 @@ from durable_core import Store as Store
 from durable_core.contract import Failed, Listed, State, Wait, Written
 
 LATE = timedelta(minutes=1)
-"""What is due for longer needs somebody: no worker takes it."""
+"""A workflow that is due for longer than this needs attention: no worker takes it."""
 
 SILENT = timedelta(seconds=90)
 """A worker that holds nothing and was not heard of for so long is gone."""
@@ -40,7 +40,7 @@ class Group:
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """What came of a workflow that has ended: the word for that, and on one line what it gave, or why it was cancelled."""
+    """How a workflow ended: "finished" with its result on one line, or "cancelled" with the reason."""
 
     state: str
     said: str
@@ -80,7 +80,7 @@ async def answer_of(store: Store, workflow: str, key: str, text: str) -> object:
 
 
 async def latest(store: Store, *, before: tuple[datetime, str] | None = None, limit: int) -> list[Listed]:
-    """Returns what changed last. Where there is room, those that no worker has taken yet stand in front."""
+    """Returns what changed last. Where there is room, those that no worker has taken yet come first."""
     moved = list(await store.recent(before=before, limit=limit))
     if before is not None or len(moved) == limit:
         return moved
@@ -142,7 +142,8 @@ async def broken(store: Store, since: datetime | None, reason: str) -> list[Grou
 async def stuck(store: Store, *, prefix: str = "", limit: int) -> list[Listed]:
     """Returns what may need somebody: what failed, tries again, is late, or waits for an answer without a time limit.
 
-    Where there are more than `limit`, each of the four has its share. Who waits for a child needs nobody: perhaps the child does.
+    If there are more than `limit`, each of the four kinds gets an equal share. A workflow that waits for a child is left out:
+    only the child may need attention.
     """
 
     async def page(state: State) -> Sequence[Listed]:
@@ -172,8 +173,8 @@ async def stuck(store: Store, *, prefix: str = "", limit: int) -> list[Listed]:
 async def asking(store: Store, counts: Mapping[State, int], prefix: str = "", *, all_of_them: bool = False) -> Asking:
     """Returns the workflows that wait for an answer, those without a time limit first.
 
-    A store cannot look for them alone. So where very many of one body sleep or wait, only the first of these are looked at,
-    unless `all_of_them` are asked for.
+    A store cannot filter for them. So if very many workflows of one body sleep or wait, only the first ones are checked, unless
+    `all_of_them` is true.
     """
     found, are_all, size = list[Listed](), True, _PAGE if all_of_them else _LOOK
     for state in _WAITING:
@@ -190,7 +191,7 @@ async def asking(store: Store, counts: Mapping[State, int], prefix: str = "", *,
 
 
 async def _asks(store: Store, one: Listed) -> bool:
-    """Whether a workflow waits for an answer. While a part of it works, the store may still name what was answered."""
+    """Whether a workflow waits for an answer. While a branch runs, the store may still list questions that were answered."""
     asked = {wait.key for wait in one.waiting if wait.kind == "value"}
     if asked and one.state in ("running", "retrying"):
         asked -= (await store.checkpointer.load(one.workflow)).keys()
@@ -236,7 +237,7 @@ def asked(history: Mapping[str, Written], key: str) -> tuple[str, str, object]:
 
 
 async def results(store: Store, workflows: Sequence[Listed]) -> dict[str, Result]:
-    """Returns what came of the finished ones among some workflows."""
+    """Returns the results of the finished ones among some workflows."""
 
     async def ask(workflow: str) -> None:
         ended = await result(store, workflow)

@@ -89,7 +89,7 @@ class Hour:
 
 
 def hour(minutes: Sequence[Minute], began: datetime) -> Hour:
-    """Draws the last hour; failures stand at the foot of each bar."""
+    """Draws the last hour; failures are at the bottom of each bar."""
     busiest = max((minute.finished + minute.failed for minute in minutes), default=0)
     bars: list[Bar] = []
     for minute in minutes:
@@ -140,7 +140,7 @@ def _alike(name: str, rows: Sequence[Row], axis: Axis) -> Alike:
 
 
 def told(entries: Iterable[Published[object]]) -> list[tuple[str, str, datetime]]:
-    """Returns the last lines that each step told while it ran, and when.
+    """Returns the last lines that each step published while it ran, and when.
 
     Texts with a space at an end are the pieces of one text, as language models give them. Others are a line each.
     """
@@ -166,7 +166,10 @@ def facts(one: Listed, told: Story) -> list[tuple[str, str]]:
 
 
 def worker_names(told: Story, axis: Axis) -> list[tuple[float, str, bool]]:
-    """Returns where the names of workers stand, and whether that pass was cut: at the first, and where another worker went on."""
+    """Returns the labels of workers: position, name, and whether that pass was cut.
+
+    The first pass has a label, and so has each change of worker, if there is room.
+    """
     found: list[tuple[float, str, bool]] = []
     last = ""
     for seen in told.passes:

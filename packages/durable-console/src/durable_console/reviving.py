@@ -8,7 +8,7 @@ from durable_core.contract import Listed
 
 
 async def run_again(store: look.Store, one: Listed) -> None:
-    """Lets a workflow run now that has failed, or that waits to be tried again.
+    """Lets a failed or retrying workflow run now.
 
     A step with `retry=` has recorded when its next attempt is due, and would wait for that. So it gets a new round of attempts.
     """

@@ -61,8 +61,8 @@ class Row:
 class PassSeen:
     """What the records tell of one pass: from its first sign to its last.
 
-    `was_cut` says that nothing which the workflow waited for explains why another pass followed: it failed, its worker died or
-    was stopped, or it waited under a limit, of which no record tells.
+    `was_cut` says that another pass followed, and no recorded wait explains why. The pass failed, its worker died or was stopped,
+    or it waited under a limit, which leaves no record.
     """
 
     token: int
@@ -74,9 +74,9 @@ class PassSeen:
 
 @dataclass(frozen=True, slots=True)
 class Story:
-    """A workflow's rows and passes in order, its messages, what it was given, and what it gave.
+    """A workflow's rows and passes in order, its messages, its input and its outcome.
 
-    `parent` is the workflow that started it. `cancelled` is the reason that somebody gave who cancelled it, and when.
+    `parent` is the workflow that started it. `cancelled` holds the reason and the time of a request to cancel it.
     `failed_step` is the one that its last failure came from, or empty.
     """
 
@@ -91,7 +91,7 @@ class Story:
 
     @property
     def was_cancelled(self) -> bool:
-        """Whether that is how it ended: a body that is told may also go on, and finish."""
+        """Whether it ended as cancelled. A body that is asked to end may also go on and finish."""
         match self.outcome and self.outcome.value:
             case {keys.CANCELLED: str()}:
                 return True
@@ -140,7 +140,7 @@ def story(one: Listed, history: Mapping[str, Written], failure: Failure | None, 
 
 
 def _failed_step(failure: Failure | None) -> str:
-    """Returns what the last line of a traceback names."""
+    """Returns the name of the step that failed, from the traceback's last line or from the reason; empty if unknown."""
     found = None if failure is None else re.search(r"^in step '(.*)'\n?\Z", failure.trace, re.M)
     if failure is not None and found is None:  # a pass that only found the next attempt not due yet has no traceback
         found = re.match(r"step '(.*?)': ", failure.reason)

@@ -47,7 +47,7 @@ def table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
 
 
 def workflows(found: Sequence[Listed], results: Mapping[str, look.Result], now: datetime) -> str:
-    """Returns one line a workflow: its state, its id, when it changed last, and what it does, gave or died of."""
+    """Returns one line per workflow: its state, its id, when it last changed, and its activity, result or error."""
     if not found:
         return "none"
     rows = list[tuple[str, ...]]()
@@ -58,7 +58,7 @@ def workflows(found: Sequence[Listed], results: Mapping[str, look.Result], now: 
 
 
 def doing(one: Listed, now: datetime, children: Mapping[str, str] = MappingProxyType({})) -> str:
-    """Returns in a few words what a workflow does, waits for, or died of. `children` has the ids by the names of their calls."""
+    """Says in a few words what a workflow does or waits for, or why it failed. `children` maps call names to ids."""
     if one.other_queue and one.state != "finished":
         return f"in the queue {one.other_queue}: {doing(replace(one, other_queue=''), now, children)}"
     due = "" if one.due is None else words.relative(one.due, now)
@@ -128,7 +128,7 @@ def _question(workflow: str, key: str, history: Mapping[str, Written]) -> list[s
 
 def _row(row: Row, now: datetime, *, values: bool) -> tuple[str, ...]:
     took = "waits" if row.ended is None else "" if row.took is None else words.length(row.took)
-    if row.kind == "work" and row.began is not None:  # which step it is the store does not know before it has a result
+    if row.kind == "work" and row.began is not None:  # the store does not know which step runs until it has a result
         took = f"{words.length(now - row.began)} so far"
     worker = row.written.worker if row.written else ""
     return (row.name, took, _ago(row.ended or row.due, now), worker, _came_of(row, values=values))
@@ -173,7 +173,7 @@ def record(key: str, written: Written) -> str:
 
 
 def told(entry: Published[object]) -> str:
-    """Returns something that a step told while it ran, as a line of a log."""
+    """Returns something that a step published while it ran, as a line of a log."""
     said = words.spelled(words.shortened(words.as_text(entry.value), 400))
     return f"{entry.at.astimezone():%H:%M:%S}  {words.spelled(entry.step)}: {said}"
 

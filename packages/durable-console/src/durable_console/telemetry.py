@@ -40,11 +40,11 @@ from durable_core.events import (
 from durable_core.keys import FAILED, is_reserved
 
 _NAME: Final = "durable"
-_LONG: Final = 60.0  # seconds after which something is no longer a short trouble
+_LONG: Final = 60.0  # seconds after which a problem makes the worker unhealthy
 
 
 def link_to(workflow: str) -> trace.SpanContext:
-    """Returns where a workflow's trace begins: `span.add_link(link_to(id))` ties the request to it that starts the workflow."""
+    """Returns where a workflow's trace begins. `span.add_link(link_to(id))` links the request that starts the workflow to it."""
     return _beginning_of(workflow, trace.TraceFlags.SAMPLED)
 
 
@@ -56,7 +56,7 @@ def _beginning_of(workflow: str, flags: int) -> trace.SpanContext:
 
 
 class _Ids(RandomIdGenerator):
-    """Random ids, but for the span whose place in the trace was fixed before it began."""
+    """Random ids, except for the span whose place in the trace was fixed before it began."""
 
     def __init__(self) -> None:
         self.given: trace.SpanContext | None = None
@@ -88,7 +88,7 @@ class Health:
 
 
 class Telemetry:
-    """An observer for `Worker(observer=…)`, one a worker.
+    """An observer for `Worker(observer=…)`. Each worker needs its own.
 
     All passes of a workflow are in one trace, whichever process runs them. A step has a span on the pass that ran it, and none
     where it is replayed; spans and logs of its effect belong to it. When the workflow ends, a span for its whole life is added.
@@ -208,7 +208,7 @@ class Telemetry:
         return _beginning_of(workflow, flags)
 
     def _tell_later(self, workflow: str, telling: Coroutine[object, object, None]) -> None:
-        """Adds a span that needs something which the store knows."""
+        """Adds a span in the background, because it needs data from the store."""
 
         async def tell() -> None:
             try:
@@ -235,7 +235,7 @@ class Telemetry:
         span.end()
 
     async def _lapse(self, event: PassBegan, inside: Context, ended: int) -> None:
-        """Adds the span of a pass whose worker died: from the last that anybody recorded before this one began."""
+        """Adds the span of a pass whose worker died. It lasts from the last earlier record until the new pass began."""
         history = await self._store.checkpointer.history(event.workflow)
         last = max((_nanoseconds(written.at) for written in history.values() if written.token != event.token), default=ended)
         about = {"durable.workflow": event.workflow, "durable.ending": "lapsed"}

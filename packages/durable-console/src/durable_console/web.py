@@ -33,8 +33,8 @@ log: logging.Logger = logging.getLogger("durable_console")
 _PAGE = 50
 _FEW = 8
 _TOLD = 500  # entries that a page may show
-_OTHERS, _MOST_RECORDS = 20, 200  # how many are looked at for what was answered, and how long their history may be
-_KEPT = 60.0  # seconds for which that is not asked again
+_OTHERS, _MOST_RECORDS = 20, 200  # how many workflows are searched for earlier answers, and their most records
+_KEPT = 60.0  # seconds for which those answers are cached
 
 
 class Site:
@@ -91,7 +91,7 @@ class Site:
         return Response(html, headers=headers, media_type="text/html")
 
     async def _overview(self, request: Request) -> Response:
-        """Whether anybody has to get up, and what goes on."""
+        """Whether anything needs attention, and what is going on."""
         store, now = self._store, await self._store.scheduler.now()
         began = now.replace(second=0, microsecond=0) - timedelta(minutes=59)
         counts = await store.counts()
@@ -167,7 +167,7 @@ class Site:
         )
 
     async def _stream(self, one: Listed) -> Sequence[Published[object]]:
-        """Returns the last that its steps told while they ran. The stream is read once, and then only what is new."""
+        """Returns the latest entries that its steps published. The stream is read once, and then only what is new."""
         streams, name = self._store.checkpointer, (one.workflow, one.first)
         if not isinstance(streams, Streams):
             return ()
@@ -180,7 +180,7 @@ class Site:
         return told
 
     async def _answers(self, body: str, key: str, wanted: str) -> list[tuple[str, int]]:
-        """Returns what others of the same body were answered, the most frequent first, and what else there is to choose.
+        """Returns the possible answers if they can be listed, or else the most frequent ones to other workflows of this body.
 
         These become buttons.
         """

@@ -100,7 +100,7 @@ def exact(moment: datetime) -> str:
 
 
 def as_text(value: object, *, lines: bool = False) -> str:
-    """Returns a value as JSON on one line, or on several where that is easier to read; text stands for itself."""
+    """Returns a value as JSON on one line, or on several where that is easier to read; a string is returned unchanged."""
     if isinstance(value, str):
         return value
     if isinstance(value, Torn):
@@ -117,7 +117,7 @@ _MEANT = {"true": "true", "yes": "true", "false": "false", "no": "false", "none"
 
 
 def value_of(text: str, wanted: str = "") -> object:
-    """Reads a value that somebody typed, as JSON. Where only text is wanted it may stand without quotation marks.
+    """Reads a value that somebody typed, as JSON. Where only text is wanted it needs no quotation marks.
 
     Nothing else is guessed: an answer cannot be taken back. Raises: `ValueError`.
     """
