@@ -75,6 +75,9 @@ jobs:
       - run: |
           export DURABLE_TEST_${{ matrix.kind }}_IMAGE=${{ matrix.image }}
           uv run --locked --no-default-groups --group test --with "testcontainers>=4.15" pytest packages/durable-conformance/tests conformance
+          if [ ${{ matrix.kind }} = VALKEY ]; then
+            uv run --locked --no-default-groups --group test --with "testcontainers>=4.15" pytest -m slow conformance/settings/test_redis.py::TestValkey
+          fi
 
   citus: # not known to hold: what fails here is what stands in the way of it, see docs/how-to/citus.md
     runs-on: ubuntu-latest

@@ -308,3 +308,11 @@ async def test_pool_only_configure_sets_up_the_stores_own_connection(url: str, o
             for key in "ab":
                 await durable.checkpointer.supply("w", key, "é")
     assert operator.execute("SELECT value, how FROM workflow_checkpoint").fetchall() == [('"é"', "acme on")] * 2
+
+
+async def test_describe_says_that_commits_which_do_not_wait_may_be_lost(url: str) -> None:
+    """[DUR-DESCRIBE]"""
+    pool: Pool = AsyncConnectionPool(url, min_size=1, open=False, kwargs={"options": "-c synchronous_commit=off"})
+    async with pool, PostgresDurable.on(pool) as durable:
+        described = await durable.describe()
+    assert (described.survives_kill, described.survives_power_cut) == ("no", "no")

@@ -131,7 +131,7 @@ def _first_failed(one: Listed, last: datetime) -> datetime:
     """Returns about when a workflow began to fail, from the last failure, their number, and the usual delays in between."""
     usual = Retry()
     delays = (one.attempt or 1) - (2 if one.state == "retrying" else 1)
-    return last - sum((min(usual.first * 2**number, usual.most) * 0.75 for number in range(delays)), timedelta(0))
+    return last - sum((min(usual.first * 2 ** min(number, 20), usual.most) * 0.75 for number in range(delays)), timedelta(0))
 
 
 async def broken(store: Store, since: datetime | None, reason: str) -> list[Group]:

@@ -117,17 +117,18 @@ async def watch(store: look.Store, workflow: str | None) -> None:
         click.clear()
         click.echo(figures)
         await asyncio.sleep(2)
-    seen = told = 0
+    seen, told = set[tuple[str, object]](), 0
     streams = store.checkpointer
     while True:
         one = await known(store, workflow)
         while isinstance(streams, Streams) and (entries := await streams.published(workflow, after=told)):
             told = entries[-1].number
             click.echo("\n".join(map(tables.told, entries)))
-        for key, written in list((await store.checkpointer.history(workflow)).items())[seen:]:
-            seen += 1
-            if line := tables.record(key, written):
+        history = await store.checkpointer.history(workflow)
+        for key, written in history.items():
+            if (key, written.at) not in seen and (line := tables.record(key, written)):
                 click.echo(line)
+        seen = {(key, written.at) for key, written in history.items()}  # not their number: after `Again` there are others
         if one.state == "failed":
             raise Trouble(f"{workflow} failed: {one.reason}")
         if one.state == "finished":

@@ -86,9 +86,9 @@ async def cancel_(store: look.Store, workflow: str, reason: str, yes: bool) -> N
     """
     if not yes:
         await known(store, workflow)
-        _ask(f"Have {words.spelled(workflow)} clean up and end?")
+        _ask(f"Cancel {words.spelled(workflow)}? It will clean up and end.")
     await cancel(store, workflow, reason)
-    click.echo("it is told as soon as a worker is free")
+    click.echo("it will be cancelled as soon as a worker is free")
 
 
 @click.command()
@@ -114,7 +114,7 @@ async def delete(store: look.Store, workflow: str, yes: bool) -> None:
 @_YES
 @with_store
 async def revive(store: look.Store, workflow: str | None, reason: str, text: str | None, prefix: str, yes: bool) -> None:
-    """Run again what failed, and now what would be tried again later.
+    """Run workflows now that have failed, or wait for their next attempt.
 
     One WORKFLOW, or all that --reason, --since and --prefix select together. What was recorded
     stands: each goes on from where it stopped.
@@ -132,7 +132,7 @@ async def revive(store: look.Store, workflow: str | None, reason: str, text: str
     chosen = [one for one in failures if not one.other_queue]
     if not chosen:
         look.check_queue(*failures)
-        click.echo("nothing failed like that")
+        click.echo("no failed workflow matches")
         return
     if workflow is None and not yes:
         _ask(f"Run {words.count(len(chosen), 'workflow')} again?")
@@ -158,7 +158,7 @@ async def revive(store: look.Store, workflow: str | None, reason: str, text: str
 @_TEXT
 @with_store
 async def supply(store: look.Store, workflow: str, step: str, value: str, is_text: bool) -> None:
-    """Write down the result of a step that nobody knows the end of.
+    """Write down the result of a step whose outcome is unknown.
 
     For OutcomeUnknown, once you have found out that the STEP was done. WORKFLOW then goes on from there."""
     one, records = await known(store, workflow), await store.checkpointer.load(workflow)

@@ -181,7 +181,7 @@ def told(entry: Published[object]) -> str:
 def groups(found: Sequence[look.Group], now: datetime) -> str:
     """Returns failures by reason."""
     if not found:
-        return "nothing failed like that"
+        return "no failed workflow matches"
     rows = [
         (
             words.grouped(len(group.workflows)),

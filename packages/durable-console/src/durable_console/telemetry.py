@@ -215,7 +215,7 @@ class Telemetry:
                 await telling
             except Exception as error:  # the work goes on, or is done and recorded: only a span is missing
                 name = type(error).__name__
-                log.warning("%s: a span of its trace is missing, for the store does not answer: %s", workflow, name)
+                log.warning("%s: a span of its trace is missing, because the store does not answer: %s", workflow, name)
 
         task = asyncio.create_task(tell())
         self._tasks.add(task)

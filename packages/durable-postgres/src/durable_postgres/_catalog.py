@@ -31,6 +31,8 @@ class PostgresCatalog:
     ) -> Sequence[Listed]:
         """Returns a page of workflows in the order of their ids, by code point. [CAT-LIST]"""
         check_limit(limit)
+        if state is not None and state not in get_args(State):
+            raise ValueError(f"state must be one of {', '.join(get_args(State))}, and is {state!r}")
         if "\0" in prefix:  # no id has one, and Postgres takes no text that has
             return []
         params = state, (after or "").partition("\0")[0], prefix, prefix + _LAST, limit

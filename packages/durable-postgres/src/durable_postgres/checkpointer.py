@@ -274,7 +274,7 @@ class PostgresCheckpointer:
         if added is not None:
             return text(added), other
         if state == "full":
-            raise ValueError(f"the inbox of workflow {workflow!r} is full: the number of an entry is below 2^53")
+            raise ValueError(f"the inbox of workflow {workflow!r} is full: it cannot take more than 2^53 messages")
         waiting = [name for kind, name, *_ in cast("list[tuple[str, str, object, str]]", waits or []) if kind == "value"]
         raise NotAsked(workflow, key, cast("str | None", state), tuple(waiting))
 

@@ -27,6 +27,8 @@ from durable_core.errors import Fenced, Misconfigured, Unread
 from durable_core.home import Opened
 from durable_core.keys import (
     OUTCOME,
+    check_after,
+    check_count,
     check_duration,
     check_limit,
     check_moment,
@@ -172,6 +174,7 @@ class PostgresDurable(PostgresClient, PostgresCatalog, Opened):
         """Ends the workflow with its outcome. Raises: `Fenced`, `NotEncodable`, `Unread`. [DUR-FINISH] [DUR-FINISH-UNREAD]"""
         workflow = turn.holder.workflow
         answer = self._of(turn)
+        check_after(seen)
         stored, value = self._coding.encode(workflow, OUTCOME, value)
         try:
             ((other, met),) = await self._connections.call(sql.FINISH, (*answer, stored, seen))
@@ -211,6 +214,7 @@ class PostgresDurable(PostgresClient, PostgresCatalog, Opened):
         else:
             check_duration(again_in, "again_in")
             attempt = delivery.attempt + 1 if attempt is None else attempt
+            check_count(attempt, 0)
         await self._wakeups.answer(
             *self._of(turn), delay=again_in, attempt=attempt, given_up=given_up, reason=reason, trace=trace
         )

@@ -137,7 +137,9 @@ def _explained(workflow: str, key: str) -> Generator[None]:
     try:
         yield
     except psycopg.errors.InFailedSqlTransaction as error:
-        raise Misconfigured(f"{what} went on after an error of the database, which undid it all: let it through") from error
+        raise Misconfigured(
+            f"{what} went on after an error of the database, which undid it all: do not catch that error"
+        ) from error
     except psycopg.Error as error:
         if error.sqlstate != _ENDED and not (error.sqlstate == "23503" and error.diag.table_name == "workflow_guard"):
             raise

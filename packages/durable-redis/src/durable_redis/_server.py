@@ -180,7 +180,7 @@ class Server:
         """WAIT gives how many replicas have the write, WAITAOF how many disks, the server's own first."""
         here, others = cast("Sequence[int]", said) if self.flushed else (1, cast("int", said))
         if not here or others < self._replicas:
-            missing = f"{others} of {self._replicas} replicas have" if here else "the server's disk has not"
+            missing = f"{others} of {self._replicas} replicas have" if here else "the server's disk does not have"
             raise NotConfirmed(f"{missing} the write in time; the primary has it: ask again")
 
     def _connection(self, purpose: str, node: ClusterNode | None, key: bytes) -> SharedConnection:

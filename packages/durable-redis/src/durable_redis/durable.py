@@ -27,6 +27,7 @@ from durable_core.keys import (
     INBOX,
     OUTCOME,
     check_ahead,
+    check_count,
     check_duration,
     check_limit,
     check_moment,
@@ -256,6 +257,7 @@ class RedisDurable(Opened, RedisCatalog):
             check_duration(again_in, "again_in")
         delay = "" if again_in is None else micros(again_in)
         next_attempt = turn.delivery.attempt + 1 if attempt is None else attempt
+        check_count(next_attempt, 0)
         await self._end("fail", turn, delay, next_attempt, storable(reason), storable(trace))
         self._tell()
 

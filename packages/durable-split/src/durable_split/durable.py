@@ -164,6 +164,7 @@ class SplitDurable(Generic[E_contra]):
     async def finish(self, turn: Turn, value: object, /, *, seen: str | None = None) -> Recorded:
         """Records the outcome, releases, answers. [DUR-FINISH] [DUR-TURN-FENCED] [DUR-FINISH-UNREAD]"""
         holder = turn.holder
+        keys.check_after(seen)
         await self._check_finish(turn, value, seen)
         recorded = await self._checkpointer.record(holder, keys.OUTCOME, value)
         await self._checkpointer.release(holder)

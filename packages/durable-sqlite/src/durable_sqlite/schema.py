@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sqlite3
 from collections.abc import Iterator
 from contextlib import closing
@@ -57,7 +58,7 @@ def create(connection: sqlite3.Connection, path: str) -> None:
 def missing(path: str | None) -> str:
     """Returns the SQL that a file lacks, to be applied by hand: the whole schema without a file. Raises: `SchemaMismatch`."""
     version = 0
-    if path is not None:
+    if path is not None and os.path.exists(path):  # to connect would make the file
         with closing(sqlite3.connect(path)) as connection:
             version = _found(connection, path)[0]
     scripts = migrations()[version:]

@@ -294,6 +294,8 @@ async def bad_numbers_are_refused(bench: Bench) -> None:
     await refused(_awaited(durable.begin(NOW, LONG, limit=0)), "begin with limit=0")
     await refused(scheduler.wake_at(turn.delivery, await scheduler.now(), attempt=0), "wake_at with attempt=0")
     await refused(scheduler.wake_at(turn.delivery, await scheduler.now(), lapses=-1), "wake_at with lapses=-1")
+    await refused(durable.fail(turn, "broken", LONG, attempt=0), "fail with attempt=0")
+    await refused(durable.finish(turn, 1, seen="7"), "finish with a `seen` that is no key of a message")
     same(await answers(store.renew(holder, LONG), "renew"), True, "renew after refused calls only")
     holds(await durable.renew(turn) is not None, "the turn is as it was after refused calls only", "lost")
 
