@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterable,
 from datetime import timedelta
 from functools import partial, wraps
 from inspect import CORO_CREATED, getcoroutinelocals, getcoroutinestate
+from operator import attrgetter
 from typing import Generic, Literal, TypeAlias, TypeVar, TypeVarTuple, Unpack, cast, overload
 
 from durable_core import keys
@@ -48,8 +49,8 @@ class Unawaited(Coroutine[object, object, object]):
         self.coroutine = coroutine
         not_begun[key if type(key) is str else keys.INPUT] = self
 
-    def __await__(self) -> Generator[object, None, object]:
-        return self.coroutine.__await__()
+    # The coroutine's own method, without a call of Python's in between.
+    __await__ = cast("Callable[..., Generator[object, None, object]]", property(attrgetter("coroutine.__await__")))
 
     def send(self, value: object) -> object:
         """As a coroutine; a task of its own calls this."""
@@ -105,6 +106,7 @@ class RunSteps(Generic[E_contra]):
         self._names: dict[str, tuple[object, ...] | None] = {}  # what was called, and how many had failed; `None` if it is free
         self._failures = 0  # calls that recorded nothing, after which a body may repeat what it did
         self.not_begun: dict[str, Unawaited] = {}  # calls that were made, and not awaited yet
+        self._checked: tuple[object, Returns, Parser[object]] = NOTHING, None, object  # effect and parsers of the last step
         self._entrances: dict[Limiting, Entrance] = {}
         self._cancellation = Cancellation(calls, records) if keys.CANCEL in records else None
         self._given_up: set[str] = set()  # steps that failed for good since the body's last call
@@ -184,14 +186,15 @@ class RunSteps(Generic[E_contra]):
         return Unawaited(self.not_begun, key, self._step(key, effect, args, returns, options))
 
     async def _step(self, key: str, effect: Effect[*Ts, T], args: tuple[*Ts], returns: Returns, options: Options) -> object:
-        parse = parser_of(self._workflow, key, effect, returns)
+        if (checked := self._checked)[0] is not effect or checked[1] is not returns:  # in a loop they stay the same
+            checked = self._checked = effect, returns, parser_of(self._workflow, key, effect, returns)
         if self._take(key, effect, args):
             await self._do(key, key, self._told)
         try:
             if (stored := self._stored(key, key)) is not NOTHING:
-                return parsed(self._workflow, key, parse, stored)
+                return parsed(self._workflow, key, checked[2], stored)
             recorded = await self._do(key, key, self._stepped, effect, args, options)
-            return parsed(self._workflow, key, parse, recorded.value, fresh=recorded.first)
+            return parsed(self._workflow, key, checked[2], recorded.value, fresh=recorded.first)
         except NotParsed as refused:  # parsing comes after recording: without a record the effect would run again
             if (refused.workflow, refused.key) == (self._workflow, key):
                 refused.advice = _SAVED

@@ -56,7 +56,7 @@ def parsed(workflow: str, key: str, parse: Parser[T], stored: object, *, fresh: 
         return stored  # pyright: ignore[reportReturnType]
     try:
         if type(parse) is FunctionType:  # which most other parsers are
-            return cast("Callable[[object], T]", parse)(stored)
+            return parse(stored)  # type: ignore[no-any-return] # pyright: ignore[reportCallIssue] # a cast would be a call
         read, is_type = (form := _form(parse)).read(stored), form.stored is not None
         if fresh and is_type and read != stored and (again := _again(read, stored)) != stored:
             raise ValueError(f"{_name(parse)} would change it to {shortened(again)}")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 import sqlite3
 from collections.abc import Callable, Iterable
+from types import FunctionType
 from typing import TYPE_CHECKING, Never, TypeAlias
 
 from durable_core.errors import Misconfigured
@@ -109,6 +110,8 @@ SqliteEffect: TypeAlias = Callable[[EffectCursor], object]
 
 def check(effect: SqliteEffect) -> None:
     """Refuses what is not an ordinary function."""
+    if type(effect) is FunctionType and not effect.__code__.co_flags & inspect.CO_COROUTINE:
+        return  # as nearly every effect is
     if not callable(effect):
         raise Misconfigured(f"on SQLite an effect is a function that takes a cursor, and this is {type(effect).__name__}")
     if inspect.iscoroutinefunction(effect):

@@ -544,7 +544,7 @@ END $durable$;
 -- [CKP-TRANSACT-RECORDED] [CKP-TRANSACT-FENCED] [CKP-TRANSACT-OWN] [CKP-TRANSACT-LIVE]
 CREATE FUNCTION @schema@.workflow_transact_v1(w text, t bigint, k text, OUT state integer, OUT stored text) @owner@ AS $durable$
 BEGIN
-    PERFORM @schema@.workflow_check_v1(false);
+    stored := @schema@.workflow_check_v1(false);
     PERFORM 1 FROM @schema@.workflow_claim c WHERE c.workflow = w AND c.token = t;
     IF NOT FOUND THEN
         state := 2;
@@ -571,9 +571,8 @@ BEGIN
     IF NOT FOUND THEN
         RAISE EXCEPTION 'the effect ended its transaction' USING ERRCODE = 'DU003';
     END IF;
-    PERFORM @schema@.workflow_check_v1(false);
-    PERFORM set_config('lock_timeout', '10s', true);
-    PERFORM pg_advisory_xact_lock(hashtextextended(w, @lock@));
+    state := set_config('lock_timeout', '10s', true);  -- an assignment costs the server less than a PERFORM
+    state := pg_advisory_xact_lock(hashtextextended(w, @lock@));
     PERFORM 1 FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.position = 1 FOR UPDATE;  -- waits for joined transactions
     state := @schema@.workflow_record_v1(w, t, k, val, took_, true);
     IF state IS NOT NULL THEN
