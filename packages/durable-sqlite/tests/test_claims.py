@@ -220,4 +220,4 @@ async def test_record_live_is_left_out_while_the_last_sign_is_young(durable: Sql
     del statements[:]
     await durable.checkpointer.record(holder, "k", 1)
     verbs = [statement.split()[0] for statement in statements]
-    assert verbs == ["BEGIN", "SELECT", "INSERT", "COMMIT"]
+    assert verbs == ["BEGIN", "INSERT", "COMMIT"]

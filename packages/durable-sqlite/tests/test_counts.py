@@ -67,7 +67,7 @@ async def begun(durable: SqliteDurable, workflow: str) -> Turn:
     return turn
 
 
-async def test_a_step_is_four_statements_one_commit_and_one_hop(durable: SqliteDurable, costs: Costs) -> None:
+async def test_a_step_is_three_statements_one_commit_and_one_hop(durable: SqliteDurable, costs: Costs) -> None:
     """The fence is asked and the record written; the body adds nothing."""
     holder = await claimed(durable, "w")
     found: list[tuple[str, int]] = []
@@ -77,7 +77,7 @@ async def test_a_step_is_four_statements_one_commit_and_one_hop(durable: SqliteD
             found.append(await costs.of(run.step(f"s{number}", charged)))
 
     assert await resume(durable.checkpointer, holder, body, records={}, budget=LONG, alive=LONG) == Completed(None)
-    assert found == [("BEGIN SELECT INSERT COMMIT", 1)] * 10
+    assert found == [("BEGIN INSERT COMMIT", 1)] * 10
 
 
 async def test_a_recorded_step_asks_nobody(durable: SqliteDurable, costs: Costs) -> None:

@@ -6,6 +6,7 @@ import threading
 import time
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -179,7 +180,7 @@ async def test_step_ten_thousand_costs_what_the_first_cost(durable: SqliteDurabl
             [(number, f"s{number}") for number in range(100, 9_900)],
         )
     connection.close()
-    assert len(await steps(9_900)) == len(first) - 2 == 400  # the very first lists the workflow among the open ones
+    assert len(await steps(9_900)) == len(first) - 4 == 400  # the very first lists the workflow among the open ones
     del statements[:]
     assert len(await checkpointer.load("w")) == 10_000
     assert len(statements) == 1
@@ -288,3 +289,24 @@ async def test_a_read_does_not_wait_for_a_long_one_that_came_after_it(durable: S
         assert await short == "short"
     over.set()
     assert await long
+
+
+async def test_a_chain_of_quick_commits_leaves_the_event_loop_to_others(path: Path) -> None:
+    """With NORMAL the loop waits for some of them, but for few in a row, and never for one that takes long."""
+    loop = asyncio.get_running_loop()
+    async with SqliteDurable.at(path, synchronous="NORMAL") as durable:
+        store, holder = durable.checkpointer, await claimed(durable.checkpointer, "w")
+        for number in range(10):
+            had_turn = threading.Event()
+            loop.call_soon(had_turn.set)
+            for step in range(5):
+                assert (await store.record(holder, f"{number} {step}", step)).first
+            assert had_turn.is_set()
+            had_turn.clear()
+            loop.call_soon(had_turn.set)
+            assert await store.transact(holder, f"slow {number}", partial(waits_for, had_turn))
+        assert len(await store.load("w")) == 60
+
+
+def waits_for(event: threading.Event, _cursor: object) -> bool:
+    return event.wait(30)

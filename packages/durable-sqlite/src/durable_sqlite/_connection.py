@@ -69,7 +69,7 @@ class SqliteConnection(Opened):
         self._reads, writes = Database(*options), Database(*options, writes=True)
         self._reader = FileThread(self._reads, f"reads {self.path}")
         self._thread = FileThread(writes, f"writes {self.path}")
-        self._writer = Writer(writes, self._thread)
+        self._writer = Writer(writes, self._thread, is_quick=synchronous == "NORMAL")
         self._asked: list[_Read] = []  # in this turn of the event loop
         for thread in (self._reader, self._thread):
             weakref.finalize(self, thread.stop)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from durable_core.contract import Pass
 from durable_core.errors import Fenced
 from durable_core.keys import INPUT, LIFE, MAX_INBOX, OUTCOME, inbox_key, inbox_number
 from durable_sqlite import _claims, _wakeups, sql
@@ -33,8 +34,11 @@ def history(tx: Tx, workflow: str) -> list[tuple[str, Stored, int, int | None, i
     return tx.execute(sql.HISTORY, (workflow,)).fetchall()
 
 
-def record(tx: Tx, workflow: str, token: int, key: str, value: Stored, took: int | None) -> Stored | None:
+def record(tx: Tx, holder: Pass, key: str, value: Stored, took: int | None) -> Stored | None:
     """Writes as the holder. Returns `None`, or the stored value if that differs. [CKP-RECORD-ONCE] [CKP-RECORD-FENCED]"""
+    workflow, token = holder.workflow, holder.token
+    if key != OUTCOME and tx.execute(sql.RECORD_USUAL, (workflow, key, value, tx.now, took, token, holder.worker)).rowcount:
+        return None
     claim = _claims.unless_fenced(tx, workflow, token)
     if claim is None:
         raise Fenced(workflow, token, key)

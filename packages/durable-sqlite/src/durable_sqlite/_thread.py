@@ -45,6 +45,40 @@ class FileThread:
             thread.join()  # it has nothing left to do
 
 
+class Handover:
+    """Brings one answer from the thread to the event loop.
+
+    To wake the event loop takes about as long as a commit that does not wait for the disk. So with `is_awaited` the loop waits
+    for a moment, and is woken only if the answer takes longer.
+    """
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, *, is_awaited: bool) -> None:
+        self._loop = loop
+        self._box: queue.SimpleQueue[Callable[[], None]] | None = queue.SimpleQueue() if is_awaited else None
+        self._first = threading.Lock()  # the thread takes it when it is in time, and the loop when it stops waiting
+
+    def give(self, answer: Callable[[], None]) -> None:
+        """Lets the event loop call `answer`. The thread calls this."""
+        if self._box is not None and self._first.acquire(False):
+            return self._box.put(answer)
+        try:
+            self._loop.call_soon_threadsafe(answer)
+        except RuntimeError:
+            pass  # the loop is closed; the workflows that its callers took come back when their lease ends
+
+    def wait(self, seconds: float) -> None:
+        """Blocks the event loop for so many seconds at most, and calls the answer if it comes by then."""
+        if self._box is None:
+            return
+        try:
+            answer = self._box.get(True, seconds)
+        except queue.Empty:
+            if self._first.acquire(False):
+                return
+            answer = self._box.get()
+        answer()
+
+
 def _run(calls: queue.SimpleQueue[Callable[[], object] | None], database: Database) -> None:
     while (call := calls.get()) is not None:
         call()

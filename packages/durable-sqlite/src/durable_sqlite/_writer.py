@@ -14,7 +14,7 @@ from durable_core.errors import DurableError, Interruption
 from durable_sqlite import _claims
 from durable_sqlite._bell import POLL, Bell
 from durable_sqlite._database import Database
-from durable_sqlite._thread import FileThread, another
+from durable_sqlite._thread import FileThread, Handover, another
 from durable_sqlite._transaction import Tx
 
 T_co = TypeVar("T_co", covariant=True)
@@ -22,6 +22,8 @@ T_co = TypeVar("T_co", covariant=True)
 _ASKED = attrgetter("asked")
 _GROUP = 256  # calls in one transaction at most
 _CHAIN = 3  # after so many transactions of one call each, the next call does not wait for others to join it
+_MOMENT = 0.0003  # seconds that the event loop waits for such a call, where commits are quick
+_IN_A_ROW = 5  # one of so many calls is not waited for
 _TURNS = 3  # of the event loop, from the answer to a step until the body has asked for the next one
 
 
@@ -105,7 +107,8 @@ class Writer:
     made again alone. All state belongs to the event loop; only what is handed over runs in the thread.
     """
 
-    def __init__(self, database: Database, thread: FileThread) -> None:
+    def __init__(self, database: Database, thread: FileThread, *, is_quick: bool) -> None:
+        self._is_quick = is_quick  # whether a commit does not wait for the disk
         self._database, self._thread = database, thread
         self._loop: asyncio.AbstractEventLoop  # `moved` says which, before anything is asked
         self._jobs: list[Job[object]] = []
@@ -161,7 +164,11 @@ class Writer:
             count = next((number for number, job in enumerate(self._jobs[:_GROUP]) if job.context is not None), _GROUP) or 1
         jobs, self._jobs = self._jobs[:count], self._jobs[count:]
         look, self._look, self._working = self._look, False, True
-        self._thread.call(partial(self._work, self._loop, jobs, tuple(self._waits), look))
+        # A call that is awaited here returns without a turn of the event loop. Other tasks need turns, so not every call is.
+        is_awaited = self._is_quick and self._lone >= _CHAIN and len(jobs) == 1 and self._lone % _IN_A_ROW > 0
+        handover = Handover(self._loop, is_awaited=is_awaited)
+        self._thread.call(partial(self._work, handover, jobs, tuple(self._waits), look))
+        handover.wait(_MOMENT)
 
     def _answer(self, jobs: Sequence[Job[object]], looked: bool) -> None:
         """Wakes the callers, and goes on with what has come meanwhile."""
@@ -231,9 +238,7 @@ class Writer:
 
     # --------------------------------------------------------------------------------------------------- in the thread
 
-    def _work(
-        self, loop: asyncio.AbstractEventLoop, jobs: Sequence[Job[object]], waits: Sequence[Wait[object]], look: bool
-    ) -> None:
+    def _work(self, handover: Handover, jobs: Sequence[Job[object]], waits: Sequence[Wait[object]], look: bool) -> None:
         changed = False
         try:
             due = self._due(waits) if look else []
@@ -248,10 +253,7 @@ class Writer:
             for job in (*jobs, *waits):
                 if not job.done:
                     job.fail(another(error, self._database.path))
-        try:
-            loop.call_soon_threadsafe(self._answer, jobs, look or changed)
-        except RuntimeError:
-            pass  # the loop is closed, and nobody hears; what they took comes back with its lease
+        handover.give(partial(self._answer, jobs, look or changed))
 
     def _due(self, waits: Sequence[Wait[object]]) -> list[Wait[object]]:
         """Notes when each wait is due, and returns those that are due now."""

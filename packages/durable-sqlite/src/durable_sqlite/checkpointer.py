@@ -65,7 +65,7 @@ class SqliteCheckpointer:
         check_key(workflow, key)
         stored, loaded = self.coding.encode(workflow, key, value)
         spent = None if took is None else micros(took)
-        other = await self.connection.write(_records.record, workflow, holder.token, key, stored, spent)
+        other = await self.connection.write(_records.record, holder, key, stored, spent)
         return self.coding.recorded(workflow, key, loaded, other)
 
     async def transact(self, holder: Pass, key: str, effect_: SqliteEffect, /) -> object:

@@ -37,6 +37,14 @@ INSERT INTO workflow_checkpoint (id, workflow, key, value, at, took, token, work
 VALUES (ifnull({_LAST}, {_NEW}) + 1, ?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)
 ON CONFLICT (workflow, key) DO NOTHING
 """
+# The usual record of a pass in one statement: its token is the last one, its workflow is listed, and no sign of life is due.
+# Otherwise `at` is NULL, so that the row is left out, as it is when the key is there already. [CKP-RECORD-FENCED]
+RECORD_USUAL = f"""
+INSERT OR IGNORE INTO workflow_checkpoint (id, workflow, key, value, took, token, worker, at)
+VALUES (ifnull({_LAST}, {_NEW}) + 1, ?1, ?2, ?3, ?5, ?6, ?7, (
+    SELECT ?4 FROM workflow_claim WHERE workflow = ?1 AND token = ?6 AND worker = ?7 AND listed AND ?4 - seen < alive / 3
+))
+"""
 # Runs for a record from outside, and for the first record of a pass that found no records. [CAT-COUNTS]
 OPENED = """
 INSERT OR IGNORE INTO workflow_open (workflow) SELECT ?1
