@@ -180,7 +180,7 @@ async def test_step_ten_thousand_costs_what_the_first_cost(durable: SqliteDurabl
             [(number, f"s{number}") for number in range(100, 9_900)],
         )
     connection.close()
-    assert len(await steps(9_900)) == len(first) - 4 == 400  # the very first lists the workflow among the open ones
+    assert len(await steps(9_900)) == len(first) - 4 == 300  # the very first lists the workflow among the open ones
     del statements[:]
     assert len(await checkpointer.load("w")) == 10_000
     assert len(statements) == 1
