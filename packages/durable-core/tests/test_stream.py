@@ -10,7 +10,7 @@ from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import crash_everywhere
 from durable_core import Retry, Run, in_thread, start, tell, told
-from durable_core.contract import Published
+from durable_core.contract import Pass, Published
 from durable_core.errors import Misconfigured, NotEncodable
 from durable_core.worker import Worker
 from probe import Probe
@@ -181,3 +181,28 @@ async def types_follow_from_what_is_written(durable: MemoryDurable) -> None:
     """Checked by mypy and pyright, never run."""
     async for entry in told(durable, "chat/1"):
         assert_type(entry, Published[object])
+
+
+async def test_a_result_waits_for_entries_that_are_on_their_way(monkeypatch: pytest.MonkeyPatch) -> None:
+    """RUN-TELL: if the result came first, a crash would lose them, because the step does not run again."""
+    durable, on_their_way, records_then = MemoryDurable(), asyncio.Event(), list[str]()
+    publish = durable.checkpointer.publish
+
+    async def slowly(holder: Pass, step: str, values: list[object], *, keep: int) -> int:
+        on_their_way.set()
+        for _ in range(50):
+            await asyncio.sleep(0)
+        records_then.extend(await durable.checkpointer.load("w"))
+        return await publish(holder, step, values, keep=keep)
+
+    async def read() -> None:
+        tell("page 1")
+        await on_their_way.wait()
+
+    async def body(run: Run) -> None:
+        await run.step("read", read)
+
+    monkeypatch.setattr(durable.checkpointer, "publish", slowly)
+    await start(durable, "w")
+    await Worker(durable).settle(body)
+    assert records_then == ["input"]

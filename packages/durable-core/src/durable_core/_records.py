@@ -92,7 +92,7 @@ class Records(Generic[E_contra]):
 
     async def record(self, key: str, value: object, took: timedelta | None = None) -> Recorded:
         """Records a value."""
-        if self.stream.entries:
+        if self.stream.entries or self.stream.publishing.locked():  # another task may be publishing what this step told
             await self.stream.publish()
         sent = self.claim.monotonic()
         recorded = await self.claim.insist(key, partial(self.checkpointer.record, self.claim.holder, key, value, took=took))

@@ -25,7 +25,7 @@ class Stream(Generic[E_contra]):
         self._checkpointer, self._holder, self._loop = checkpointer, holder, asyncio.get_running_loop()
         self.entries: deque[tuple[str, object]] = deque()
         self.names: dict[str, str] = {}  # names with the attempt's number, for retries within this pass and its token
-        self._publishing = asyncio.Lock()
+        self.publishing: asyncio.Lock = asyncio.Lock()
         self._is_due = False
         self._task: asyncio.Task[None] | None = None
 
@@ -47,7 +47,7 @@ class Stream(Generic[E_contra]):
 
     async def publish(self) -> None:
         """Publishes what was gathered. What a store does not take stays for the next time: a step does not fail for that."""
-        async with self._publishing:
+        async with self.publishing:
             batch = [self.entries.popleft() for _ in range(len(self.entries))]
             try:
                 for step, entries in groupby(list(batch), key=itemgetter(0)):
