@@ -178,6 +178,7 @@ class MemoryDurable:
         """Ends the workflow with its outcome. [DUR-FINISH] [DUR-TURN-FENCED] [DUR-FINISH-UNREAD]"""
         workflow = turn.holder.workflow
         check_workflow(workflow)
+        check_after(seen)
         encoded = self._checkpointer.encoded(workflow, OUTCOME, value)
         await entered(self._home)
         answer = self.memory.change(workflow, self._queue, lambda state, now: reference.finish(state, now, turn, encoded, seen))

@@ -571,6 +571,7 @@ BEGIN
     IF NOT FOUND THEN
         RAISE EXCEPTION 'the effect ended its transaction' USING ERRCODE = 'DU003';
     END IF;
+    state := @schema@.workflow_check_v1(false);
     state := set_config('lock_timeout', '10s', true);  -- an assignment costs the server less than a PERFORM
     state := pg_advisory_xact_lock(hashtextextended(w, @lock@));
     PERFORM 1 FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.position = 1 FOR UPDATE;  -- waits for joined transactions
