@@ -146,11 +146,13 @@ def test_what_no_hook_covers_fails_until_a_gap_says_why(folder: Path) -> None:
     store.write_text(STORE.replace('{"clock"}, NOTHING', '{"clock", "queues"}, NOTHING'))
     done = pytest_run(folder, "-k", "covered or QUEUE")
     assert done.returncode == 1
-    assert "the harness does not offer queues: 1 test\n    test_SCH_QUEUE_NAMED_queues_do_not_see_each_other" in done.stdout
-    (folder / "gaps.toml").write_text('[some]\n"SCH-QUEUE-NAMED" = "one queue only, so far"\n')
+    assert "the harness does not offer queues: 3 tests" in done.stdout
+    assert "test_SCH_QUEUE_NAMED_queues_do_not_see_each_other" in done.stdout
+    gaps = [f'"{clause}" = "one queue only, so far"' for clause in ("SCH-QUEUE-NAMED", "DUR-ARRIVE-QUEUE", "CAT-QUEUE")]
+    (folder / "gaps.toml").write_text("\n".join(["[some]", *gaps]))
     done = pytest_run(folder, "-k", "covered or QUEUE")
     assert done.returncode == 0, done.stdout
-    assert "1 xfailed" in done.stdout
+    assert "3 xfailed" in done.stdout
 
 
 @pytest.mark.slow

@@ -536,6 +536,12 @@ mutant(
     workflows=showing(lambda one: replace(one, state="due") if one.state == "finished" and one.due else one),
 )
 mutant("CAT-LIST", "nobody is named as its worker", Durable, workflows=showing(lambda one: replace(one, worker="")))
+mutant(
+    "CAT-LIST",
+    "one without a wakeup is shown as due",
+    Durable,
+    workflows=showing(lambda one: replace(one, state="due") if one.state == "waiting" else one),
+)
 mutant("CAT-QUEUE", "all seem to be of this queue", Durable, workflows=showing(lambda one: replace(one, other_queue="")))
 mutant("CAT-LIST", "the prefix is a pattern", Durable, workflows=prefix_is_a_pattern)
 mutant("CAT-LIST", "a page begins with the last of the one before", Durable, workflows=page_repeats)
