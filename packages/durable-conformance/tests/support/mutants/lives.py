@@ -145,6 +145,11 @@ def forgets_what_went(old, state, *rest):
     return old(replace(state, ledger=replace(state.ledger, sent=())), *rest)
 
 
+def forgets_the_question(old, *rest):
+    state = old(*rest)
+    return replace(state, ledger=replace(state.ledger, said=replace(state.ledger.said, waiting=())))
+
+
 def strangers_are_welcome(old, *rest):
     refused = old(*rest)
     return refused if refused and refused.state else None
@@ -163,12 +168,7 @@ mutant("DUR-ARRIVE-ASKED", "takes the name of a message for that of a value", RU
 mutant("DUR-ARRIVE-ASKED", "refuses what is answered already", RULES, unasked=answered_is_refused)
 mutant("DUR-ARRIVE-ASKED", "makes a workflow of an unknown id", RULES, unasked=strangers_are_welcome)
 mutant("DUR-ARRIVE-ASKED", "a pair takes what it cannot know to be asked for", SplitDurable, on=SplitHarness, arrive=asks_nobody)
-mutant(
-    "DUR-ARRIVE-ASKED",
-    "a failure forgets the question",
-    RULES,
-    fail=then(lambda state, *_: replace(state, ledger=replace(state.ledger, said=replace(state.ledger.said, waiting=())))),
-)
+mutant("DUR-ARRIVE-ASKED", "a failure forgets the question", RULES, fail=forgets_the_question)
 mutant("DUR-ARRIVE-ENGINE", "a failed workflow cannot be cancelled", RULES, unasked=like_a_message)
 mutant("DUR-ARRIVE-QUEUE", "wakes it where nobody knows it", RULES, pause=lambda old, *rest: old(*rest[:-1]))
 mutant("DUR-ARRIVE-AHEAD", "goes behind all others", RULES, arrive=lambda old, *rest: old(*rest[:4]))
