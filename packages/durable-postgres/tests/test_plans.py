@@ -369,3 +369,20 @@ async def test_no_function_is_compiled_for_a_cost_that_nobody_pays(operator: psy
         AND array_to_string(proconfig, ' ') LIKE '%enable\\_%=off%' AND NOT 'jit=off' = ANY (proconfig)
     """)
     assert asked.fetchall() == []
+
+
+@pytest.mark.parametrize("others", [0, 5_000])
+@pytest.mark.parametrize("method", ["load", "history"])
+async def test_a_long_history_is_read_once(url: str, operator: psycopg.Connection[TupleRow], method: str, others: int) -> None:
+    """No part reads the records of later parts. Gaps, where somebody deleted records by hand, hide nothing."""
+    async with explained(url) as (durable, plans):
+        if others:
+            filled(operator, "finished", others)
+        operator.execute(
+            "INSERT INTO workflow_checkpoint (workflow, key, value, position, at) "
+            "SELECT 'w', n, '1', n + n / 1000, now() FROM generate_series(1, 10000) AS n"
+        )
+        assert len(await getattr(durable.checkpointer, method)("w")) == 10_000
+        scans = [node for node in plans.nodes() if node.get("Relation Name") == "workflow_checkpoint"]
+        read = sum(float(str(node.get(rows, 0))) for node in scans for rows in ("Actual Rows", "Rows Removed by Filter"))
+        assert 10_000 <= read < 10_010
