@@ -241,7 +241,7 @@ async def walked_catalog(durable: PostgresDurable, plans: Plans) -> None:
 
 def unseen(plans: Plans) -> list[str]:
     """The statements of the store that were not explained, but for those that read no table of its."""
-    beside = {"READ_COMMITTED", "COMMIT", "ROLE", "SETTINGS", "UTF8", "NOTIFY", "WHERE", "VERSION", "LACKING", "NOW"}
+    beside = {"READ_COMMITTED", "COMMIT", "TRANSACTED_BEFORE", "SETTINGS", "UTF8", "NOTIFY", "WHERE", "VERSION", "LACKING", "NOW"}
     beside |= {
         "COUNTS",
         "RECENT",

@@ -316,3 +316,13 @@ async def test_describe_says_that_commits_which_do_not_wait_may_be_lost(url: str
     async with pool, PostgresDurable.on(pool) as durable:
         described = await durable.describe()
     assert (described.survives_kill, described.survives_power_cut) == ("no", "no")
+
+
+async def test_pool_that_takes_closed_connections_back(url: str, operator: psycopg.Connection[TupleRow]) -> None:
+    """SQLAlchemy needs a pool with `close_returns`. The store replaces a dead connection of it, as of any other pool."""
+    pool: Pool = AsyncConnectionPool(url, min_size=1, open=False, close_returns=True)
+    async with pool, PostgresDurable.on(pool) as durable:
+        async with pool.connection() as connection:
+            process = connection.info.backend_pid
+        operator.execute("SELECT pg_terminate_backend(%s, 20000)", (process,))
+        assert await durable.checkpointer.load("w") == {}

@@ -9,6 +9,7 @@ import psycopg
 import pytest
 from psycopg import AsyncCursor
 from psycopg.rows import TupleRow
+from psycopg_pool import AsyncConnectionPool
 
 from durable_core.contract import Pass
 from durable_core.errors import Fenced, Misconfigured
@@ -42,11 +43,12 @@ ENDINGS = [
     "COMMIT; BEGIN",
     "COMMIT AND CHAIN",
     "END",
+    "SET LOCAL session_replication_role = replica; COMMIT",
     "PREPARE TRANSACTION 'mine'",
     "ROLLBACK",
     "ROLLBACK; BEGIN",
     "ROLLBACK; UPDATE stock SET n = n + 1 WHERE sku = 'piano'; COMMIT; BEGIN",
-    "SET CONSTRAINTS ALL IMMEDIATE",
+    "CLOSE ALL",
 ]
 
 
@@ -247,3 +249,24 @@ async def test_transact_takes_async_functions_only(durable: PostgresDurable) -> 
         await durable.checkpointer.transact(holder, "k", plain)  # type: ignore[arg-type] # pyright: ignore[reportArgumentType]
     with pytest.raises(Misconfigured, match="int"):
         await durable.checkpointer.transact(holder, "k", 1)  # type: ignore[arg-type] # pyright: ignore[reportArgumentType]
+
+
+async def test_transact_a_statement_that_effects_repeat_is_prepared_once(url: str) -> None:
+    """The application's statements on the same connection keep their names, also when a savepoint makes the driver drop all."""
+
+    async def effect(cursor: Cursor) -> object:
+        await cursor.execute(ADD)
+        return (await cursor.execute("SELECT FROM pg_prepared_statements WHERE statement = %s", (ADD,))).rowcount
+
+    async def undoing(cursor: Cursor) -> None:
+        async with cursor.connection.transaction(force_rollback=True):
+            await cursor.execute(ADD)
+
+    async with AsyncConnectionPool(url, min_size=1, open=False) as pool, PostgresDurable.on(pool) as durable:
+        holder = await claimed(durable)
+        for name in "ab":
+            prepared = [await durable.checkpointer.transact(holder, f"{name}{number}", effect) for number in range(8)]
+            assert (prepared[0], prepared[-1]) == (0, 1)
+            async with pool.connection() as connection:
+                assert await (await connection.execute("SELECT 7", prepare=True)).fetchone() == (7,)
+            await durable.checkpointer.transact(holder, name, undoing)

@@ -14,7 +14,7 @@ from psycopg_pool import PoolTimeout
 
 from durable_postgres import sql
 from durable_postgres._connection import Connections
-from durable_postgres._driver import Connection, fetched
+from durable_postgres._driver import Connection, close, fetched
 
 TOLD_POLL, UNTOLD_POLL = 5.0, 0.5  # seconds between two looks, where hints arrive and where they do not
 _PROBE = 2.0  # seconds that the first hint to ourselves may take
@@ -184,7 +184,7 @@ async def _silent(connection: Connection) -> None:
     try:
         await connection.execute(b"UNLISTEN *")
     except psycopg.Error:
-        await connection.close()
+        close(connection)
 
 
 async def is_pooled(connection: Connection) -> bool:

@@ -47,6 +47,11 @@ def answers_of(connection: Connection, seconds: float) -> Answers:
     return Answers(connection.pgconn, seconds, partial(hang_up, connection))
 
 
+def close(connection: Connection) -> None:
+    """Closes a connection. Its own `close` would only give it back to a pool with `close_returns`, as SQLAlchemy needs one."""
+    connection.pgconn.finish()
+
+
 def hang_up(connection: Connection) -> None:
     """Cuts a connection, so that whoever waits for an answer on it gets an error."""
     if not connection.closed:
@@ -94,7 +99,7 @@ async def undone(connection: Connection) -> None:
         try:
             await connection.rollback()
         except psycopg.Error:
-            await connection.close()
+            close(connection)
 
 
 def idle(connection: Connection) -> bool:

@@ -30,8 +30,8 @@ class Answers:
         self._is_sending = False
         self.deadline: float = math.inf
 
-    async def next(self) -> PGresult:
-        """Returns the result of the last statement that was sent. After a cancellation the statement goes on.
+    async def next(self) -> bytes | None:
+        """Returns the first value of the last statement that was sent. After a cancellation the statement goes on.
 
         Raises: the driver's errors.
         """
@@ -48,7 +48,7 @@ class Answers:
             if result.status == ExecStatus.FATAL_ERROR:
                 raise error_from_result(result)
             self.deadline = math.inf
-            return result
+            return result.get_value(0, 0) if result.ntuples else None
         except BaseException:
             self.stop()
             raise

@@ -2,23 +2,20 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from datetime import timedelta
-from functools import cached_property
 from typing import Self, cast
 
 from psycopg import AsyncConnection, ProgrammingError
 from psycopg.conninfo import conninfo_to_dict
 from psycopg.rows import TupleRow
-from psycopg_pool import AsyncConnectionPool
 
 from durable_core.contract import CheckpointCodec
 from durable_core.errors import Misconfigured
 from durable_core.keys import check_url
 from durable_postgres._bell import is_pooled
-from durable_postgres._driver import Connection, idle
+from durable_postgres._pool import WarmPool
 from durable_postgres.durable import PostgresDurable
 from durable_postgres.scheduler import LEASE
 
@@ -38,57 +35,6 @@ class _Connection(AsyncConnection[TupleRow]):
         except BaseException:
             await made.close()
             raise
-
-
-class _Pool(AsyncConnectionPool[Connection]):
-    """Lends the same connection again and again while one is enough. A server process that has just worked is faster."""
-
-    _spare: Connection | None = None
-    _callers = 0  # who wait for a connection
-
-    @cached_property
-    def _kept_until(self) -> dict[Connection, float]:
-        """When each connection must go back to the base pool. Only that pool replaces old or drained connections."""
-        return {}
-
-    async def getconn(self, timeout: float | None = None) -> Connection:
-        """Lends a connection."""
-        spare, self._spare = self._spare, None
-        self._callers += 1
-        try:
-            if spare is None:
-                spare = await super().getconn(timeout)
-                self._kept_until[spare] = time.monotonic() + self.max_lifetime / 10
-            return spare
-        finally:
-            self._callers -= 1
-
-    async def putconn(self, conn: Connection) -> None:
-        """Takes a connection back."""
-        may_stay = time.monotonic() < self._kept_until.get(conn, 0.0)
-        if may_stay and self._spare is None and not self._callers and not self.closed and idle(conn):
-            self._spare = conn
-        else:
-            self._kept_until.pop(conn, None)
-            await super().putconn(conn)
-
-    async def drain(self) -> None:
-        """Replaces all connections."""
-        await self._give_back()
-        await super().drain()
-
-    async def close(self, timeout: float = 5.0) -> None:
-        """Closes all connections."""
-        try:
-            await super().close(timeout)
-        finally:
-            await self._give_back()
-
-    async def _give_back(self) -> None:
-        self._kept_until.clear()
-        spare, self._spare = self._spare, None
-        if spare is not None:
-            await super().putconn(spare)
 
 
 @asynccontextmanager
@@ -112,7 +58,7 @@ async def open(
         conninfo_to_dict(url)
     except ProgrammingError:  # its text repeats the address, and with it the password
         raise Misconfigured("the address of the database cannot be read: write postgresql://user:password@host/name") from None
-    pool = _Pool(
+    pool = WarmPool(
         url,
         connection_class=_Connection,
         min_size=1,
