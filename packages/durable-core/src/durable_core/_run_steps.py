@@ -291,14 +291,14 @@ class RunSteps(Generic[E_contra]):
             self._records.tell("StepReplayed", record)
         return stored
 
-    def _take(self, key: str, what: object = None, given: object = None, *, allow_input: bool = False) -> bool:
+    def _take(self, key: str, what: object = None, given: object = None, allow_input: bool = False) -> bool:
         """Takes a name. Returns whether the workflow was cancelled and the call has to wait in `_told` first. [RUN-CANCEL]
 
         `what` and `given` show whether a call repeats an earlier one. For a step they are its effect and its arguments.
         """
         self._calls.reached()
         self._given_up.clear()
-        keys.check_own_key(self._workflow, key, allow_input=allow_input)
+        keys.check_own_key(self._workflow, key, allow_input)
         if (before := self._names.get(key)) is not None and (
             before[0] == self._failures or not _is_same(before[1:], (what, given)) or self._calls.is_under_way(key)
         ):

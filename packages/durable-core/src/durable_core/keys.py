@@ -97,10 +97,10 @@ def check_key(workflow: str, key: str) -> None:
 def check_open_key(workflow: str, key: str, *, allow_input: bool = False) -> None:
     """Refuses a key that a workflow or a client may not use, with `ReservedKey` where it belongs to the library."""
     check_workflow(workflow)
-    check_own_key(workflow, key, allow_input=allow_input)
+    check_own_key(workflow, key, allow_input)
 
 
-def check_own_key(workflow: str, key: str, *, allow_input: bool = False) -> None:
+def check_own_key(workflow: str, key: str, allow_input: bool) -> None:
     """Like `check_open_key`, without checking the workflow id again: this runs for every step."""
     if type(key) is str and 0 < len(key) <= MAX_BYTES // 4 and key.isprintable() and ":" not in key and key != INPUT:
         return None  # as nearly every key is

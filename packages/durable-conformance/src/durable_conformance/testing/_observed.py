@@ -39,7 +39,7 @@ class ObservedRun(Run[MemoryEffect]):
         """As `Run.transact`."""
         return await super().transact(key, lambda data: self._effects.apply(key, effect, data), returns, within=within)
 
-    def _take(self, key: str, what: object = None, given: object = None, *, allow_input: bool = False) -> bool:
+    def _take(self, key: str, what: object = None, given: object = None, allow_input: bool = False) -> bool:
         self._effects.ask(key, _current_branch())
         return super()._take(key, what, given, allow_input=allow_input)
 
