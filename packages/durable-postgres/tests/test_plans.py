@@ -166,6 +166,7 @@ async def walked_turn(durable: PostgresDurable, plans: Plans, turn: Turn) -> Non
     """The rest of a turn."""
     cp, sch, holder = durable.checkpointer, durable.scheduler, turn.holder
     await cp.transact(holder, "t", effect)
+    await asyncio.gather(cp.load(holder.workflow), cp.load(holder.workflow))
     await cp.connections.call(sql.RECORDED, (holder.workflow, "t", holder.token))  # as when somebody else was first
     plans.check("transact")
     await cp.load(holder.workflow)

@@ -1,5 +1,6 @@
 """What each call costs in round trips, counted on the wire."""
 
+import asyncio
 from collections.abc import AsyncIterator, Iterator
 from datetime import timedelta
 
@@ -78,3 +79,21 @@ async def test_round_trips_of_a_workflow(counted: PostgresDurable, proxy: Proxy)
         await counted.finish(turn, 1)
         spent("finish")
     assert costs == {"arrive": 1, "begin": 1, "record": 1, "renew": 1, "transact": 3, "finish": 1}
+
+
+async def test_loads_that_come_together_share_a_round_trip(url: str) -> None:
+    """[CKP-LOAD-ORDER] [CKP-LOAD-SKIP] Each gets its own records. Long and large histories are read by themselves."""
+    records = {f"w{count}": {f"k{count - number}": f'"{number}é' for number in range(count)} for count in (*range(20), 200)}
+    records["large"] = {"b": "", "a": "x" * 20_000, "c": "NULL"}
+    with Proxy(url) as proxy:
+        pool: AsyncConnectionPool = AsyncConnectionPool(proxy.url, min_size=1, open=False, kwargs={"prepare_threshold": None})
+        async with pool, PostgresDurable.on(pool) as durable:
+            store = durable.checkpointer
+            for workflow, given in records.items():
+                for key, value in given.items():
+                    await store.supply(workflow, key, value)
+            for skip in 0, 1:
+                before = proxy.round_trips
+                loaded = await asyncio.gather(*(store.load(workflow, skip=skip) for workflow in records))
+                assert [list(one.items()) for one in loaded] == [list(one.items())[skip:] for one in records.values()]
+                assert proxy.round_trips - before == 4  # the first, the group, and the two that it left out

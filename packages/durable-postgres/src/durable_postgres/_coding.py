@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
+from typing import cast
 
 _MICROSECOND = timedelta(microseconds=1)
 
@@ -22,6 +23,11 @@ def number(value: object) -> int:
     """Returns the value of a bigint column, typed."""
     assert isinstance(value, int)
     return value
+
+
+def by_key(keys: object, values: object) -> dict[str, str]:
+    """Returns the records in two columns of the type text[]."""
+    return dict(zip(cast("list[str]", keys), cast("list[str]", values or []), strict=True))
 
 
 def instant(value: object) -> datetime:
