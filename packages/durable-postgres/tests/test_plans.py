@@ -242,14 +242,9 @@ async def walked_catalog(durable: PostgresDurable, plans: Plans) -> None:
 
 def unseen(plans: Plans) -> list[str]:
     """The statements of the store that were not explained, but for those that read no table of its."""
-    beside = {"READ_COMMITTED", "COMMIT", "TRANSACTED_BEFORE", "SETTINGS", "UTF8", "NOTIFY", "WHERE", "VERSION", "LACKING", "NOW"}
-    beside |= {
-        "COUNTS",
-        "RECENT",
-        "DUE",
-        "ENDED",
-        "WORKERS",
-    }  # these count everything that is there: see the how-to for their times
+    beside = {"READ_COMMITTED", "COMMIT", "TRANSACTED_BEFORE", "SETTINGS", "NOTIFY", "WHERE", "VERSION", "LACKING", "NOW"}
+    beside |= {"UTF8", "SET_LATER"}
+    beside |= {"COUNTS", "RECENT", "DUE", "ENDED", "WORKERS"}  # these count everything: see the how-to for their times
     texts = {name: text for name, text in vars(sql).items() if name.isupper() and isinstance(text, str) and name not in beside}
     begins = {name: re.split(r"%s|%\(", text.replace("{schema}", '"public".'))[0].strip() for name, text in texts.items()}
     return [name for name, begin in begins.items() if not any(text.startswith(begin) for text in plans.texts)]

@@ -82,7 +82,7 @@ async def test_pool_settings_hold_for_the_stores_own_connection(url: str, operat
 
     operator.execute(f'GRANT CREATE ON DATABASE "{operator.info.dbname}" TO pg_database_owner'.encode())
     pool: Pool = AsyncConnectionPool(address, min_size=1, open=False, configure=configure)
-    async with pool, PostgresDurable.on(pool, schema="public") as durable:
+    async with pool, PostgresDurable.on(pool, schema="public", configure=configure) as durable:
         operator.execute(
             "ALTER TABLE workflow_checkpoint ADD how text DEFAULT concat(current_setting('role'), ' ', "
             "current_setting('synchronous_commit'))"
@@ -300,7 +300,7 @@ async def test_pool_only_configure_sets_up_the_stores_own_connection(url: str, o
     async with pool:
         async with pool.connection() as connection:
             await connection.execute("SET synchronous_commit = off")
-        async with PostgresDurable.on(pool) as durable:
+        async with PostgresDurable.on(pool, configure=configure) as durable:
             operator.execute(
                 "ALTER TABLE workflow_checkpoint ADD how text DEFAULT concat(current_setting('app.tenant', true), ' ', "
                 "current_setting('synchronous_commit'))"
@@ -326,3 +326,36 @@ async def test_pool_that_takes_closed_connections_back(url: str, operator: psyco
             process = connection.info.backend_pid
         operator.execute("SELECT pg_terminate_backend(%s, 20000)", (process,))
         assert await durable.checkpointer.load("w") == {}
+
+
+@pytest.mark.parametrize("setting", ["role = pg_database_owner", "synchronous_commit = remote_apply"])
+async def test_pool_whose_configure_the_store_was_not_given(url: str, make_pool: MakePool, setting: str) -> None:
+    """[CKP-RECORD-DURABLE] Records would be written without the setting. As an option of the connection it needs nothing."""
+
+    async def configure(connection: AsyncConnection[TupleRow]) -> None:
+        await connection.execute(f"SET {setting}".encode())
+        await connection.commit()
+
+    pool: Pool = AsyncConnectionPool(url, min_size=1, open=False, configure=configure)
+    async with pool:
+        with pytest.raises(Misconfigured, match=f"have {setting}, .* configure=configure"):
+            await PostgresDurable.on(pool).__aenter__()
+        with pytest.raises(Misconfigured, match=setting):
+            await PostgresCheckpointer(pool, schema="public").supply("w", "k", 1)
+    async with make_pool(options="-c " + setting.replace(" ", "")) as pool, PostgresDurable.on(pool) as durable:
+        assert (await durable.checkpointer.supply("w", "k", 1)).first
+
+
+async def test_pool_that_prepares_nothing(url: str, operator: psycopg.Connection[TupleRow]) -> None:
+    """There may be a pooler in between, so the store's own connection prepares nothing either."""
+
+    async def configure(connection: AsyncConnection[TupleRow]) -> None:
+        connection.prepare_threshold = None
+
+    pool: Pool = AsyncConnectionPool(url, min_size=1, open=False, configure=configure)
+    async with pool, PostgresDurable.on(pool) as durable:
+        operator.execute("CREATE FUNCTION prepared() RETURNS bigint RETURN (SELECT count(*) FROM pg_prepared_statements)")
+        operator.execute("ALTER TABLE workflow_checkpoint ADD prepared bigint DEFAULT prepared()")
+        for key in "abcdefgh":
+            await durable.checkpointer.supply("w", key, 1)
+    assert operator.execute("SELECT max(prepared) FROM workflow_checkpoint").fetchone() == (0,)

@@ -262,7 +262,8 @@ async def test_transact_a_statement_that_effects_repeat_is_prepared_once(url: st
         async with cursor.connection.transaction(force_rollback=True):
             await cursor.execute(ADD)
 
-    async with AsyncConnectionPool(url, min_size=1, open=False) as pool, PostgresDurable.on(pool) as durable:
+    pool: AsyncConnectionPool = AsyncConnectionPool(url, min_size=1, open=False)
+    async with pool, PostgresDurable.on(pool) as durable:
         holder = await claimed(durable)
         for name in "ab":
             prepared = [await durable.checkpointer.transact(holder, f"{name}{number}", effect) for number in range(8)]

@@ -273,7 +273,7 @@ class RunSteps(Generic[E_contra]):
 
     async def _recorded(self, key: str, record: str, parse: Parser[T], work: Work[*Ts, Recorded], *args: *Ts) -> T:
         """Returns what is recorded for a call, parsed. Where nothing is, it does the work of the call, which records it."""
-        if self._take(key, *cast("tuple[object, ...]", args)[:2]):
+        if self._take(key, cast("tuple[object, ...]", args)[:2]):
             await self._do(key, key, self._told)
         if (stored := self._stored(key, record)) is not NOTHING:
             return parsed(self._workflow, record, parse, stored)

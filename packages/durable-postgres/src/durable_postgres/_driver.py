@@ -24,6 +24,7 @@ from durable_postgres._libpq import Answers
 
 Connection: TypeAlias = AsyncConnection[TupleRow]
 Pool: TypeAlias = AsyncConnectionPool[Connection]
+Configure: TypeAlias = Callable[[Connection], Awaitable[object]]
 Params: TypeAlias = Sequence[object] | Mapping[str, object]
 Rows: TypeAlias = list[tuple[object, ...]]
 
