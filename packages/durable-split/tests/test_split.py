@@ -9,8 +9,10 @@ import pytest
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import Memory, MemoryCheckpointer, MemoryDurable, MemoryEffect, MemoryScheduler
+from durable_core import Retry, Run, Worker
+from durable_core.codec import JsonCodec
 from durable_core.contract import Entry, Failed, Finished, Recorded, Turn
-from durable_core.errors import Fenced, NotEncodable, ReservedKey
+from durable_core.errors import Fenced, NotEncodable, NotParsed, ReservedKey
 from durable_split import SplitDurable
 
 LEASE = timedelta(seconds=10)
@@ -319,3 +321,61 @@ async def test_halves_of_one_memory_are_as_good(split: Split) -> None:
     turns: Sequence[Turn] = await durable.begin(ZERO, BUDGET)
     assert await durable.finish(turns[0], 1) == Recorded(1, True)
     assert await memory.result("w") == Finished(1)
+
+
+class OtherCodec:
+    """Writes what the usual codec cannot decode."""
+
+    def encode(self, value: object, /) -> str:
+        return "?" + JsonCodec().encode(value)
+
+    def decode(self, encoded: str, /) -> object:
+        return JsonCodec().decode(encoded[1:])
+
+
+async def unreadable(split: Split, key: str) -> None:
+    """Adds a record that the pair cannot decode."""
+    await MemoryCheckpointer(split.checkpointer.memory, codec=OtherCodec()).supply("w", key, 1)
+
+
+async def test_a_workflow_with_an_unreadable_record_fails_with_a_reason(split: Split) -> None:
+    """Whoever waits for its result learns the reason. [DUR-BEGIN] [DUR-RESULT]"""
+
+    async def body(run: Run[MemoryEffect]) -> int:
+        return await run.input(int)
+
+    await unreadable(split, "input")
+    await split.scheduler.make_due("w")
+    await split.durable.hand_back(await split.begun(), ZERO)
+    assert await split.durable.result("w") is None
+    watching = asyncio.create_task(split.durable.watch("w", YEAR))
+    await settled()
+    assert not watching.done()
+    await Worker(split.durable, retry=Retry(attempts=1)).settle(body)
+    ended = await split.durable.result("w")
+    assert isinstance(ended, Failed)
+    assert "'input'" in ended.reason
+    await watching
+
+
+@pytest.mark.parametrize("before", range(6))
+async def test_a_finished_workflow_with_an_unreadable_record_stays_finished(split: Split, before: int) -> None:
+    """Wherever that record is, a late message causes no turn. [DUR-BEGIN] [DUR-RESULT]"""
+    turn = await split.started()
+    for number in range(before):
+        await split.checkpointer.record(turn.holder, f"step {number}", number)
+    await unreadable(split, "step")
+    await split.durable.finish(turn, "done")
+    await split.durable.deliver("w", "late")
+    assert await split.durable.begin(ZERO, BUDGET) == []
+    assert await split.durable.result("w") == Finished("done")
+
+
+async def test_an_unreadable_outcome_is_an_error_for_its_reader_only(split: Split) -> None:
+    """The workflow has finished, so it does not run again. [DUR-BEGIN] [DUR-RESULT]"""
+    for key in ("input", "outcome:"):
+        await unreadable(split, key)
+    await split.durable.deliver("w", "late")
+    assert await split.durable.begin(ZERO, BUDGET) == []
+    with pytest.raises(NotParsed, match="the result"):
+        await split.durable.result("w")

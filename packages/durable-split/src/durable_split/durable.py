@@ -27,6 +27,7 @@ from durable_core.contract import (
     Word,
 )
 from durable_core.errors import Fenced, Misconfigured, NotAsked, NotEncodable, Unread
+from durable_split._readable import load_readable
 
 E = TypeVar("E")
 
@@ -63,11 +64,13 @@ class SplitDurable(Generic[E_contra]):
     * [DUR-ARRIVE-ASKED] Neither half keeps what a workflow waits for, so `arrive(asked=True)` is refused with `Misconfigured`.
     * [DUR-DELIVER-ASKED] `deliver(asked=True)` looks whether the workflow has ended and then writes. It cannot detect a repeat,
       so it refuses a repeat too once the workflow has ended.
+    * A record that cannot be decoded fails the pass even if the body does not ask for it, and a parent is not told. If such a
+      record arrives after the outcome, it hides the outcome until it can be decoded.
     * Streams and places are those of the checkpointer: ask `checkpointer` for them.
     * There is no catalog. Of what a pass says when it ends only the reason of a failed workflow is kept, and not `waiting`, a
       traceback, or the failure of a workflow that is tried again. [DUR-PAUSE-SAID] [DUR-FAIL-SAID]
-    * Each half says where it may be used and how long its calls may take. A call here makes up to five of them, one after the
-      other; `begin` does so for each delivery. [ANY-HOME] [ANY-ENDS]
+    * Each half says where it may be used and how long its calls may take. A call here usually makes up to five of them, one
+      after the other; `begin` does so for each delivery. [ANY-HOME] [ANY-ENDS]
 
     `monotonic` returns seconds that advance with the stores' clocks. Pass it only in tests that move those clocks.
     """
@@ -216,9 +219,11 @@ class SplitDurable(Generic[E_contra]):
 
     async def result(self, workflow: str, /) -> Finished[object] | Failed | None:
         """Returns how the workflow ended. [DUR-RESULT]"""
-        records = await self._checkpointer.load(workflow)
-        if keys.OUTCOME in records:
-            return Finished(records[keys.OUTCOME])
+        found = await load_readable(self._checkpointer, workflow)
+        if keys.OUTCOME in found.records:
+            return Finished(found.records[keys.OUTCOME])
+        if found.has_outcome and found.error is not None:
+            raise found.error
         reason = await self._scheduler.given_up(workflow)
         return None if reason is None else Failed(reason)
 
@@ -228,14 +233,14 @@ class SplitDurable(Generic[E_contra]):
         began, pause, seen = self.monotonic(), _FIRST_PAUSE, 0
         while True:
             # Load from the last record seen (CKP-LOAD-PREFIX). If that record is gone, there was a discard or a restart.
-            latest = await self._checkpointer.load(workflow, skip=max(seen - 1, 0))
-            if keys.OUTCOME in latest or (seen and not latest) or await self._scheduler.given_up(workflow) is not None:
+            latest = await load_readable(self._checkpointer, workflow, skip=max(seen - 1, 0))
+            if latest.has_outcome or (seen and latest.is_empty) or await self._scheduler.given_up(workflow) is not None:
                 return
             left = wait.total_seconds() - (self.monotonic() - began)
             if left <= 0:
                 return
             await asyncio.sleep(min(pause, max(left, _SHORTEST_PAUSE)))
-            pause, seen = min(pause * 2, _LONGEST_PAUSE), max(seen - 1, 0) + len(latest)
+            pause, seen = min(pause * 2, _LONGEST_PAUSE), latest.skip + len(latest.records)
 
     async def describe(self, /) -> Description:
         """Describes both stores as one. Where their promises differ, it reports the weaker one. [DUR-DESCRIBE]"""
@@ -264,8 +269,8 @@ class SplitDurable(Generic[E_contra]):
             if holder is None:
                 await self._put_back(delivery, lease / 2)
                 return None
-            records = await self._checkpointer.load(workflow)
-            if keys.OUTCOME in records:
+            found = await load_readable(self._checkpointer, workflow)
+            if found.has_outcome:
                 await self._checkpointer.release(holder)
                 await self._scheduler.done(delivery)
                 return None
@@ -273,6 +278,8 @@ class SplitDurable(Generic[E_contra]):
             release = [] if holder is None else [partial(self._checkpointer.release, holder)]
             await _tidied([*release, partial(self._put_back, delivery, lease / 2)])
             raise
+        # Without records the pass loads them itself, gets the same error, and fails with it as the reason.
+        records = found.records if found.error is None else None
         return _SplitTurn(replace(holder, at=max(holder.at, delivery.due)), delivery, records, claimed)
 
     async def _put_back(self, delivery: Delivery, again_in: timedelta) -> None:
