@@ -21,7 +21,9 @@ jobs:
       - uses: astral-sh/setup-uv@v8.2.0
         with:
           python-version: ${{ matrix.python }}
-      - run: uv run --locked --no-default-groups --group test --group servers pytest -m "" --hypothesis-profile=nightly
+      - run: uv sync --locked --no-default-groups --group test --group servers
+      # As root, because the faults `power` and `disk` mount a disk. sudo would reset the PATH.
+      - run: sudo env "PATH=$PWD/.venv/bin:$PATH" pytest -m "" --hypothesis-profile=nightly
 
   newest: # the newest release of every dependency, whatever uv.lock says
     runs-on: ubuntu-latest
