@@ -219,6 +219,19 @@ def test_a_short_delay_only_takes_time(proxy: Proxy, client: Resp) -> None:
     assert [client.call("INCR", "k") for _ in range(5)] == [1, 2, 3, 4, 5]
 
 
+def test_a_silenced_connection_stays_open_and_a_new_one_works(proxy: Proxy, server: servers.RedisServer) -> None:
+    """The client gets no answer and no error, and the server gets no request."""
+    with socket.create_connection(("127.0.0.1", proxy.port), timeout=MOMENT) as old:
+        wait_until(lambda: proxy.connections == 1, "the connection")
+        proxy.silence()
+        old.sendall(b"INCR k\r\n")
+        with pytest.raises(TimeoutError):
+            old.recv(100)
+
+    assert proxy_answers(proxy)
+    assert server.call("GET", "k") is None
+
+
 def test_a_frozen_proxy_keeps_connections_and_carries_on_when_thawed(proxy: Proxy, server: servers.RedisServer) -> None:
     """Half open: the request waits, nobody is told, and after the thaw all of it arrives."""
     replies: list[object] = []

@@ -48,6 +48,7 @@ class Link:
         self._tail = b""  # the end of what it said then
         self._counted: list[Order] = []  # the orders that have counted this request
         self._deaf = False
+        self.is_silent = False
         self._swallowing: Order | None = None
         self._pumps: tuple[asyncio.Task[None], ...] = ()
 
@@ -70,6 +71,11 @@ class Link:
         for pump in self._pumps:
             pump.cancel()
 
+    async def _let_pass(self, delay: float) -> None:
+        await self._board.let_pass(delay)
+        if self.is_silent:
+            await asyncio.Event().wait()  # until `abort`
+
     async def _carry_requests(self) -> None:
         while chunk := await _read(self._client):
             order = None if self._deaf else self._struck_by(chunk)
@@ -81,9 +87,9 @@ class Link:
             if self._deaf:
                 continue
             self._swallowing = order or self._swallowing
-            await self._board.let_pass(self._board.request_delay)
+            await self._let_pass(self._board.request_delay)
             await _write(self._server, chunk)
-        await self._board.let_pass(self._board.request_delay)
+        await self._let_pass(self._board.request_delay)
 
     async def _carry_replies(self) -> None:
         while chunk := await _read(self._server):
@@ -96,9 +102,9 @@ class Link:
                 self._board.round_trips += 1
                 self._asked, self._tail = False, b""
                 self._counted.clear()
-            await self._board.let_pass(self._board.reply_delay)
+            await self._let_pass(self._board.reply_delay)
             await _write(self._client, chunk)
-        await self._board.let_pass(self._board.reply_delay)
+        await self._let_pass(self._board.reply_delay)
 
     def _struck_by(self, chunk: bytes) -> Order | None:
         """Takes in a piece of a request; answers the order whose moment this is, which is thereby used up."""

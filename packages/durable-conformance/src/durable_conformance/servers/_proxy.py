@@ -128,6 +128,15 @@ class Proxy:
         """Cuts every connection there is, in both directions and without a farewell. New ones are served."""
         self._within(self._abort_links)
 
+    def silence(self) -> None:
+        """Carries nothing more on the connections there are, and leaves them open, as a firewall may. New ones are served."""
+
+        def change() -> None:
+            for link in self._links:
+                link.is_silent = True
+
+        self._within(change)
+
     def refuse(self) -> None:
         """Stops listening: whoever connects is refused. Connections there are stay."""
         self._within(self._stop_listening)
