@@ -17,7 +17,7 @@ from psycopg_pool import AsyncConnectionPool, PoolTimeout
 
 from durable_conformance import servers
 from durable_conformance.proxy import Proxy
-from durable_core.client import start
+from durable_core.client import result, start
 from durable_core.contract import Finished, Pass, Recorded
 from durable_core.errors import Fenced
 from durable_core.run import Run
@@ -199,6 +199,33 @@ async def test_a_reply_that_is_lost_is_safe_to_repeat(server: servers.PostgresSe
                     await made()
             assert fault.struck
             assert (await made()).first
+
+
+@pytest.mark.slow
+async def test_a_worker_whose_connections_went_silent_does_not_keep_its_workflow(url: str) -> None:
+    """[ANY-ENDS] New connections work, so it could renew its claim for ever while its record hangs. Another worker takes over,
+    and later the first one works again. All time limits are the default ones.
+    """
+    silenced, wait = asyncio.Event(), timedelta(seconds=50)
+
+    async def silence() -> None:
+        if not silenced.is_set():
+            proxy.silence()
+            silenced.set()
+
+    async def body(run: Run[SqlEffect]) -> str:
+        await run.step("silence", silence)
+        return "done"
+
+    with Proxy(url) as proxy:
+        async with opened(proxy.url) as deaf, opened(url) as healthy, Worker(deaf).running(body):
+            await start(healthy, "first")
+            await silenced.wait()
+            async with Worker(healthy, name="healthy").running(body):
+                assert await result(healthy, "first", str, wait=wait) == Finished("done")
+            assert (await healthy.checkpointer.history("first"))["silence"].worker == "healthy"
+            await start(healthy, "second")
+            assert await result(healthy, "second", str, wait=wait) == Finished("done")
 
 
 async def test_terminated_in_an_effect(durable: PostgresDurable, operator: psycopg.Connection[TupleRow]) -> None:
