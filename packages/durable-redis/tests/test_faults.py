@@ -74,6 +74,18 @@ async def test_a_reply_that_never_comes_is_asked_for_again(proxy: Proxy, namespa
         assert fault.struck
 
 
+@pytest.mark.slow
+async def test_the_default_timeout_leaves_time_to_ask_again(proxy: Proxy, namespace: str) -> None:
+    """First a request is lost without a sign, then a reply. Each effect is applied once. [ANY-REPEAT]"""
+    async with open(proxy.url, namespace=namespace) as durable:
+        holder = await durable.checkpointer.claim("w", HOUR, HOUR)
+        assert holder is not None
+        for count, lose in enumerate((proxy.lose_request, proxy.lose_reply), 1):
+            fault = lose(b"EVAL", cut=False)
+            assert await durable.checkpointer.transact(holder, f"k{count}", LuaEffect(COUNT, [durable.hash_key("n")])) == count
+            assert fault.struck
+
+
 async def test_a_delete_that_is_repeated_leaves_the_next_life_alone(proxy: Proxy, namespace: str, shared_redis: Address) -> None:
     """The first one has landed and its reply is lost; meanwhile the id begins again. [ANY-REPEAT]"""
     async with lossy(proxy, namespace, socket_timeout=0.5) as durable, open(shared_redis.url, namespace=namespace) as other:

@@ -226,6 +226,19 @@ async def test_case_118_at_the_memory_limit_nothing_is_half_written(own_redis: R
         assert (await durable.arrive("w", "input", 2)).first
 
 
+async def test_at_the_memory_limit_a_turn_can_pause_or_be_handed_back(own_redis: RedisServer, durable: RedisDurable) -> None:
+    """Otherwise its claim would lapse, which counts as a crash of the workflow. [DUR-PAUSE] [DUR-HAND-BACK]"""
+    for workflow in "abc":
+        await durable.arrive(workflow, "input", 1)
+    turns = {turn.holder.workflow: turn for turn in await durable.begin(timedelta(0), HOUR, limit=3)}
+    own_redis.call("CONFIG", "SET", "maxmemory", "1")
+    await durable.pause(turns["a"], None)
+    await durable.pause(turns["b"], turns["b"].holder.at + HOUR)
+    await durable.hand_back(turns["c"], timedelta(0))
+    own_redis.call("CONFIG", "SET", "maxmemory", "0")
+    assert [listed.state for listed in await durable.workflows()] == ["waiting", "sleeping", "due"]
+
+
 async def test_case_118_a_server_that_evicts_is_refused(own_redis: RedisServer, namespace: str) -> None:
     """case 118: any policy but noeviction is refused in words, unless told otherwise; volatile ones only with a retention."""
     async with Redis.from_url(own_redis.url) as client:
