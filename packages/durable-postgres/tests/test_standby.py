@@ -13,8 +13,10 @@ from psycopg.rows import TupleRow
 from psycopg_pool import AsyncConnectionPool, PoolTimeout
 
 from durable_conformance import servers
-from durable_core.client import start
-from durable_core.contract import Finished
+from durable_conformance.proxy import Proxy
+from durable_core.client import result, start
+from durable_core.contract import Finished, Turn
+from durable_core.errors import Fenced
 from durable_core.run import Run
 from durable_core.worker import Worker
 from durable_postgres import PostgresDurable, SqlEffect
@@ -33,13 +35,17 @@ async def opened(url: str) -> AsyncGenerator[PostgresDurable]:
         yield durable
 
 
-async def body(run: Run[SqlEffect]) -> str:
+def inserting(workflow: str) -> SqlEffect:
     async def applied(cursor: AsyncCursor[TupleRow]) -> int:
-        await cursor.execute("INSERT INTO mine VALUES (%s)", (run.workflow,))
+        await cursor.execute("INSERT INTO mine VALUES (%s)", (workflow,))
         return 1
 
+    return applied
+
+
+async def body(run: Run[SqlEffect]) -> str:
     for number in range(3):
-        await run.transact(f"effect {number}", applied, int)
+        await run.transact(f"effect {number}", inserting(run.workflow), int)
     return "done"
 
 
@@ -94,6 +100,54 @@ async def fails_over(primary: servers.PostgresServer, standby: servers.PostgresS
         working.cancel()
     assert ended == [Finished("done")] * 60
     assert sorted(effects(standby)) == sorted(f"job/{number}" for number in range(60) for _ in range(3))
+
+
+@pytest.mark.slow
+async def test_a_standby_takes_over_without_the_last_writes() -> None:
+    """[CKP-CLAIM-RISING] [CKP-RECORD-FENCED] [CKP-TRANSACT-ONCE] A claim and an effect are lost. The lost token is not given out
+    again, its worker is fenced, and the workflow goes on from what is left.
+    """
+    with servers.postgres() as primary, servers.postgres_standby(primary) as standby, Proxy(primary.url) as address:
+        primary.query("CREATE TABLE mine (workflow text)")
+        async with opened(address.url) as durable:
+            store = durable.checkpointer
+            await start(durable, "job/1")
+            (kept,) = await durable.begin(NOW, LONG)
+            await store.transact(kept.holder, "effect 0", inserting("job/1"))
+            replicated = await store.load("job/1")
+
+            primary.query("ALTER SYSTEM RESET synchronous_standby_names")
+            primary.query("SELECT pg_reload_conf()")
+            standby.stop()
+            await durable.hand_back(kept, NOW)
+            (lost,) = await durable.begin(LONG, LONG)
+            await store.transact(lost.holder, "effect 1", inserting("job/1"))
+            primary.kill()
+            standby.start()
+            standby.query("SELECT pg_promote()")
+            address.forward(standby.url)
+
+            assert await store.load("job/1") == replicated
+            await is_fenced(durable, lost)  # its token is higher than any that this server knows
+            (new,) = await durable.begin(LONG, LONG)
+            assert new.holder.token > lost.holder.token
+            for stale in (kept, lost):
+                await is_fenced(durable, stale)
+            await durable.hand_back(new, NOW)
+            async with Worker(durable).running({"job": body}):
+                assert await result(durable, "job/1", str, wait=LONG) == Finished("done")
+        assert effects(standby) == ["job/1"] * 3
+
+
+async def is_fenced(durable: PostgresDurable, turn: Turn) -> None:
+    """Checks that the turn can neither write nor renew its claim."""
+    with pytest.raises(Fenced):
+        await durable.checkpointer.record(turn.holder, "stale", 1)
+    with pytest.raises(Fenced):
+        await durable.checkpointer.transact(turn.holder, "stale", inserting("stale"))
+    with pytest.raises(Fenced):
+        await durable.finish(turn, "stale")
+    assert await durable.renew(turn) is None
 
 
 def effects(server: servers.PostgresServer) -> list[str]:
