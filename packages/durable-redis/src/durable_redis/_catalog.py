@@ -12,7 +12,7 @@ from durable_core.keys import check_limit, check_moment, check_workflow
 from durable_redis._coding import micros, micros_at, moment, number, parts, text
 from durable_redis._connection import Reply
 from durable_redis._listed import listed, what_was_left
-from durable_redis._server import Server
+from durable_redis._server import Server, nonce
 from durable_redis.schema import Layout
 
 _FIRST_LOOK, _MOST = 100, 5_000  # ids that one script looks for
@@ -163,8 +163,9 @@ class RedisCatalog:
     async def _sweep(self, before: int, *, expired: bool = False) -> int:
         count = 0
         for partition in range(self._layout.partitions):
-            keys, passed_over, looked_at = self._layout.of_partition(partition, self._layout.queues(partition)), 0, 1
+            passed_over, looked_at = 0, 1
             while looked_at:
+                keys = self._layout.of_sweep(partition, nonce())
                 reply = await self._server.run("sweep", keys, before, "1" if expired else "", passed_over)
                 looked_at, swept, left = (number(part) for part in parts(reply))
                 count += swept

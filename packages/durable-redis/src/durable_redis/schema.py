@@ -87,6 +87,10 @@ class Layout:
         base = self._tags[self.partition_of(workflow)].encode()
         return (*self.names(workflow)[2:4], base + b":p:" + workflow.encode())
 
+    def of_sweep(self, partition: int, nonce: str) -> Keys:
+        """Returns the keys of one call of `sweep`. One of them keeps its answer for a repeat."""
+        return self.of_partition(partition, f"{self._tags[partition]}:swept:{nonce}".encode(), self.queues(partition))
+
     def of_places(self, name: str) -> Keys:
         """Returns the key of the places under the name of a limit. Its partition is found as that of a workflow."""
         return (f"{self._tags[self.partition_of(name)]}:e:{name}".encode(),)

@@ -1,13 +1,18 @@
 #!lua flags=allow-oom
 -- sweep: discards those workflows that finished before an instant, and that nobody holds or wakes.
--- KEYS: all, with the names of an empty id, as in begin; then the queues
+-- KEYS: all, with the names of an empty id, as in begin; then where this call's answer is kept, and the queues
 -- ARGV: the instant, '1' for those only whose records have expired, how many to pass over
 -- returns: how many were looked at, how many were discarded, how many were left
--- [CAT-SWEEP]
+-- [CAT-SWEEP] [ANY-REPEAT]
 --@include keys
 --@include clock
 local MOST = 100 -- so that the server does other things in between
-local QUEUES = KEYS[#KEYS]
+local KEPT = 60000 -- milliseconds: longer than the store repeats a call
+local ANSWER, QUEUES = KEYS[#KEYS - 1], KEYS[#KEYS]
+local answered = redis.call('GET', ANSWER)
+if answered then
+  return cjson.decode(answered)
+end
 local queues, base = redis.call('HKEYS', QUEUES), string.sub(QUEUES, 1, -7) .. 'q:'
 
 local function is_woken(workflow)
@@ -38,4 +43,8 @@ for _, workflow in ipairs(names) do
     end
   end
 end
-return {#names, discarded, left}
+local answer = {#names, discarded, left}
+if discarded > 0 then
+  redis.call('SET', ANSWER, cjson.encode(answer), 'PX', KEPT)
+end
+return answer
