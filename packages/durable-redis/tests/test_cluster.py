@@ -3,17 +3,19 @@
 """A real cluster: slots that move, masters that die, shards that are away, and partitions over all of them."""
 
 import asyncio
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from datetime import timedelta
 
 import pytest
 from redis.asyncio.cluster import RedisCluster
 from redis.cluster import LoadBalancingStrategy
 from redis.crc import key_slot
-from redis.exceptions import RedisClusterException, RedisError
+from redis.exceptions import RedisClusterException, RedisError, ResponseError
 
-from durable_conformance.servers import Cluster, RedisServer
-from durable_core.errors import Misconfigured
+from durable_conformance.servers import Cluster, RedisServer, redis_cluster
+from durable_conformance.servers.fixtures import or_say_so
+from durable_core.contract import Pass
+from durable_core.errors import EffectTorn, Misconfigured
 from durable_redis import LuaEffect, RedisCheckpointer, RedisDurable, RedisScheduler, open
 
 HOUR = timedelta(hours=1)
@@ -23,11 +25,20 @@ AWAY = (RedisError, RedisClusterException, OSError)
 
 
 @pytest.fixture
+def namespace() -> str:
+    """Always the same, so that the slots are too. Each test has its own cluster."""
+    return "shop"
+
+
+@pytest.fixture
 async def durable(own_redis_cluster: Cluster, namespace: str) -> AsyncIterator[RedisDurable]:
     """A store with six partitions on a cluster of the test's own."""
-    url = own_redis_cluster.url.replace("redis://", "redis+cluster://")
-    async with open(url, namespace=namespace, partitions=6) as store:
+    async with _opened(own_redis_cluster, namespace) as store:
         yield store
+
+
+def _opened(cluster: Cluster, namespace: str, replicas: int = 0) -> RedisDurable:
+    return open(cluster.url.replace("redis://", "redis+cluster://"), namespace=namespace, partitions=6, replicas=replicas)
 
 
 def _owner(durable: RedisDurable, cluster: Cluster, workflow: str) -> RedisServer:
@@ -139,14 +150,22 @@ async def test_a_slot_moves_while_workflows_run(durable: RedisDurable, own_redis
 
 def _move(cluster: Cluster, source: RedisServer, target: RedisServer, slot: int) -> None:
     """Move a slot key by key, as redis-cli does."""
+    for _ in _moving(cluster, source, target, slot):
+        pass
+
+
+def _moving(cluster: Cluster, source: RedisServer, target: RedisServer, slot: int) -> Iterator[None]:
+    """Moves a slot, and yields before the first key and after each key."""
     ids = {server: _text(server.call("CLUSTER", "MYID")) for server in (source, target)}
     target.call("CLUSTER", "SETSLOT", slot, "IMPORTING", ids[source])
     source.call("CLUSTER", "SETSLOT", slot, "MIGRATING", ids[target])
+    yield
     while keys := source.call("CLUSTER", "GETKEYSINSLOT", slot, 1):
         assert isinstance(keys, list)
         key = keys[0]
         assert isinstance(key, bytes)
         source.call("MIGRATE", "127.0.0.1", target.port, key, 0, 5000)
+        yield
     for server in (target, source, *cluster.masters):
         server.call("CLUSTER", "SETSLOT", slot, "NODE", ids[target])
 
@@ -196,3 +215,123 @@ async def test_a_split_pair_spreads_over_partitions(own_redis_cluster: Cluster, 
                     done.add(turn.holder.workflow)
         await scheduler.aclose()
         await checkpointer.aclose()
+
+
+@pytest.fixture
+def patient_cluster() -> Iterator[Cluster]:
+    """A cluster that never replaces a master by itself, however busy the machine is."""
+    with or_say_so(redis_cluster(config={"cluster-replica-no-failover": "yes", "cluster-require-full-coverage": "no"})) as made:
+        yield made
+
+
+async def _until(is_true: Callable[[], object]) -> None:
+    async with asyncio.timeout(30):
+        while not is_true():  # noqa: ASYNC110 - only the server knows
+            await asyncio.sleep(0.005)
+
+
+async def _claimed(durable: RedisDurable, workflow: str = "w") -> Pass:
+    holder = await durable.checkpointer.claim(workflow, HOUR, HOUR)
+    assert holder is not None
+    return holder
+
+
+async def _count(durable: RedisDurable, holder: Pass, key: str) -> object:
+    """Applies an effect, and returns how many effects the workflow has had."""
+    source = "redis.call('INCR', KEYS[1]) return redis.call('GET', KEYS[1])"
+    return await durable.checkpointer.transact(holder, key, LuaEffect(source, [_counter(durable, holder.workflow)]))
+
+
+def _counter(durable: RedisDurable, workflow: str) -> str:
+    return durable.hash_key(workflow, workflow)
+
+
+def _slot(durable: RedisDurable, workflow: str) -> int:
+    return key_slot(_counter(durable, workflow).encode())
+
+
+def _shard(durable: RedisDurable, cluster: Cluster) -> tuple[RedisServer, RedisServer]:
+    """The master that has the workflow `w`, and its replica."""
+    master = cluster.owner(_counter(durable, "w"))
+    return master, cluster.replicas[cluster.masters.index(master)]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("replicas", [0, pytest.param(1, marks=pytest.mark.timing)])
+async def test_a_planned_failover_loses_nothing(patient_cluster: Cluster, namespace: str, replicas: int) -> None:
+    """A pass writes all the time. It keeps its claim, and each effect is applied once. [CKP-TRANSACT-ONCE]"""
+    async with _opened(patient_cluster, namespace, replicas) as durable:
+        holder, (master, replica) = await _claimed(durable), _shard(durable, patient_cluster)
+        counts = [await _count(durable, holder, "before")]
+        replica.call("CLUSTER", "FAILOVER")
+        while master.info("replication")["role"] == "master":
+            counts.append(await _count(durable, holder, f"k{len(counts)}"))
+        counts.append(await _count(durable, holder, "after"))
+        assert counts == list(range(1, len(counts) + 1))
+        assert list((await durable.checkpointer.load("w")).values()) == counts
+
+
+@pytest.mark.slow
+async def test_with_replicas_a_killed_master_loses_nothing_that_was_acknowledged(
+    patient_cluster: Cluster, namespace: str
+) -> None:
+    """The write that the replica did not get is the one that raised an error. [CKP-RECORD-DURABLE]"""
+    async with _opened(patient_cluster, namespace, replicas=1) as durable:
+        holder, (master, replica) = await _claimed(durable), _shard(durable, patient_cluster)
+        await _count(durable, holder, "acknowledged")
+        _disconnect(replica)
+        with pytest.raises(RedisError, match="0 of 1 replicas"):
+            await _count(durable, holder, "lost")
+        master.kill()
+        replica.call("CLUSTER", "FAILOVER", "TAKEOVER")
+        assert await durable.checkpointer.load("w") == {"acknowledged": 1}
+
+
+def _disconnect(replica: RedisServer) -> None:
+    """Stops replication. The wrong password keeps the replica from connecting again."""
+    replica.call("CONFIG", "SET", "masterauth", "wrong")
+    replica.call("CLIENT", "KILL", "TYPE", "master")
+
+
+@pytest.mark.slow
+async def test_every_node_forgets_its_scripts(durable: RedisDurable, own_redis_cluster: Cluster) -> None:
+    """The store sends them again to each node, and the caller sees no error."""
+    holders = [await _claimed(durable, workflow) for workflow in _names()]
+    for count in (1, 2):
+        assert {await _count(durable, holder, f"k{count}") for holder in holders} == {count}
+        for node in own_redis_cluster.nodes:
+            node.call("SCRIPT", "FLUSH")
+    assert all("errorstat_NOSCRIPT" in _owner(durable, own_redis_cluster, one).info("errorstats") for one in _names())
+
+
+@pytest.mark.slow
+async def test_calls_wait_while_their_slot_is_half_moved(durable: RedisDurable, own_redis_cluster: Cluster) -> None:
+    """After each key that moves, a write and a read begin. None takes a key that has moved for a missing one. [ANY-REPEAT]"""
+    holder, (source, _) = await _claimed(durable), _shard(durable, own_redis_cluster)
+    target = next(server for server in own_redis_cluster.masters if server is not source)
+    await _count(durable, holder, "before")
+    writes, reads = list[asyncio.Task[object]](), list[asyncio.Task[dict[str, object]]]()
+    async with asyncio.TaskGroup() as group:
+        for _ in _moving(own_redis_cluster, source, target, _slot(durable, "w")):
+            source.call("CONFIG", "RESETSTAT")
+            writes.append(group.create_task(_count(durable, holder, f"k{len(writes)}")))
+            reads.append(group.create_task(durable.checkpointer.load("w")))
+            await _until(lambda: source.info("errorstats").keys() & {"errorstat_TRYAGAIN", "errorstat_ASK"})
+    assert {write.result() for write in writes} == set(range(2, len(writes) + 2))
+    assert all(read.result()["before"] == 1 for read in reads)
+
+
+@pytest.mark.slow
+async def test_an_effect_cannot_use_an_undeclared_key_of_another_slot(durable: RedisDurable, own_redis_cluster: Cluster) -> None:
+    """It fails like any other effect, whether that slot is on the same node or on another. [CKP-TRANSACT-TORN]"""
+    holder, store = await _claimed(durable), durable.checkpointer
+    foreign = {own_redis_cluster.owner(key): key for key in _names() if key_slot(key.encode()) != _slot(durable, "w")}
+    assert len(foreign) == 3
+    write, refusal = "redis.call('INCR', ARGV[1])", "same slot|non local key"
+    for node, key in foreign.items():
+        with pytest.raises(ResponseError, match=refusal):
+            await store.transact(holder, key, LuaEffect(write, [], [key]))
+        assert key not in await store.load("w")
+        with pytest.raises(EffectTorn, match=refusal):
+            await store.transact(holder, key, LuaEffect(f"redis.call('INCR', KEYS[1]) {write}", [_counter(durable, "w")], [key]))
+        assert node.call("GET", key) is None
