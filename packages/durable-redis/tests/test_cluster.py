@@ -322,6 +322,21 @@ async def test_calls_wait_while_their_slot_is_half_moved(durable: RedisDurable, 
 
 
 @pytest.mark.slow
+async def test_with_replicas_a_slot_that_moved_does_not_stop_the_others(patient_cluster: Cluster, namespace: str) -> None:
+    """Two partitions share the connection to a node, and the one that used it first moves away."""
+    async with _opened(patient_cluster, namespace, replicas=1) as durable:
+        workflows = {_slot(durable, workflow): workflow for workflow in _names()}.values()
+        owners = {workflow: patient_cluster.owner(_counter(durable, workflow)) for workflow in workflows}
+        source = max(patient_cluster.masters, key=list(owners.values()).count)
+        target = next(server for server in patient_cluster.masters if server is not source)
+        moves, stays, *_ = (workflow for workflow in workflows if owners[workflow] is source)
+        await durable.arrive(moves, "input", 1)
+        _move(patient_cluster, source, target, _slot(durable, moves))
+        for workflow in (stays, moves):
+            assert (await durable.arrive(workflow, "answer", 1)).first
+
+
+@pytest.mark.slow
 async def test_an_effect_cannot_use_an_undeclared_key_of_another_slot(durable: RedisDurable, own_redis_cluster: Cluster) -> None:
     """It fails like any other effect, whether that slot is on the same node or on another. [CKP-TRANSACT-TORN]"""
     holder, store = await _claimed(durable), durable.checkpointer

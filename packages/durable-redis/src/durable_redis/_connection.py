@@ -143,18 +143,20 @@ class ConfirmedConnection(SharedConnection):
     """Lets its callers wait until replicas, or disks, have what they wrote.
 
     One WAIT covers all that was sent together. What comes meanwhile is sent when that is over, so that nobody waits for more
-    than two of them. `confirmation` is a small write and the WAIT: a server waits for what was written on the same connection,
-    and a call that is repeated may write nothing.
+    than two of them. `confirmation` makes a small write in the slot of a key, and the WAIT: a server waits for what was written
+    on the same connection, and a call that is repeated may write nothing.
     """
 
-    def __init__(self, made: AbstractConnection, extra_time: float, confirmation: bytes) -> None:
+    def __init__(self, made: AbstractConnection, extra_time: float, confirmation: Callable[[bytes], bytes]) -> None:
         super().__init__(made, extra_time)
         self._confirmation = confirmation
+        self._last_key = b""
         self._is_waiting = False
         self._next = self._two_answers()
 
-    def confirmed(self) -> tuple[asyncio.Future[Reply], asyncio.Future[Reply]]:
+    def confirmed(self, key: bytes) -> tuple[asyncio.Future[Reply], asyncio.Future[Reply]]:
         """Returns futures for the small write and the WAIT that follow the next commands. They are shared: shield them."""
+        self._last_key = key  # the slot of an earlier key may have moved to another node
         return self._next
 
     def _two_answers(self) -> tuple[asyncio.Future[Reply], asyncio.Future[Reply]]:
@@ -163,7 +165,7 @@ class ConfirmedConnection(SharedConnection):
     def _flush(self) -> None:
         if self._transport is None or self._is_waiting or not self._unsent:
             return
-        self._unsent.append(self._confirmation)
+        self._unsent.append(self._confirmation(self._last_key))
         self._unanswered += self._next
         self._next[1].add_done_callback(self._go_on)
         self._is_waiting, self._next = True, self._two_answers()

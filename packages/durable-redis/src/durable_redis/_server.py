@@ -112,7 +112,7 @@ class Server:
         connection = None
         try:
             node = await self._node(stream) if self._is_cluster else None
-            connection = self._connection(f"listener {number}", node, stream)
+            connection = self._connection(f"listener {number}", node)
             milliseconds = max(int(min(seconds, LISTENING) * 1000), 1)
             await connection.send(packed("XREAD", "COUNT", 1, "BLOCK", milliseconds, "STREAMS", stream, after))
             connection = None
@@ -139,12 +139,12 @@ class Server:
             connection = None
             try:
                 node = await self._node(key) if self._is_cluster else None
-                connection = self._connection(purpose, node, key)
+                connection = self._connection(purpose, node)
                 if name and name not in connection.known_scripts:
                     connection.known_scripts.add(name)
                     data = packed(b"EVAL", script(name, old=self._is_old).text, *command)
                 if isinstance(connection, ConfirmedConnection):
-                    return await self._confirmed(connection, data)
+                    return await self._confirmed(connection, key, data)
                 return await connection.send(data)
             except (RedisError, RedisClusterException, OSError) as error:
                 if connection is not None and self._needs_text(connection, name, error):
@@ -169,8 +169,8 @@ class Server:
         connection.known_scripts.discard(name)
         return True
 
-    async def _confirmed(self, connection: ConfirmedConnection, data: bytes) -> Reply:
-        small_write, waited = connection.confirmed()
+    async def _confirmed(self, connection: ConfirmedConnection, key: bytes, data: bytes) -> Reply:
+        small_write, waited = connection.confirmed(key)
         reply = await connection.send(data)
         await asyncio.shield(small_write)
         self._check_confirmed(await asyncio.shield(waited))
@@ -183,14 +183,14 @@ class Server:
             missing = f"{others} of {self._replicas} replicas have" if here else "the server's disk does not have"
             raise NotConfirmed(f"{missing} the write in time; the primary has it: ask again")
 
-    def _connection(self, purpose: str, node: ClusterNode | None, key: bytes) -> SharedConnection:
+    def _connection(self, purpose: str, node: ClusterNode | None) -> SharedConnection:
         place = "" if node is None else node.name, purpose
         connection = self._connections.get(place)
         if connection is None or connection.has_ended:
             if self._is_closed:
                 raise Misconfigured("the store was closed: make another")
             if purpose == "lasting":
-                connection = ConfirmedConnection(self._made(node), self._wait, self._confirmation(key))
+                connection = ConfirmedConnection(self._made(node), self._wait, self._confirmation)
             else:
                 connection = SharedConnection(self._made(node), LISTENING if purpose.startswith("listener") else 0.0)
             self._connections[place] = connection
