@@ -4,6 +4,7 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import suppress
 from datetime import timedelta
 
 import pytest
@@ -11,6 +12,7 @@ from redis.asyncio.cluster import RedisCluster
 from redis.cluster import LoadBalancingStrategy
 from redis.crc import key_slot
 from redis.exceptions import RedisClusterException, RedisError, ResponseError
+from redis.exceptions import TimeoutError as RedisTimeoutError
 
 from durable_conformance.servers import Cluster, RedisServer, redis_cluster
 from durable_conformance.servers.fixtures import or_say_so
@@ -291,6 +293,22 @@ def _disconnect(replica: RedisServer) -> None:
     """Stops replication. The wrong password keeps the replica from connecting again."""
     replica.call("CONFIG", "SET", "masterauth", "wrong")
     replica.call("CLIENT", "KILL", "TYPE", "master")
+
+
+@pytest.mark.slow
+@pytest.mark.timing
+async def test_a_write_that_waits_for_a_replica_follows_a_failover(patient_cluster: Cluster, namespace: str) -> None:
+    """The old master ends the wait with an error, and the store asks the new one. [ANY-REPEAT]"""
+    async with _opened(patient_cluster, namespace, replicas=1) as durable:
+        holder, (master, replica) = await _claimed(durable), _shard(durable, patient_cluster)
+        await _count(durable, holder, "before")
+        _disconnect(replica)
+        writing = asyncio.create_task(_count(durable, holder, "during"))
+        await _until(lambda: master.info("clients")["blocked_clients"] == "1")
+        replica.call("CLUSTER", "FAILOVER", "TAKEOVER")
+        with suppress(RedisTimeoutError):  # the old master may need more than a second to become its replica
+            await writing
+        assert await durable.checkpointer.load("w") == {"before": 1, "during": 2}
 
 
 @pytest.mark.slow

@@ -282,6 +282,8 @@ def _may_pass(error: Exception) -> bool:
     """Whether an error may be temporary: it is about the connection, a slot or the server's state, and not about the call."""
     if isinstance(error, (AuthenticationError, NotConfirmed)):
         return False
+    if str(error).startswith("UNBLOCKED"):  # the primary became a replica during a WAIT
+        return True
     return isinstance(error, (*_LOST, *_ELSEWHERE)) or "non local key" in str(error)
 
 
