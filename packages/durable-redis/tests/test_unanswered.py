@@ -5,6 +5,7 @@
 import asyncio
 import logging
 from collections.abc import AsyncIterator
+from contextlib import suppress
 from datetime import timedelta
 from urllib.parse import urlsplit
 
@@ -90,6 +91,19 @@ async def test_a_write_that_waits_for_replicas_ends_when_the_store_is_closed(sha
     for call in calls:
         with pytest.raises(RedisConnectionError, match="closed"):
             async with asyncio.timeout(2):
+                await call
+
+
+async def test_a_store_can_be_closed_while_it_connects(shared_redis: Address, namespace: str) -> None:
+    """Closing ends after each turn of the event loop, also where redis-py loses a cancellation."""
+    for turns in range(1, 40):
+        durable = open(shared_redis.url + "?socket_timeout=5", namespace=namespace)
+        call = asyncio.create_task(durable.checkpointer.load("w"))
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        async with asyncio.timeout(4):
+            await durable.aclose()
+            with suppress(RedisConnectionError):
                 await call
 
 

@@ -135,6 +135,7 @@ class SharedConnection(asyncio.Protocol):
 
     async def aclose(self) -> None:
         """Closes the connection."""
+        self.connection_lost(None)  # on Python 3.11 redis-py may lose a cancellation while it connects
         self._task.cancel()
         await asyncio.wait((self._task,))
 
