@@ -29,3 +29,9 @@ def test_the_questions_of_a_night_shift_are_asked_among_copies() -> None:
     found = subprocess.run(command, check=True, capture_output=True, text=True).stdout
     assert found.count("in the command") == 10
     assert "13 workflows run again" in found
+
+
+@pytest.mark.slow
+def test_the_benchmark_of_postgres_prints_its_ratios() -> None:
+    """One block gives every figure."""
+    assert subprocess.check_output([sys.executable, "-m", "conformance.benchmarks.postgres", "1"], text=True).count("ratio") == 3

@@ -71,7 +71,7 @@ def strike_at(point: int, fault: Callable[[], None]) -> Callable[[], None]:
 
     def run(self: asyncio.Handle) -> None:
         nonlocal left
-        left -= getattr(getattr(self, "_callback", None), "__name__", "") != "_turn"  # which only counts turns of the loop
+        left -= 1
         if left < 0:
             call_off()
             fault()
