@@ -72,6 +72,10 @@ class RedisCoding:
         encoded, decoded = self._coding.encode(workflow, key, value)
         return Encoded(_BYTES + encoded if isinstance(encoded, bytes) else _TEXT + encoded.encode(), decoded)
 
+    def none(self, workflow: str, key: str) -> bytes:
+        """Returns what is stored for an effect that returns nothing."""
+        return _TEXT + b"null" if self.is_json else self.encode(workflow, key, None).marked
+
     def decode(self, workflow: str, key: str, marked: bytes) -> object:
         """Returns the value, or `Torn`. Raises: `NotParsed`."""
         if marked[:1] == _TORN:

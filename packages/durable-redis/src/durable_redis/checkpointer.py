@@ -135,7 +135,7 @@ class RedisCheckpointer:
             (*self._layout.names(workflow)[:OF_WORKFLOW], *keys),
             workflow,
             key,
-            self._coding.encode(workflow, key, None).marked,
+            self._coding.none(workflow, key),
             _message(key),
             str(holder.token),
             "1" if self._coding.is_json else "",

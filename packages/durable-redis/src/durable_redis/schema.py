@@ -117,9 +117,10 @@ class Layout:
     def check_effect_keys(self, workflow: str, keys: Sequence[bytes]) -> None:
         """Refuses an effect's key in another slot than the workflow's, also on a single node, and one that is the store's own."""
         tag = self._tags[self.partition_of(workflow)]
-        slot = key_slot(tag.encode())
         for key in keys:
-            shown = repr(key.decode(errors="replace"))
+            if key.startswith(f"{tag}/".encode()):
+                continue  # as `hash_key` makes them
+            slot, shown = key_slot(tag.encode()), repr(key.decode(errors="replace"))
             if key_slot(key) != slot:
                 raise ValueError(
                     f"the effect's key {shown} is in slot {key_slot(key)}, and workflow {workflow!r} is in slot {slot}: one "

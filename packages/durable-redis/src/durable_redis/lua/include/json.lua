@@ -23,7 +23,8 @@ local function is_utf8(text)
 end
 
 local function is_json(text)
-  if string.find(text, '^"[^"\\%c\128-\255]*"$') then -- a long plain string, which the rest would look at for seconds
+  -- What most effects give. The rest would look at a long plain string for seconds.
+  if is_number(text) or string.find(text, '^"[^"\\%c\128-\255]*"$') then
     return true
   end
   if not is_utf8(text) or not pcall(cjson.decode, text) then
