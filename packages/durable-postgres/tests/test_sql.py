@@ -46,7 +46,8 @@ def test_every_statement_names_its_workflow_or_is_listed() -> None:
             continue
         called = re.findall(r"\{schema\}(workflow_\w+_v\d+)\(", text)
         if called:
-            assert SCANNING.keys().isdisjoint(called), name
+            assert len(called) == 1
+            assert called[0] not in SCANNING, name
         elif TABLES.search(text):
             assert re.search(r"workflow = (%s|%\(workflow\)s|w\.workflow)", text), name
 
@@ -65,7 +66,11 @@ def test_every_statement_of_a_function_names_its_workflow() -> None:
     found = functions()
     assert found.keys() == set(made("function"))
     for name, body in found.items():
-        scans = [part for part in parts(body) if not re.search(r"workflow = |\(workflow, |name = name_|name_, w", part)]
+        scans = [
+            part
+            for part in parts(body)
+            if not re.search(r"workflow = |\(workflow, |g\.id = |workflow_guard|name = name_|name_, w", part)
+        ]
         assert len(scans) == SCANNING.get(name, 0), (name, scans)
 
 
@@ -74,7 +79,6 @@ def test_every_function_that_writes_asks_for_the_isolation() -> None:
     relying = {
         "workflow_check_v1",
         "workflow_refuse_v1",
-        "workflow_load_v1",
         "workflow_look_v1",
         "workflow_seen_v1",
         "workflow_waiting_v1",
@@ -89,7 +93,7 @@ def test_every_function_that_writes_asks_for_the_isolation() -> None:
 
 def test_every_table_and_column_is_explained(operator: psycopg.Connection[TupleRow], durable: PostgresDurable) -> None:
     """Who looks at the schema with `\\d+` finds out what it is for; plain columns are left out."""
-    plain = {"workflow", "queue", "lease", "version", "trace", "failed"}
+    plain = {"workflow", "queue", "lease", "version", "id", "never", "trace", "failed"}
     unsaid = operator.execute(
         """
         SELECT c.relname, a.attname FROM pg_class c JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum >= 0

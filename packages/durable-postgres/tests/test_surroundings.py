@@ -34,12 +34,13 @@ def stocked(operator: Operator) -> int:
 
 
 async def test_transact_fenced_where_no_trigger_fires(durable: PostgresDurable, operator: Operator) -> None:
-    """[CKP-TRANSACT-FENCED] An effect whose pass was superseded is undone."""
+    """[CKP-TRANSACT-FENCED] As after `pg_restore --disable-triggers`: an effect whose pass was superseded is undone."""
     operator.execute("CREATE TABLE stock (free int)")
+    operator.execute("ALTER TABLE workflow_guard DISABLE TRIGGER ALL")
     old = await claimed(durable, timedelta(milliseconds=1))
 
     async def effect(cursor: Cursor) -> None:
-        await cursor.execute("SET LOCAL session_replication_role = replica; INSERT INTO stock VALUES (1)")
+        await cursor.execute("INSERT INTO stock VALUES (1)")
         await claimed(durable)  # the claim of the first pass has lapsed
 
     with pytest.raises(Fenced):

@@ -7,6 +7,7 @@ import queue
 import sqlite3
 import threading
 from collections.abc import Callable
+from functools import partial
 
 from durable_sqlite._database import Database
 
@@ -33,6 +34,12 @@ class FileThread:
         """Tells the thread to end after the calls that are queued."""
         self._calls.put(None)
 
+    async def caught_up(self) -> None:
+        """Waits until the thread has made all calls that are queued."""
+        done = asyncio.Event()
+        self.call(partial(Handover(asyncio.get_running_loop(), is_awaited=False).give, done.set))
+        await done.wait()
+
     async def end(self) -> None:
         """Lets it close the file, and waits for that."""
         thread, self._thread = self._thread, None
@@ -53,14 +60,16 @@ class Handover:
     """
 
     def __init__(self, loop: asyncio.AbstractEventLoop, *, is_awaited: bool) -> None:
-        self._loop = loop
-        self._box: queue.SimpleQueue[Callable[[], None]] | None = queue.SimpleQueue() if is_awaited else None
+        self._loop, self._is_awaited = loop, is_awaited
+        self._coming = threading.Lock()  # not a queue: after a signal `SimpleQueue.get` may ignore its timeout
+        self._coming.acquire()
         self._first = threading.Lock()  # the thread takes it when it is in time, and the loop when it stops waiting
 
     def give(self, answer: Callable[[], None]) -> None:
         """Lets the event loop call `answer`. The thread calls this."""
-        if self._box is not None and self._first.acquire(False):
-            return self._box.put(answer)
+        self._answer = answer
+        if self._is_awaited and self._first.acquire(False):
+            return self._coming.release()
         try:
             self._loop.call_soon_threadsafe(answer)
         except RuntimeError:
@@ -68,15 +77,12 @@ class Handover:
 
     def wait(self, seconds: float) -> None:
         """Blocks the event loop for so many seconds at most, and calls the answer if it comes by then."""
-        if self._box is None:
-            return
-        try:
-            answer = self._box.get(True, seconds)
-        except queue.Empty:
-            if self._first.acquire(False):
-                return
-            answer = self._box.get()
-        answer()
+        if self._is_awaited:
+            try:
+                self._coming.acquire(True, seconds)
+            finally:  # also when the handler of a signal raises
+                if not self._first.acquire(False):
+                    self._answer()
 
 
 def _run(calls: queue.SimpleQueue[Callable[[], object] | None], database: Database) -> None:

@@ -117,7 +117,7 @@ class Writer:
         self._lone = 0  # how many transactions in a row had one call
         self._bell = Bell(database.path)
         self._timer: asyncio.TimerHandle | None = None
-        self._idle: asyncio.Event | None = None
+        self._sent = 0  # how often work was handed to the thread
 
     def __repr__(self) -> str:
         return f"<Writer {self._database.path!r}: {len(self._jobs)} calls, {len(self._waits)} wait>"
@@ -146,10 +146,15 @@ class Writer:
         """Finishes pending calls. Calls that wait end as if their wait were over."""
         for wait in self._waits:
             wait.deadline = 0.0
-        self._idle = asyncio.Event()
-        self.look()
-        if self._working or self._gathering:
-            await self._idle.wait()
+        while True:
+            self._gathering = False
+            self.look()
+            if not self._working:
+                return
+            # It asks the thread, and does not wait for `_answer`: that call may be lost when the handler of a signal raises.
+            sent = self._sent
+            await self._thread.caught_up()
+            self._working = self._working and self._sent != sent
 
     def moved(self, loop: asyncio.AbstractEventLoop) -> None:
         """Moves to a new event loop, and forgets the callers of the old, closed one."""
@@ -164,6 +169,7 @@ class Writer:
             count = next((number for number, job in enumerate(self._jobs[:_GROUP]) if job.context is not None), _GROUP) or 1
         jobs, self._jobs = self._jobs[:count], self._jobs[count:]
         look, self._look, self._working = self._look, False, True
+        self._sent += 1
         # A call that is awaited here returns without a turn of the event loop. Other tasks need turns, so not every call is.
         is_awaited = self._is_quick and self._lone >= _CHAIN and len(jobs) == 1 and self._lone % _IN_A_ROW > 0
         handover = Handover(self._loop, is_awaited=is_awaited)
@@ -192,10 +198,8 @@ class Writer:
         self._gathering = turns > 0
         if self._gathering:
             self._loop.call_soon(self._send_after, turns - 1)
-            return
-        self._send()
-        if self._idle is not None and not self._working:
-            self._idle.set()
+        else:
+            self._send()
 
     def _over(self) -> list[Wait[object]]:
         """Removes and returns the waits that are over. A wait continues past its deadline while something is due for it."""

@@ -130,6 +130,13 @@ COMMENT ON COLUMN @schema@.workflow_queue.receipt IS 'Set while it is taken: the
 COMMENT ON COLUMN @schema@.workflow_queue.seen IS 'The last sign of life of the taker. It counts for lease.';
 COMMENT ON COLUMN @schema@.workflow_queue.reason IS 'Set when it has failed: why. It does not run until somebody revives it.';
 
+-- While an effect runs its transaction has a row here that refers to nothing, so that every commit fails. [CKP-TRANSACT-OWN]
+CREATE TABLE @schema@.workflow_guard (
+    id bigint PRIMARY KEY CHECK (id > 0),
+    never integer NOT NULL DEFAULT -1 REFERENCES @schema@.workflow_schema DEFERRABLE INITIALLY DEFERRED
+) WITH (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_threshold = 1000);
+COMMENT ON TABLE @schema@.workflow_guard IS 'Always empty, but for transactions that are open: it keeps an effect from committing by itself.';
+
 CREATE TABLE @schema@.workflow_worker (
     worker text COLLATE "C" PRIMARY KEY,
     at timestamptz NOT NULL
