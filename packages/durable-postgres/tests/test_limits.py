@@ -16,8 +16,8 @@ from psycopg_pool import AsyncConnectionPool
 
 from durable_conformance import servers
 from durable_conformance.proxy import Proxy
-from durable_core.errors import Misconfigured
-from durable_postgres import PostgresDurable, _catalog, _connection, _writer, checkpointer
+from durable_core.errors import Misconfigured, SchemaMismatch
+from durable_postgres import PostgresDurable, _catalog, _connection, _writer, checkpointer, schema
 
 Pool = AsyncConnectionPool[AsyncConnection[TupleRow]]
 MakePool = Callable[..., AbstractAsyncContextManager[Pool]]
@@ -208,3 +208,25 @@ async def test_home_another_thread_and_a_fork(durable: PostgresDurable) -> None:
 
 def every_name() -> tuple[str, ...]:
     return ("load", "supply", "claim", "arrive", "begin", "result", "workflows", "describe")
+
+
+async def test_limits_opening_without_an_answer(url: str, make_pool: MakePool, monkeypatch: pytest.MonkeyPatch) -> None:
+    """[ANY-ENDS] The connection goes silent while the store checks its schema."""
+    monkeypatch.setattr(schema, "READING", 0.3)
+    with Proxy(url) as proxy:
+        proxy.lose_reply(b"has_table_privilege", cut=False)
+        async with asyncio.timeout(20), make_pool(at=proxy.url) as pool:
+            with pytest.raises(psycopg.OperationalError, match=r"no answer .*the check of the schema"):
+                await PostgresDurable.on(pool).__aenter__()
+
+
+@pytest.mark.slow
+async def test_limits_opening_a_locked_schema(
+    durable: PostgresDurable, operator: psycopg.Connection[TupleRow], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """[ANY-ENDS] The error names the open transaction."""
+    monkeypatch.setattr(schema, "PATIENCE", 0.3)
+    with operator.transaction():
+        operator.execute("LOCK workflow_schema")
+        with pytest.raises(SchemaMismatch, match="a transaction that is open"):
+            await asyncio.wait_for(durable.prepare(), 20)

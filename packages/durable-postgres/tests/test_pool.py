@@ -3,7 +3,7 @@
 import asyncio
 import random
 from collections.abc import Callable
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, aclosing
 from datetime import timedelta
 
 import psycopg
@@ -340,8 +340,9 @@ async def test_pool_whose_configure_the_store_was_not_given(url: str, make_pool:
     async with pool:
         with pytest.raises(Misconfigured, match=f"have {setting}, .* configure=configure"):
             await PostgresDurable.on(pool).__aenter__()
-        with pytest.raises(Misconfigured, match=setting):
-            await PostgresCheckpointer(pool, schema="public").supply("w", "k", 1)
+        async with aclosing(PostgresCheckpointer(pool, schema="public")) as alone:
+            with pytest.raises(Misconfigured, match=setting):
+                await alone.supply("w", "k", 1)
     async with make_pool(options="-c " + setting.replace(" ", "")) as pool, PostgresDurable.on(pool) as durable:
         assert (await durable.checkpointer.supply("w", "k", 1)).first
 

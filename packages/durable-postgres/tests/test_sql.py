@@ -79,6 +79,7 @@ def test_every_function_that_writes_asks_for_the_isolation() -> None:
     relying = {
         "workflow_check_v1",
         "workflow_refuse_v1",
+        "workflow_load_v1",
         "workflow_look_v1",
         "workflow_seen_v1",
         "workflow_waiting_v1",

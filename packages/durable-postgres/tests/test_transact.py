@@ -3,6 +3,7 @@
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from datetime import timedelta
 
 import psycopg
@@ -48,7 +49,8 @@ ENDINGS = [
     "ROLLBACK",
     "ROLLBACK; BEGIN",
     "ROLLBACK; UPDATE stock SET n = n + 1 WHERE sku = 'piano'; COMMIT; BEGIN",
-    "CLOSE ALL",
+    "SET CONSTRAINTS ALL IMMEDIATE",
+    "CLOSE ALL; COMMIT",
 ]
 
 
@@ -59,7 +61,7 @@ async def test_transact_own_an_ending_is_undone(
 ) -> None:
     """[CKP-TRANSACT-OWN] However an effect ends its transaction, raised or swallowed: refused by name, and nothing is durable.
 
-    (Within the transaction that it was handed: what a second one does that it commits for itself after a ROLLBACK is its own.)
+    (Not what a single string of several statements commits after its own ROLLBACK: the store never sees that.)
     """
     holder = await claimed(durable)
 
@@ -82,12 +84,14 @@ async def test_transact_own_an_ending_is_undone(
 async def test_transact_own_what_follows_a_rollback_is_undone_too(
     durable: PostgresDurable, operator: psycopg.Connection[TupleRow]
 ) -> None:
-    """[CKP-TRANSACT-OWN] After a ROLLBACK the effect's next statements are in a transaction as well, and it is not committed."""
+    """[CKP-TRANSACT-OWN] After a ROLLBACK the effect's next statements are refused, even if it catches that."""
     holder = await claimed(durable)
 
     async def effect(cursor: Cursor) -> object:
         await cursor.execute("ROLLBACK")
-        await cursor.execute(ADD)
+        with suppress(psycopg.Error):
+            await cursor.execute(ADD)
+            await cursor.connection.commit()
         return "done"
 
     with pytest.raises(Misconfigured):
@@ -271,3 +275,38 @@ async def test_transact_a_statement_that_effects_repeat_is_prepared_once(url: st
             async with pool.connection() as connection:
                 assert await (await connection.execute("SELECT 7", prepare=True)).fetchone() == (7,)
             await durable.checkpointer.transact(holder, name, undoing)
+
+
+@pytest.mark.parametrize("change", ["ALTER TABLE stock ADD note text", "DEALLOCATE ALL"])
+async def test_transact_when_a_prepared_statement_is_stale(url: str, operator: psycopg.Connection[TupleRow], change: str) -> None:
+    """[CKP-TRANSACT-ONCE] The driver does not know of the change. The caller gets no error, and the effect is applied once."""
+
+    async def effect(cursor: Cursor) -> None:
+        await cursor.execute(ADD)
+        await cursor.execute("SELECT * FROM stock", prepare=True)
+
+    pool: AsyncConnectionPool = AsyncConnectionPool(url, min_size=1, open=False)
+    async with pool, PostgresDurable.on(pool) as durable:
+        holder = await claimed(durable)
+        await durable.checkpointer.transact(holder, "before", effect)
+        async with pool.connection() as connection:
+            connection.pgconn.exec_(change.encode())
+        await durable.checkpointer.transact(holder, "after", effect)
+    assert stock(operator) == 2
+
+
+async def test_transact_own_an_effect_leaves_nothing_in_the_driver(url: str) -> None:
+    """[CKP-TRANSACT-OWN] The next borrower gets neither its handlers, nor its settings, nor its lock."""
+    heard, locks = list[object](), list[object]()
+
+    async def effect(cursor: Cursor) -> None:
+        cursor.connection.add_notice_handler(heard.append)
+        cursor.connection.prepare_threshold = 0
+        locks.append(cursor.connection.lock)
+
+    pool: AsyncConnectionPool = AsyncConnectionPool(url, min_size=1, open=False)
+    async with pool, PostgresDurable.on(pool) as durable:
+        await durable.checkpointer.transact(await claimed(durable), "k", effect)
+        async with pool.connection() as connection:
+            await connection.execute("DO $$ BEGIN RAISE NOTICE 'secret'; END $$")
+            assert (heard, connection.prepare_threshold, connection.lock in locks) == ([], 5, False)

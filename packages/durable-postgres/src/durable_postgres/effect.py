@@ -6,6 +6,7 @@ import asyncio
 import inspect
 import time
 from collections.abc import Awaitable, Callable
+from copy import copy
 from datetime import timedelta
 from typing import TypeAlias, TypeVar
 
@@ -26,23 +27,31 @@ from durable_postgres._driver import Connection, close, idle, undone
 SqlEffect: TypeAlias = Callable[[AsyncCursor[TupleRow]], Awaitable[object]]
 """An async function that is handed a cursor in an open transaction, and gives what is recorded.
 
-It must not end the transaction: a COMMIT, a PREPARE TRANSACTION or a ROLLBACK in it fails, and undoes what it did. So does
-CLOSE ALL. Where it catches an error of the database it needs a savepoint around the statement:
+It must not end the transaction: a COMMIT, a PREPARE TRANSACTION or a ROLLBACK in it fails, and undoes what it did. So does SET
+CONSTRAINTS ALL IMMEDIATE. Where it catches an error of the database it needs a savepoint around the statement:
 `async with cursor.connection.transaction(): …`. Cursor and connection can be used no more once it has returned.
 """
 
 RV = TypeVar("RV")
 FENCED, _ENDED, _RECORDED = "DU002", "DU003", "DU004"
+# Where the server finds that a prepared statement no longer fits its table, or is gone. The first has no SQLSTATE of its own.
+_STALE = ("RevalidateCachedQuery", "FetchPreparedStatement")
 _COMMIT = 30.0  # seconds that the commit may take, with the locks that it waits for: else the work of the effect is lost
+
+
+class _Ended(psycopg.ProgrammingError):
+    """The effect used its connection after it had ended the transaction."""
 
 
 class _Guest(AsyncConnection[TupleRow]):
     """A connection as an effect sees it. It ends with the effect; the one beneath goes back to the pool. [CKP-TRANSACT-OWN]"""
 
     def __init__(self, beneath: Connection) -> None:
-        # It shares all that the driver knows of the connection, so statements that an earlier effect prepared stay prepared.
-        vars(self).update(vars(beneath))
-        self.row_factory = tuple_row
+        # It shares what the driver knows of the connection, so statements that an earlier effect prepared stay prepared.
+        # But it has its own lists of handlers, and its own lock: an effect may leave that locked.
+        vars(self).update({name: copy(one) if type(one) is list else one for name, one in vars(beneath).items()})
+        self.row_factory, self.lock = tuple_row, type(beneath.lock)()
+        self._went_on = False  # after it had ended its transaction
         self._beneath = beneath
         self.over: bool = False
 
@@ -63,10 +72,15 @@ class _Guest(AsyncConnection[TupleRow]):
         """Everything that a connection or a cursor does goes through here."""
         if self.over:
             raise psycopg.OperationalError("the effect has returned, and its connection is somebody else's now")
+        if idle(self):  # the guard has gone with the transaction, so whatever came now could be committed
+            self._went_on = True
+            close(self)
+            raise _Ended("the transaction of this effect is over")
         return await super().wait(gen, interval, timeout)
 
     async def apply(self, effect: SqlEffect) -> object:
         """Applies an effect. After that nobody can use the connection, not even tasks that the effect left running."""
+        threshold = self.prepare_threshold
         try:
             made = effect(self.cursor())
             if not inspect.isawaitable(made):
@@ -74,7 +88,9 @@ class _Guest(AsyncConnection[TupleRow]):
                 raise Misconfigured(f"transact on Postgres takes `async def effect(cursor)`, and {effect!r} gave {given}")
             return await made
         finally:
-            self.over = True
+            self.over, self.prepare_threshold = True, threshold
+            if self._went_on:  # also when the effect caught the error
+                raise _Ended("the transaction of this effect is over")
             try:
                 if self.lock.locked():
                     async with asyncio.timeout(ANSWER), self.lock:
@@ -88,9 +104,15 @@ async def transact(connections: Connections, coding: Coding[str], holder: Pass, 
     if not callable(effect):
         raise Misconfigured(f"transact on Postgres takes an async function of a cursor, and not {type(effect).__name__}")
     workflow, token = holder.workflow, holder.token
-    await connections.located()  # the first time this needs a connection, and the pool may have only one
+    await connections.compare()  # the first time this needs a connection, and the pool may have only one
     connection = await connections.take()
     try:
+        try:
+            return await _in_one_commit(connections, connection, coding, holder, key, effect)
+        except psycopg.Error as error:
+            if error.diag.source_function not in _STALE:
+                raise
+        # That is no failure of the workflow. The rollback has undone the effect, and made the driver prepare everything anew.
         return await _in_one_commit(connections, connection, coding, holder, key, effect)
     except psycopg.Error as error:
         if (misuse := _misuse(error)) is not None:
@@ -109,17 +131,16 @@ async def _in_one_commit(
     connections: Connections, connection: Connection, coding: Coding[str], holder: Pass, key: str, effect: SqlEffect
 ) -> object:
     """Sends one message before the effect, and one after it. See `workflow_transact_v1` for what the first one gives."""
-    workflow, token, guest = holder.workflow, holder.token, _Guest(connection)
+    workflow, token = holder.workflow, holder.token
     try:
-        await guest.set_autocommit(False)  # what an effect writes after a ROLLBACK must not be committed either
         said = await connections.ask(connection, sql.TRANSACT, (workflow, token, key), ANSWER)
         if said == "!":
             raise Fenced(workflow, token, key)
         if said.startswith(":"):
-            await connections.ask(connection, sql.TRANSACTED_BEFORE, (), ANSWER)  # it was a sign of life
+            await connections.ask(connection, sql.COMMIT, (), ANSWER)  # it was a sign of life
             return coding.decode(workflow, key, said[1:])
         role, began = said[1:], time.monotonic()
-        value = await guest.apply(effect)
+        value = await _Guest(connection).apply(effect)
         took = timedelta(0, time.monotonic() - began)
         encoded, value = coding.encode(workflow, key, value)
         await connections.ask(connection, sql.TRANSACTED, (role, workflow, token, key, encoded, span(took)), _COMMIT)
@@ -134,8 +155,7 @@ def _misuse(error: psycopg.Error) -> str | None:
     """Says what the effect did wrong with its transaction, if the error comes from that."""
     if isinstance(error, psycopg.errors.InFailedSqlTransaction):
         return "went on after an error of the database, which undid it all: do not catch that error"
-    is_dropped = isinstance(error, psycopg.errors.InvalidCursorName) and "durable_guard" in str(error)
-    is_prepare = isinstance(error, psycopg.errors.FeatureNotSupported) and error.diag.source_function == "PreCommit_Portals"
-    if error.sqlstate == _ENDED or is_dropped or is_prepare:
-        return "tried to end its transaction or to close all cursors, which only the store may do; it is undone"
+    is_guard = error.sqlstate == "23503" and error.diag.table_name == "workflow_guard"
+    if is_guard or error.sqlstate == _ENDED or isinstance(error, _Ended):
+        return "tried to end its transaction, which is the store's; it is undone"
     return None

@@ -131,6 +131,7 @@ COMMENT ON COLUMN @schema@.workflow_queue.seen IS 'The last sign of life of the 
 COMMENT ON COLUMN @schema@.workflow_queue.reason IS 'Set when it has failed: why. It does not run until somebody revives it.';
 
 -- While an effect runs its transaction has a row here that refers to nothing, so that every commit fails. [CKP-TRANSACT-OWN]
+-- Why not a cursor WITH HOLD that raises, which costs less: an effect could close that, and then commit.
 CREATE TABLE @schema@.workflow_guard (
     id bigint PRIMARY KEY CHECK (id > 0),
     never integer NOT NULL DEFAULT -1 REFERENCES @schema@.workflow_schema DEFERRABLE INITIALLY DEFERRED
