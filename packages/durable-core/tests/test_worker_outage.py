@@ -100,12 +100,15 @@ async def napping(run: Run) -> None:
 async def test_work_survives_an_outage_and_says_so_once(caplog: pytest.LogCaptureFixture) -> None:
     """RUN-WORK: once when the store goes and once when it is back, not once a second; the delay is bounded."""
     durable = Faulty()
-    durable.faults["begin"] = [ConnectionError("refused") for _ in range(3)]
     events: list[Event] = []
     caplog.set_level(logging.WARNING, "durable_core")
     worker = Worker(durable, observer=events.append)
     running = asyncio.create_task(worker.run({"job": quick}))
-    await until(lambda: not durable.faults["begin"])
+    await start(durable, "job/0")
+    await result(durable, "job/0", wait=MINUTE)
+    durable.faults["begin"] = [ConnectionError("refused") for _ in range(3)]
+    await start(durable, "job/wakes the worker")
+    await until(lambda: StoreBack() in events)  # also without work
     await start(durable, "job/1")
     assert await result(durable, "job/1", int, wait=MINUTE) == Finished(1)
     worker.drain()
@@ -115,8 +118,8 @@ async def test_work_survives_an_outage_and_says_so_once(caplog: pytest.LogCaptur
         StoreBack(),
     ]
     away, back = (record.getMessage() for record in caplog.records)
-    assert away == "the store does not answer (begin): ConnectionError: refused; it is asked again until it does"
-    assert back.startswith("the store answers again, after ")
+    assert away == "the store does not answer (begin): ConnectionError: refused; the worker keeps trying"
+    assert back.startswith("the store answers again, ")
 
 
 def test_work_asks_a_store_that_is_away_ever_less_often_and_at_least_every_other_second() -> None:
