@@ -77,7 +77,7 @@ class Report:
     def __str__(self) -> str:
         struck = ", ".join(f"{name} {self.struck[name]}" for name in self.plan.only)
         head = f"{self.plan.store}, seed {self.plan.seed}, {self.seconds:.0f} s, {self.transfers} transfers"
-        passes = f"{self.said['PassBegan']} passes, of which {self.said['ClaimLost']} lost their workflow"
+        passes = f"{self.said['PassBegan']} passes, of which {self.said['ClaimLost']} were taken over"
         end = ": RED" if self.faults else ": NOT PROVED" if self.unproved else ""
         return f"{head} in {passes}; {struck or 'no faults'}; {self.verdict}{end}"
 

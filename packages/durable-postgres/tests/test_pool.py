@@ -340,6 +340,8 @@ async def test_pool_whose_configure_the_store_was_not_given(url: str, make_pool:
     async with pool:
         with pytest.raises(Misconfigured, match=f"have {setting}, .* configure=configure"):
             await PostgresDurable.on(pool).__aenter__()
+        with pytest.raises(Misconfigured, match=setting):
+            await PostgresDurable.on(pool, configure=lambda connection: connection.execute("SELECT")).__aenter__()
         async with aclosing(PostgresCheckpointer(pool, schema="public")) as alone:
             with pytest.raises(Misconfigured, match=setting):
                 await alone.supply("w", "k", 1)

@@ -106,9 +106,11 @@ async def test_printed_schema_is_what_prepare_makes(pool: Pool, operator: psycop
     assert text.strip() == printed("app").strip()
     operator.execute(text.encode())
     operator.execute("CREATE ROLE worker LOGIN")
-    operator.execute("GRANT USAGE ON SCHEMA app TO worker")
     try:
         async with open_as(url, "worker", "app") as durable:
+            with pytest.raises(SchemaMismatch, match="grant USAGE"):
+                await durable.prepare()
+            operator.execute("GRANT USAGE ON SCHEMA app TO worker")
             with pytest.raises(SchemaMismatch, match="grant SELECT on its tables"):
                 await durable.prepare()
             operator.execute("GRANT SELECT ON ALL TABLES IN SCHEMA app TO worker")

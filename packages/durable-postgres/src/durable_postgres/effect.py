@@ -49,7 +49,8 @@ class _Guest(AsyncConnection[TupleRow]):
     def __init__(self, beneath: Connection) -> None:
         # It shares what the driver knows of the connection, so statements that an earlier effect prepared stay prepared.
         # But it has its own lists of handlers, and its own lock: an effect may leave that locked.
-        vars(self).update({name: copy(one) if type(one) is list else one for name, one in vars(beneath).items()})
+        shared: dict[str, object] = vars(beneath)
+        vars(self).update(shared, **{name: copy(shared[name]) for name, one in shared.items() if type(one) is list})
         self.row_factory, self.lock = tuple_row, type(beneath.lock)()
         self._went_on = False  # after it had ended its transaction
         self._beneath = beneath
@@ -82,15 +83,16 @@ class _Guest(AsyncConnection[TupleRow]):
         """Applies an effect. After that nobody can use the connection, not even tasks that the effect left running."""
         threshold = self.prepare_threshold
         try:
-            made = effect(self.cursor())
+            made: object = effect(self.cursor())
             if not inspect.isawaitable(made):
                 given = type(made).__name__
                 raise Misconfigured(f"transact on Postgres takes `async def effect(cursor)`, and {effect!r} gave {given}")
-            return await made
+            value: object = await made
+            if self._went_on:  # and it caught the error
+                raise _Ended("the transaction of this effect is over")
+            return value
         finally:
             self.over, self.prepare_threshold = True, threshold
-            if self._went_on:  # also when the effect caught the error
-                raise _Ended("the transaction of this effect is over")
             try:
                 if self.lock.locked():
                     async with asyncio.timeout(ANSWER), self.lock:
@@ -154,8 +156,8 @@ async def _in_one_commit(
 def _misuse(error: psycopg.Error) -> str | None:
     """Says what the effect did wrong with its transaction, if the error comes from that."""
     if isinstance(error, psycopg.errors.InFailedSqlTransaction):
-        return "went on after an error of the database, which undid it all: do not catch that error"
+        return "went on after an error of the database, and is undone: catch errors around `cursor.connection.transaction()`"
     is_guard = error.sqlstate == "23503" and error.diag.table_name == "workflow_guard"
     if is_guard or error.sqlstate == _ENDED or isinstance(error, _Ended):
-        return "tried to end its transaction, which is the store's; it is undone"
+        return "tried to end its transaction, and is undone: remove the commit or rollback, because the store commits"
     return None

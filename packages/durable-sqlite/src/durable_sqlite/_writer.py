@@ -154,7 +154,8 @@ class Writer:
             # It asks the thread, and does not wait for `_answer`: that call may be lost when the handler of a signal raises.
             sent = self._sent
             await self._thread.caught_up()
-            self._working = self._working and self._sent != sent
+            if self._sent == sent:
+                self._working = False
 
     def moved(self, loop: asyncio.AbstractEventLoop) -> None:
         """Moves to a new event loop, and forgets the callers of the old, closed one."""

@@ -160,7 +160,7 @@ SELECT p.name, p.workflow, p.token, p.step, coalesce(p.until, (
     SELECT least(c.seen + c.alive, c.until) FROM @schema@.workflow_claim c WHERE c.workflow = p.workflow AND c.token = p.token AND c.held
 ), '-infinity') AS ends
 FROM @schema@.workflow_place p;
-COMMENT ON VIEW @schema@.workflow_places IS 'Who has a place under which name, and when it ends if nothing more is heard. Some may have ended already.';
+COMMENT ON VIEW @schema@.workflow_places IS 'Which step of which pass (token) has a place under which name, and when it ends if nothing more is heard. Some may have ended already.';
 
 -- One row for each workflow. Each state is a part of its own, so that `WHERE state = 'failed'` reads nothing but those, and columns that are
 -- not asked for cost nothing. A workflow that is in two queues shows the worse of the two. [CAT-LIST]
@@ -216,6 +216,18 @@ FROM (
         AND NOT EXISTS (SELECT FROM held h WHERE h.workflow = x.workflow)
 ) AS w;
 COMMENT ON VIEW @schema@.workflow_overview IS 'For operators: every workflow, its state, who holds it, what it waits for and why it failed last.';
+COMMENT ON COLUMN @schema@.workflow_overview.state IS 'running, due, retrying, sleeping, waiting, failed or finished.';
+COMMENT ON COLUMN @schema@.workflow_overview.due IS 'When it may run next.';
+COMMENT ON COLUMN @schema@.workflow_overview.attempt IS 'Which attempt the current or next pass is.';
+COMMENT ON COLUMN @schema@.workflow_overview.records IS 'How many records it has.';
+COMMENT ON COLUMN @schema@.workflow_overview.first IS 'When its first record was written.';
+COMMENT ON COLUMN @schema@.workflow_overview.last IS 'When its last record was written.';
+COMMENT ON COLUMN @schema@.workflow_overview.held_until IS 'When its worker loses it, unless that gives a sign of life.';
+COMMENT ON COLUMN @schema@.workflow_overview.worker IS 'The worker that holds it now.';
+COMMENT ON COLUMN @schema@.workflow_overview.waiting IS 'What it waits for: a list of kind, key, time and type.';
+COMMENT ON COLUMN @schema@.workflow_overview.reason IS 'Why its last pass failed, if it did.';
+COMMENT ON COLUMN @schema@.workflow_overview.failed_at IS 'When that pass failed.';
+COMMENT ON COLUMN @schema@.workflow_overview.moved IS 'When its last pass began or, if that has ended, when it ended.';
 
 -- How many workflows are in each state that has some, as the overview shows them. Here each wakeup is looked at once. [CAT-COUNTS]
 CREATE VIEW @schema@.workflow_counts AS
