@@ -310,3 +310,15 @@ async def test_a_chain_of_quick_commits_leaves_the_event_loop_to_others(path: Pa
 
 def waits_for(event: threading.Event, _cursor: object) -> bool:
     return event.wait(30)
+
+
+async def test_two_callers_close_the_store_while_writes_wait(tmp_path: Path) -> None:
+    """[ANY-ENDS] Each of them returns only when all writes are done, which takes several commits."""
+    durable = SqliteDurable.at(tmp_path / "a.db", synchronous="NORMAL")
+    writes = [asyncio.create_task(durable.checkpointer.supply("w", f"k{number}", 1)) for number in range(1_000)]
+
+    async def written_when_closed() -> int:
+        await durable.aclose()
+        return sum(write.done() and write.result().first for write in writes)
+
+    assert list(await asyncio.gather(written_when_closed(), written_when_closed())) == [1_000, 1_000]
