@@ -100,15 +100,12 @@ async def napping(run: Run) -> None:
 async def test_work_survives_an_outage_and_says_so_once(caplog: pytest.LogCaptureFixture) -> None:
     """RUN-WORK: once when the store goes and once when it is back, not once a second; the delay is bounded."""
     durable = Faulty()
+    durable.faults["begin"] = [ConnectionError("refused") for _ in range(3)]
     events: list[Event] = []
     caplog.set_level(logging.WARNING, "durable_core")
     worker = Worker(durable, observer=events.append)
     running = asyncio.create_task(worker.run({"job": quick}))
-    await start(durable, "job/0")
-    await result(durable, "job/0", wait=MINUTE)
-    durable.faults["begin"] = [ConnectionError("refused") for _ in range(3)]
-    await start(durable, "job/wakes the worker")
-    await until(lambda: StoreBack() in events)  # also without work
+    await until(lambda: not durable.faults["begin"])
     await start(durable, "job/1")
     assert await result(durable, "job/1", int, wait=MINUTE) == Finished(1)
     worker.drain()

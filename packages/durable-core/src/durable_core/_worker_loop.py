@@ -60,27 +60,27 @@ class Outage:
 
     def __init__(self, lease: timedelta, observer: Observer | None) -> None:
         self._retry, self._lease, self._observer = while_store_is_away(lease), lease.total_seconds(), observer
-        self.failing: dict[str, int] = {}  # how often in a row each call has failed
+        self._failing: dict[str, int] = {}
         self._began = self._ended = float("-inf")
 
     @property
     def is_recent(self) -> bool:
         """Whether the store was unreachable so recently that workflows may have lapsed because of that."""
-        return bool(self.failing) or time.monotonic() - self._ended < 2 * self._lease
+        return bool(self._failing) or time.monotonic() - self._ended < 2 * self._lease
 
     def lost(self, asked: str, error: Exception) -> float:
         """Notes that a call failed, and returns after how many seconds to ask again."""
-        if not self.failing:
+        if not self._failing:
             self._began = time.monotonic()
             reason = reason_of(error)
             log.warning("the store does not answer (%s): %s; the worker keeps trying", asked, reason)
             notify(self._observer, StoreLost(reason))
-        self.failing[asked] = self.failing.get(asked, 0) + 1
-        return self.delay(self.failing[asked])
+        self._failing[asked] = self._failing.get(asked, 0) + 1
+        return self.delay(self._failing[asked])
 
     def answered(self, asked: str) -> None:
         """Notes that a call was answered."""
-        if self.failing.pop(asked, None) is not None and not self.failing:
+        if self._failing.pop(asked, None) is not None and not self._failing:
             self._ended = time.monotonic()
             log.warning("the store answers again, %.1f s after the first error", self._ended - self._began)
             notify(self._observer, StoreBack())
@@ -187,8 +187,7 @@ class Loop(Generic[E]):
             try:
                 async with asyncio.timeout((wait + worker.lease).total_seconds()):
                     room = worker.limit - len(self._turns)
-                    # After an error it does not wait for work, so that the log says at once when the store is back.
-                    waited = timedelta(0) if is_first or "begin" in outage.failing else wait
+                    waited = timedelta(0) if is_first else wait
                     taken = await worker.durable.begin(waited, worker.budget, limit=room, worker=worker.name)
             except Exception as error:
                 if self._stage >= Stage.DRAINING:
