@@ -278,12 +278,20 @@ async def test_transact_a_statement_that_effects_repeat_is_prepared_once(url: st
 
 
 @pytest.mark.parametrize("change", ["ALTER TABLE stock ADD note text", "DEALLOCATE ALL"])
-async def test_transact_when_a_prepared_statement_is_stale(url: str, operator: psycopg.Connection[TupleRow], change: str) -> None:
+@pytest.mark.parametrize("handling", ["raised", "wrapped", "swallowed"])
+async def test_transact_when_a_prepared_statement_is_stale(
+    url: str, operator: psycopg.Connection[TupleRow], change: str, handling: str
+) -> None:
     """[CKP-TRANSACT-ONCE] The driver does not know of the change. The caller gets no error, and the effect is applied once."""
 
     async def effect(cursor: Cursor) -> None:
-        await cursor.execute(ADD)
-        await cursor.execute("SELECT * FROM stock", prepare=True)
+        try:
+            async with cursor.connection.transaction():
+                await cursor.execute(ADD)
+                await cursor.execute("SELECT * FROM stock", prepare=True)
+        except psycopg.Error as error:
+            if handling != "swallowed":
+                raise error if handling == "raised" else LookupError() from None
 
     pool: AsyncConnectionPool = AsyncConnectionPool(url, min_size=1, open=False)
     async with pool, PostgresDurable.on(pool) as durable:

@@ -52,7 +52,7 @@ class _Guest(AsyncConnection[TupleRow]):
         shared: dict[str, object] = vars(beneath)
         vars(self).update(shared, **{name: copy(shared[name]) for name, one in shared.items() if type(one) is list})
         self.row_factory, self.lock = tuple_row, type(beneath.lock)()
-        self._went_on = False  # after it had ended its transaction
+        self._error: psycopg.Error | None = None  # one that the store has to see, even if the effect catches it
         self._beneath = beneath
         self.over: bool = False
 
@@ -74,23 +74,26 @@ class _Guest(AsyncConnection[TupleRow]):
         if self.over:
             raise psycopg.OperationalError("the effect has returned, and its connection is somebody else's now")
         if idle(self):  # the guard has gone with the transaction, so whatever came now could be committed
-            self._went_on = True
             close(self)
-            raise _Ended("the transaction of this effect is over")
-        return await super().wait(gen, interval, timeout)
+            self._error = _Ended("the transaction of this effect is over")
+            raise self._error
+        try:
+            return await super().wait(gen, interval, timeout)
+        except psycopg.Error as error:
+            if error.diag.source_function in _STALE:
+                self._error = error
+            raise
 
     async def apply(self, effect: SqlEffect) -> object:
         """Applies an effect. After that nobody can use the connection, not even tasks that the effect left running."""
         threshold = self.prepare_threshold
         try:
-            made: object = effect(self.cursor())
-            if not inspect.isawaitable(made):
-                given = type(made).__name__
-                raise Misconfigured(f"transact on Postgres takes `async def effect(cursor)`, and {effect!r} gave {given}")
-            value: object = await made
-            if self._went_on:  # and it caught the error
-                raise _Ended("the transaction of this effect is over")
-            return value
+            value = await _applied(effect, self.cursor())
+            if self._error is None:
+                return value
+        except Exception:
+            if self._error is None:
+                raise
         finally:
             self.over, self.prepare_threshold = True, threshold
             try:
@@ -99,6 +102,15 @@ class _Guest(AsyncConnection[TupleRow]):
                         pass  # a statement that is under way ends first
             except TimeoutError:
                 close(self)
+        raise self._error
+
+
+async def _applied(effect: SqlEffect, cursor: AsyncCursor[TupleRow]) -> object:
+    """Applies an effect. Raises: `Misconfigured` for a plain function, which could not have waited for the database."""
+    made = effect(cursor)
+    if not inspect.isawaitable(made):
+        raise Misconfigured(f"transact on Postgres takes `async def effect(cursor)`, and {effect!r} gave {type(made).__name__}")
+    return await made
 
 
 async def transact(connections: Connections, coding: Coding[str], holder: Pass, key: str, effect: SqlEffect) -> object:
@@ -159,5 +171,5 @@ def _misuse(error: psycopg.Error) -> str | None:
         return "went on after an error of the database, and is undone: catch errors around `cursor.connection.transaction()`"
     is_guard = error.sqlstate == "23503" and error.diag.table_name == "workflow_guard"
     if is_guard or error.sqlstate == _ENDED or isinstance(error, _Ended):
-        return "tried to end its transaction, and is undone: remove the commit or rollback, because the store commits"
+        return "tried to end its transaction, and is not recorded: remove the commit or rollback, because the store commits"
     return None

@@ -65,7 +65,7 @@ class SplitDurable(Generic[E_contra]):
     * [DUR-DELIVER-ASKED] `deliver(asked=True)` looks whether the workflow has ended and then writes. It cannot detect a repeat,
       so it refuses a repeat too once the workflow has ended.
     * A record that cannot be decoded fails the pass even if the body does not ask for it, and a parent is not told. If such a
-      record arrives after the outcome, it hides the outcome until it can be decoded.
+      record arrives after the outcome, it hides the outcome, and the workflow counts as failed, until it can be decoded.
     * Streams and places are those of the checkpointer: ask `checkpointer` for them.
     * There is no catalog. Of what a pass says when it ends only the reason of a failed workflow is kept, and not `waiting`, a
       traceback, or the failure of a workflow that is tried again. [DUR-PAUSE-SAID] [DUR-FAIL-SAID]
