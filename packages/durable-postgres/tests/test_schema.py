@@ -290,3 +290,10 @@ async def test_open_a_url(url: str) -> None:
     async with durable_postgres.open(url, schema="app", queue="mine", lease=timedelta(seconds=5)) as durable:
         await used(durable)
         assert durable.scheduler.queue == "mine"
+
+
+async def test_prepare_at_once_on_connections_that_have_migrated_before(make_pool: MakePool) -> None:
+    """The one that waited must see the new schema, although its session remembers that there was none."""
+    async with make_pool(1) as one, make_pool(1) as other:
+        for schema in "abc":
+            await asyncio.gather(*(opened(PostgresDurable.on(pool, schema=schema)) for pool in (one, other)))
