@@ -381,3 +381,21 @@ async def test_a_long_history_is_read_once(url: str, operator: psycopg.Connectio
         scans = [node for node in plans.nodes() if node.get("Relation Name") == "workflow_checkpoint"]
         read = sum(float(str(node.get(rows, 0))) for node in scans for rows in ("Actual Rows", "Rows Removed by Filter"))
         assert 10_000 <= read < 10_010
+
+
+async def test_records_that_do_not_fit_in_the_answer_are_not_read(url: str, operator: psycopg.Connection[TupleRow]) -> None:
+    """[DUR-BEGIN-FRESH] Each of them alone would fit. To read them would take long, while other calls wait."""
+    async with explained(url) as (durable, plans):
+        operator.execute(
+            "INSERT INTO workflow_checkpoint (workflow, key, value, position, at) "
+            "SELECT 'w', n, to_json(repeat('x', 12000)), n, now() FROM generate_series(1, 160) AS n"
+        )
+        await durable.scheduler.make_due("w")
+        for _ in range(2):  # the first time the server also reads its own catalog
+            plans.seen.clear()
+            (turn,) = await durable.begin(NOW, LONG)
+            assert turn.records is None
+            await durable.hand_back(turn, NOW)
+            async with durable.checkpointer.pool.connection() as connection:
+                await connection.execute("SELECT workflow_load_v1('w', 0)")
+        plans.check("large records")

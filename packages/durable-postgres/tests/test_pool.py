@@ -362,3 +362,15 @@ async def test_pool_that_prepares_nothing(url: str, operator: psycopg.Connection
         for key in "abcdefgh":
             await durable.checkpointer.supply("w", key, 1)
     assert operator.execute("SELECT max(prepared) FROM workflow_checkpoint").fetchone() == (0,)
+
+
+async def test_pool_without_the_role_of_the_stores_own_connection_is_refused(url: str) -> None:
+    """Otherwise the store might take workflows for which it cannot record."""
+
+    async def configure(connection: AsyncConnection[TupleRow]) -> None:
+        await connection.execute("SET ROLE pg_monitor")
+
+    pool: Pool = AsyncConnectionPool(url, min_size=1, open=False)
+    with pytest.raises(Misconfigured, match="the same function as the pool"):
+        async with pool, PostgresDurable.on(pool, configure=configure):
+            pass

@@ -12,6 +12,7 @@ from psycopg import AsyncCursor
 from psycopg.rows import TupleRow
 from psycopg_pool import AsyncConnectionPool
 
+import durable_postgres
 from durable_core.contract import Pass
 from durable_core.errors import Fenced, Misconfigured
 from durable_postgres import PostgresDurable
@@ -318,3 +319,34 @@ async def test_transact_own_an_effect_leaves_nothing_in_the_driver(url: str) -> 
         async with pool.connection() as connection:
             await connection.execute("DO $$ BEGIN RAISE NOTICE 'secret'; END $$")
             assert (heard, connection.prepare_threshold, connection.lock in locks) == ([], 5, False)
+
+
+async def test_transact_an_effect_may_miss_a_statement_of_its_own(url: str, operator: psycopg.Connection[TupleRow]) -> None:
+    """The error is the same as for a stale statement of the driver, but it is the effect's to handle."""
+
+    async def effect(cursor: Cursor) -> None:
+        with suppress(psycopg.errors.InvalidSqlStatementName):
+            async with cursor.connection.transaction():
+                await cursor.execute("DEALLOCATE mine")
+        await cursor.execute(ADD)
+
+    async with durable_postgres.open(url) as durable:
+        await durable.checkpointer.transact(await claimed(durable), "k", effect)
+    assert stock(operator) == 1
+
+
+async def test_transact_own_an_effect_that_committed_is_not_repeated(url: str, operator: psycopg.Connection[TupleRow]) -> None:
+    """[CKP-TRANSACT-OWN] A stale statement does not hide that the effect ended its transaction."""
+
+    async def effect(cursor: Cursor) -> None:
+        try:
+            await cursor.execute("SELECT * FROM stock", prepare=True)
+        except psycopg.Error:
+            await cursor.execute("ROLLBACK; BEGIN; COMMIT")
+
+    async with durable_postgres.open(url, connections=1) as durable:
+        holder = await claimed(durable)
+        await durable.checkpointer.transact(holder, "before", effect)
+        operator.execute("ALTER TABLE stock ADD note text")
+        with pytest.raises(Misconfigured, match="tried to end its transaction"):
+            await durable.checkpointer.transact(holder, "after", effect)

@@ -134,8 +134,6 @@ class Bell:
             self._sending = asyncio.get_running_loop().create_task(self._send())
 
     async def _send(self) -> None:
-        if READY in self._owed and READY in self._topics:
-            await asyncio.sleep(_GAP)  # a worker of this process is taking it, and the hint would be in its way
         while self._owed:
             names, self._owed = self._owed, set()
             said = "*" if "*" in names or len(names) > _NAMED else " ".join(sorted(names))

@@ -34,8 +34,7 @@ CONSTRAINTS ALL IMMEDIATE. Where it catches an error of the database it needs a 
 
 RV = TypeVar("RV")
 FENCED, _ENDED, _RECORDED = "DU002", "DU003", "DU004"
-# Where the server finds that a prepared statement no longer fits its table, or is gone. The first has no SQLSTATE of its own.
-_STALE = ("RevalidateCachedQuery", "FetchPreparedStatement")
+_OVER = "the transaction of this effect is over"
 _COMMIT = 30.0  # seconds that the commit may take, with the locks that it waits for: else the work of the effect is lost
 
 
@@ -75,12 +74,12 @@ class _Guest(AsyncConnection[TupleRow]):
             raise psycopg.OperationalError("the effect has returned, and its connection is somebody else's now")
         if idle(self):  # the guard has gone with the transaction, so whatever came now could be committed
             close(self)
-            self._error = _Ended("the transaction of this effect is over")
+            self._error = _Ended(_OVER)
             raise self._error
         try:
             return await super().wait(gen, interval, timeout)
         except psycopg.Error as error:
-            if error.diag.source_function in _STALE:
+            if _is_stale(error):
                 self._error = error
             raise
 
@@ -102,7 +101,7 @@ class _Guest(AsyncConnection[TupleRow]):
                         pass  # a statement that is under way ends first
             except TimeoutError:
                 close(self)
-        raise self._error
+        raise _Ended(_OVER) if idle(self) else self._error  # what may have committed something is never repeated
 
 
 async def _applied(effect: SqlEffect, cursor: AsyncCursor[TupleRow]) -> object:
@@ -124,7 +123,7 @@ async def transact(connections: Connections, coding: Coding[str], holder: Pass, 
         try:
             return await _in_one_commit(connections, connection, coding, holder, key, effect)
         except psycopg.Error as error:
-            if error.diag.source_function not in _STALE:
+            if not _is_stale(error):
                 raise
         # That is no failure of the workflow. The rollback has undone the effect, and made the driver prepare everything anew.
         return await _in_one_commit(connections, connection, coding, holder, key, effect)
@@ -163,6 +162,13 @@ async def _in_one_commit(
         if not idle(connection):
             async with connections.answering(connection, ANSWER, "ROLLBACK"):
                 await undone(connection)
+
+
+def _is_stale(error: psycopg.Error) -> bool:
+    """Says whether a prepared statement no longer fits its table, or one that the driver has named is gone."""
+    if isinstance(error, psycopg.errors.InvalidSqlStatementName):
+        return "_pg3_" in str(error)
+    return error.diag.source_function == "RevalidateCachedQuery"  # it has no SQLSTATE of its own
 
 
 def _misuse(error: psycopg.Error) -> str | None:
