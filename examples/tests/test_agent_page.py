@@ -1,24 +1,18 @@
 """The agent's page in a real browser, while its server is killed."""
 
 import asyncio
-import socket
 from pathlib import Path
 
 import pytest
 
-from browser import MISSING, Browser, chromium
+from browser import MISSING, chromium
+from durable_conformance.servers import free_port
 from examples.agent.bank import Bank
 from examples.payments.fleet import program
 
 
-def free_port() -> str:
-    """A port that nobody uses at the moment."""
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        return str(server.getsockname()[1])
-
-
-async def opened(browser: Browser, port: str) -> None:
-    """Open the page once its server is there."""
+async def listening(port: str) -> None:
+    """Wait until the server is there."""
     async with asyncio.timeout(60):
         while True:
             try:
@@ -27,18 +21,18 @@ async def opened(browser: Browser, port: str) -> None:
                 break
             except ConnectionRefusedError:
                 await asyncio.sleep(0.1)
-    await asyncio.to_thread(browser.open, f"http://127.0.0.1:{port}")
 
 
 @pytest.mark.slow
 @pytest.mark.skipif(bool(MISSING), reason=MISSING)
 async def test_a_page_shows_an_answer_once_though_the_server_is_killed_in_the_middle_of_it(store: str, tmp_path: Path) -> None:
     """The page comes back by itself, clears the half sentence, and shows the whole one."""
-    port, bank = free_port(), Bank(tmp_path / "bank.db")
+    port, bank = str(free_port()), Bank(tmp_path / "bank.db")
     command = ("examples.agent", port, store, str(bank.path))
     with chromium() as browser:
         async with program(*command) as server:
-            await opened(browser, port)
+            await listening(port)
+            await asyncio.to_thread(browser.open, f"http://127.0.0.1:{port}")
             await asyncio.to_thread(browser.click, "#ask button")
             await asyncio.to_thread(browser.wait_for, "main", "May I call refund")
             await asyncio.to_thread(browser.click, "main button")
@@ -47,6 +41,7 @@ async def test_a_page_shows_an_answer_once_though_the_server_is_killed_in_the_mi
             await server.wait()
         half = browser.text("main p:last-child")
         async with program(*command):
+            await listening(port)
             await asyncio.to_thread(browser.wait_for, "main", "You have 4.50 back.")
             assert browser.text("main p:last-child") == "Your tea was lost. You have 4.50 back."
         assert "Your tea was lost. You have 4.50 back.".startswith(half)

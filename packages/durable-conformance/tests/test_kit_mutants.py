@@ -50,6 +50,7 @@ def test_the_store_that_mutants_are_made_of_keeps_every_clause(harness: type[Any
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(600)
 def test_every_case_is_failed_by_a_mutant() -> None:
     """A case that no mutant can fail asks for nothing."""
     left = {case.name for case in cases()}

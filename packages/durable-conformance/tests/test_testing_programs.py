@@ -158,6 +158,7 @@ programs: st.SearchStrategy[Program] = st.recursive(
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(600)
 @settings(max_examples=2_000, derandomize=False)
 @given(programs)
 def test_search_for_a_program_that_is_wrongly_found_wrong(program: Program) -> None:

@@ -129,7 +129,7 @@ async def before_those_that_came_since(bench: Bench) -> None:
     await bench.durable.arrive(first, "input", 1, ahead=LONG)
     taken = list[str]()
     while len(taken) < PLACES + 1:
-        turns = await answers(bench.durable.begin(NOW, LONG, limit=PLACES + 1 - len(taken)), "begin, with many due")
+        turns = await answers(bench.durable.begin(NOW, LONG, limit=PLACES + 1 - len(taken)), "begin, with many due", times=6)
         holds(bool(turns), "begin gives turns while many are due", turns)
         taken += [turn.holder.workflow for turn in turns]
     holds(first in taken, f"who is an hour ahead is among the first {PLACES + 1} of {len(others) + 2}", f"{len(taken)} others")

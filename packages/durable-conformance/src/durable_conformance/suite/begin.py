@@ -195,7 +195,9 @@ async def late_messages_hide_nothing(bench: Bench) -> None:
     names = [bench.workflow("finished") for _ in range(count)]
     for first in range(0, count, 50):
         await together(*(message_to_a_finished_one(workflow) for workflow in names[first : first + 50]))
-    await bench.turn(await started(bench, "new"), wait=NOW)
+    new = await started(bench, "new")
+    turns = await answers(bench.durable.begin(NOW, LONG), "begin, behind many late messages", times=count // 50)
+    same([turn.holder.workflow for turn in turns], [new], "the workflows that begin gives")
     await bench.no_turn("only the messages to finished workflows are left")
 
 

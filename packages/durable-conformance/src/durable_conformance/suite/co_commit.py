@@ -44,6 +44,9 @@ async def _both_halves(bench: Bench, workflow: str) -> tuple[Delivery | None, bo
             await bench.scheduler.wake_at(given, given.due)
         await still(bench)
         given = await bench.scheduler.next_delivery(NOW)  # first: where a read waits for no write, this still comes after it
+        while given is not None and given.workflow != workflow:  # an earlier cancelled call has committed only now
+            await bench.scheduler.done(given)
+            given = await bench.scheduler.next_delivery(NOW)
         recorded = bool(await bench.checkpointer.load(workflow))
         if recorded == (given is not None):
             break
@@ -93,14 +96,10 @@ async def a_cancelled_worker_shows_both_or_neither(bench: Bench) -> None:
             await bench.scheduler.make_due(workflow)  # given out now only if the delivery is not out
             answered = await bench.scheduler.next_delivery(NOW) is not None
             what = f"{name}, cancelled after {turns} turns of the loop"
-            same(
-                (released, answered),
-                (released, released),
-                f"whether the claim is released and the delivery answered after {what}",
-            )
-            if name == "finish":
-                recorded = "outcome:" in await bench.checkpointer.load(workflow)
-                same(recorded, released, f"whether an outcome is recorded after {what}")
+            recorded = "outcome:" in await bench.checkpointer.load(workflow)
+            if released or await bench.checkpointer.renew(turn.holder, LONG):  # otherwise it committed between these looks
+                same(answered, released, f"whether the delivery is answered, as the claim is released, after {what}")
+                same(recorded, released and name == "finish", f"whether an outcome is recorded after {what}")
             await bench.durable.delete(workflow)
 
 
@@ -111,9 +110,17 @@ async def a_cancelled_begin_loses_nothing(bench: Bench) -> None:
     for turns in range(10):
         workflow = await started(bench)
         await cancelled_after(durable.begin(NOW, LONG), turns)
-        await still(bench)
-        free_now = await bench.checkpointer.claim(workflow, LONG, LONG)
-        given = await bench.scheduler.next_delivery(NOW)
+        free_now = given = None
+        for _ in range(20):  # the cancelled call may commit between the two looks
+            await still(bench)
+            free_now = await bench.checkpointer.claim(workflow, LONG, LONG)
+            given = await bench.scheduler.next_delivery(NOW)
+            if free_now is None and given is not None:
+                await bench.scheduler.wake_at(given, given.due)
+            elif free_now is not None and given is None:
+                await bench.checkpointer.release(free_now)
+            else:
+                break
         what = f"a begin cancelled after {turns} turns of the loop"
         same(free_now is not None, given is not None, f"whether claim and delivery are free after {what}")
         await bench.durable.delete(workflow)

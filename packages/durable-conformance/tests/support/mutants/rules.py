@@ -407,7 +407,7 @@ async def client_in_two(_, self, workflow, key, value):
 
 async def worker_in_two(old, self, turn, value, **seen):
     await self.scheduler.done(turn.delivery)
-    await asyncio.sleep(0.05)
+    await asyncio.sleep(1)  # so that the kill comes here, also on a busy machine
     return await old(self, turn, value, **seen)
 
 
