@@ -242,3 +242,11 @@ async def test_pending_entries_change_nothing_of_a_take(stream: RedisStreamSched
 
 async def _commands(client: Redis) -> int:
     return sum(said["calls"] for said in (await client.info("commandstats")).values())
+
+
+async def test_a_large_limit_keeps_no_partition_waiting(client: Redis, namespace: str) -> None:
+    """The most urgent workflow may be in any of them. [SCH-NEXT-OLDEST] [DUR-ARRIVE-AHEAD]"""
+    async with RedisDurable(client, namespace=namespace, partitions=4) as durable:
+        await asyncio.gather(*(durable.arrive(f"w{number}", "input", 1) for number in range(400)))
+        seen = [turn.holder.workflow for _ in range(4) for turn in await durable.begin(NOW, HOUR, limit=1_000)]
+        assert len({durable._layout.partition_of(name) for name in seen[:257]}) == 4

@@ -51,6 +51,7 @@ from durable_redis.scheduler import LEASE, RedisScheduler, receipt_of, seconds_o
 from durable_redis.schema import Layout
 
 _MOST_TURNS = 100  # of one script
+_MOST_LATE = 256  # turns that other partitions may give before a partition gives its first [SCH-NEXT-OLDEST]
 _FORGETTING = 60.0  # seconds between two looks for what has expired
 _NOTING = 30.0  # seconds between two notes that a worker asks for work [CAT-WORKERS]
 _FIRST_PAUSE, _LONGEST_PAUSE = 0.02, 1.0  # seconds between two looks of a watch
@@ -184,7 +185,8 @@ class RedisDurable(Opened, RedisCatalog):
         seconds = check_wait(wait).total_seconds()
         check_duration(budget, "budget")
         check_limit(limit)
-        arguments = micros(self._scheduler.lease), micros(budget), min(limit, _MOST_TURNS)
+        share = max(_MOST_LATE // self._layout.partitions, 1)
+        arguments = micros(self._scheduler.lease), micros(budget), min(limit, _MOST_TURNS, share)
 
         async def look(partition: int) -> tuple[list[Turn] | None, float | None]:
             return await self._server.granted(self._begin(partition, storable(worker), *arguments), self._take_back)
