@@ -13,6 +13,7 @@ from psycopg.rows import TupleRow, dict_row
 from psycopg_pool import AsyncConnectionPool, PoolClosed
 
 import durable_postgres
+from durable_conformance import servers
 from durable_conformance.passes import resume
 from durable_core.contract import Recorded
 from durable_core.errors import Misconfigured
@@ -374,3 +375,31 @@ async def test_pool_without_the_role_of_the_stores_own_connection_is_refused(url
     with pytest.raises(Misconfigured, match="the same function as the pool"):
         async with pool, PostgresDurable.on(pool, configure=configure):
             pass
+
+
+@pytest.mark.parametrize("owner", ["store", "application"])
+async def test_pool_serves_who_waited_through_an_outage(
+    server: servers.PostgresServer, url: str, operator: psycopg.Connection[TupleRow], owner: str
+) -> None:
+    """The pool has given up meanwhile, and no other call makes it try again. The application's is set up as the docs say."""
+
+    async def effect(_: object) -> int:
+        return 1
+
+    def allow_connections(allowed: bool) -> None:
+        with psycopg.connect(server.url, autocommit=True) as admin:
+            admin.execute(f'ALTER DATABASE "{operator.info.dbname}" ALLOW_CONNECTIONS {allowed}'.encode())
+
+    pool: Pool = AsyncConnectionPool(url, min_size=1, open=False, reconnect_failed=AsyncConnectionPool.check)
+    async with pool, durable_postgres.open(url, connections=1) if owner == "store" else PostgresDurable.on(pool) as durable:
+        holder, used = await durable.checkpointer.claim("w", LONG, LONG), durable.checkpointer.pool
+        assert holder is not None
+        used.reconnect_timeout = 0.1
+        allow_connections(False)
+        await used.drain()
+        waiting = asyncio.create_task(durable.checkpointer.transact(holder, "k", effect))
+        async with asyncio.timeout(20):
+            while used.get_stats().get("connections_errors", 0) < 2:  # noqa: ASYNC110 - no event says that it has given up
+                await asyncio.sleep(0.01)
+            allow_connections(True)
+            assert await waiting == 1

@@ -109,6 +109,11 @@ class WarmPool(AsyncConnectionPool[Connection]):
             self._kept_until.pop(conn, None)
             await super().putconn(conn)
 
+    async def reconnect_failed(self) -> None:
+        """Tries again while somebody waits. The base pool has given up, and would try again only for a new caller."""
+        if self._callers and not self.closed:
+            await self.check()
+
     async def drain(self) -> None:
         """Replaces all connections."""
         await self._give_back()
