@@ -101,7 +101,7 @@ class _Guest(AsyncConnection[TupleRow]):
                         pass  # a statement that is under way ends first
             except TimeoutError:
                 close(self)
-        raise _Ended(_OVER) if idle(self) else self._error  # what may have committed something is never repeated
+        raise _Ended(_OVER) if idle(self) else self._error  # if it is idle, the effect may have committed: do not repeat it
 
 
 async def _applied(effect: SqlEffect, cursor: AsyncCursor[TupleRow]) -> object:
@@ -165,9 +165,9 @@ async def _in_one_commit(
 
 
 def _is_stale(error: psycopg.Error) -> bool:
-    """Says whether a prepared statement no longer fits its table, or one that the driver has named is gone."""
+    """Says whether a prepared statement no longer fits its table, or is gone although the driver has prepared it."""
     if isinstance(error, psycopg.errors.InvalidSqlStatementName):
-        return "_pg3_" in str(error)
+        return "_pg3_" in str(error)  # the driver's prefix for its own statements
     return error.diag.source_function == "RevalidateCachedQuery"  # it has no SQLSTATE of its own
 
 

@@ -44,9 +44,10 @@ async def _both_halves(bench: Bench, workflow: str) -> tuple[Delivery | None, bo
             await bench.scheduler.wake_at(given, given.due)
         await still(bench)
         given = await bench.scheduler.next_delivery(NOW)  # first: where a read waits for no write, this still comes after it
-        while given is not None and given.workflow != workflow:  # an earlier cancelled call has committed only now
+        if given is not None and given.workflow != workflow:  # an earlier cancelled call has committed only now
             await bench.scheduler.done(given)
-            given = await bench.scheduler.next_delivery(NOW)
+            given = None
+            continue
         recorded = bool(await bench.checkpointer.load(workflow))
         if recorded == (given is not None):
             break
@@ -98,7 +99,7 @@ async def a_cancelled_worker_shows_both_or_neither(bench: Bench) -> None:
             what = f"{name}, cancelled after {turns} turns of the loop"
             recorded = "outcome:" in await bench.checkpointer.load(workflow)
             if released or await bench.checkpointer.renew(turn.holder, LONG):  # otherwise it committed between these looks
-                same(answered, released, f"whether the delivery is answered, as the claim is released, after {what}")
+                same(answered, released, f"whether the delivery is answered after {what} (claim released: {released})")
                 same(recorded, released and name == "finish", f"whether an outcome is recorded after {what}")
             await bench.durable.delete(workflow)
 
