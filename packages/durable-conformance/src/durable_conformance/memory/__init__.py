@@ -32,6 +32,7 @@ from durable_core.contract import (
     Wait,
     WorkerSeen,
 )
+from durable_core.deprecation import current_state
 from durable_core.errors import Fenced, Misconfigured, NotAsked
 from durable_core.home import Home
 from durable_core.keys import (
@@ -263,6 +264,7 @@ class MemoryDurable:
     ) -> Sequence[Listed]:
         """Returns a page of workflows, in the order of their ids. [CAT-LIST]"""
         check_limit(limit)
+        state = current_state(state)
         if state is not None and state not in reference.STATES:
             raise ValueError(f"state must be one of {', '.join(reference.STATES)}, and is {state!r}")
         await entered(self._home)

@@ -8,6 +8,7 @@ from durable_conformance import reference
 from durable_conformance.clock import earlier
 from durable_conformance.memory._store import Memory, description, entered
 from durable_core.contract import Delivery, Description, Scheduler
+from durable_core.deprecation import FormerSchedulerMethods
 from durable_core.home import Home
 from durable_core.keys import (
     check_ahead,
@@ -23,7 +24,7 @@ from durable_core.keys import (
 LEASE = timedelta(seconds=60)
 
 
-class MemoryScheduler:
+class MemoryScheduler(FormerSchedulerMethods):
     """A scheduler over a `Memory`, by default one of its own, of one queue."""
 
     def __init__(

@@ -1,0 +1,83 @@
+"""The hooks by which the distributions accept deprecated names. What they forward to is in each one's `_compat` package."""
+
+import sys
+import warnings
+from collections.abc import Callable
+from importlib import import_module
+from types import FrameType
+from typing import TYPE_CHECKING, get_args
+
+from durable_core.contract import State
+
+_STATES = get_args(State)
+_DISTRIBUTIONS = ("ai", "conformance", "console", "core", "flow", "postgres", "redis", "split", "sqlite")
+_NOT_THE_CALLER = frozenset(["importlib", "contextlib", *(f"durable_{name}" for name in _DISTRIBUTIONS)])
+
+
+def warn(old: str, new: str) -> None:
+    """Issues the `DeprecationWarning` "`old` is deprecated: use `new`", at the nearest caller outside the library."""
+    frame: FrameType | None = sys._getframe()  # pyright: ignore[reportPrivateUsage]
+    level = 1
+    while frame is not None and str(frame.f_globals.get("__name__")).partition(".")[0] in _NOT_THE_CALLER:
+        if "importlib._bootstrap" not in frame.f_code.co_filename:  # `warnings` does not count these frames
+            level += 1
+        frame = frame.f_back
+    warnings.warn(f"{old} is deprecated: use {new}", DeprecationWarning, stacklevel=level)
+
+
+def former_names(module: str, compat: str) -> Callable[[str], object]:
+    """Returns a `__getattr__` for a module that has lost names.
+
+    Args:
+        module: The name of that module.
+        compat: The name of a module with a table `FORMER`, which is imported at the first miss. `FORMER[module][name]` is a
+            pair: where the object is, as `"module:name"`, and what to use instead.
+
+    Example:
+        ```python
+        if not TYPE_CHECKING:  # or type checkers would accept any name
+            __getattr__ = former_names(__name__, "durable_core._compat.names")
+        ```
+    """
+
+    def find(name: str) -> object:
+        former = None if name.startswith("_") else import_module(compat).FORMER[module].get(name)
+        if former is None:
+            raise AttributeError(f"module {module!r} has no attribute {name!r}")
+        place, instead = former
+        home, _, attribute = place.partition(":")
+        found = getattr(import_module(home), attribute)
+        warn(f"{module}.{name}", instead)
+        return found
+
+    return find
+
+
+def current_state(state: State | None) -> State | None:
+    """Returns the current name of a state filter: `ready`, `blocked` and `buried` are deprecated. Others stay as they are."""
+    if state is None or state in _STATES:
+        return state
+    from durable_core._compat.renamed import STATES
+
+    current = STATES.get(str(state))
+    if current is None:
+        return state
+    warn(f"the state {state!r}", repr(current))
+    return current
+
+
+class FormerSchedulerMethods:
+    """A base class that gives a scheduler the deprecated `make_ready`, `next_ready`, `bury` and `buried`."""
+
+    __slots__ = ()
+
+    if not TYPE_CHECKING:  # or type checkers would accept any name
+
+        def __getattr__(self, name: str) -> object:
+            if not name.startswith("_"):
+                from durable_core._compat.renamed import SCHEDULER_METHODS
+
+                if name in SCHEDULER_METHODS:
+                    warn(f"{type(self).__name__}.{name}", SCHEDULER_METHODS[name])
+                    return getattr(self, SCHEDULER_METHODS[name])
+            return object.__getattribute__(self, name)  # raises the usual error, or that of a property
