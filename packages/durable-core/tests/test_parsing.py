@@ -122,7 +122,7 @@ TYPED: list[tuple[object, Parser[object], str]] = [
     (Page(1, ["a"], Page(2)), Page, '{"after":{"after":null,"lines":[],"number":2},"lines":["a"],"number":1}'),
     (Place(1, 2.5), Place, "[1,2.5]"),
     ({"number": 1, "when": NOON}, Order, '{"number":1,"when":"2026-10-25T12:00:00.000001+02:00"}'),
-    (Doc(title="x", due=NOON), Doc, '{"due":"2026-10-25T12:00:00.000001+02:00","price":"1.50","title":"x"}'),
+    (Doc(title="x", due=NOON), Doc, '{"title":"x","due":"2026-10-25T12:00:00.000001+02:00","price":"1.50"}'),
     (Strict(dueOn=date(2026, 1, 2)), Strict, '{"dueOn":"2026-01-02"}'),
     (Row(NOON, [ID]), Row, f'{{"at":"2026-10-25T12:00:00.000001+02:00","ids":["{ID}"]}}'),
     ([Page(1), Page(2)], list[Page], '[{"after":null,"lines":[],"number":1},{"after":null,"lines":[],"number":2}]'),

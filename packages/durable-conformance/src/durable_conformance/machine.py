@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import AsyncExitStack, ExitStack
 from dataclasses import replace
@@ -20,6 +21,7 @@ from durable_conformance.expect import Broken, answers
 from durable_conformance.explained import EPOCH
 from durable_conformance.reference import FENCED, State
 from durable_conformance.watchdog import Stuck, Watchdog
+from durable_core.codec import first_by_value
 from durable_core.contract import Delivery, Entry, Failed, Finished, Pass, Recorded, Turn
 from durable_core.errors import Fenced
 
@@ -113,18 +115,20 @@ class Compared(RuleBasedStateMachine):
         """Returns an answer of the reference as the store would."""
         return replace(answer, value=self.decoded(_value(answer.value))) if isinstance(answer, Recorded) else answer
 
+    def by_value(self, value: object, answer: object) -> object:
+        """Returns a store's answer to a write as the engine takes it: a mapping in another order is a tie. [CDC-SAME]"""
+        if isinstance(answer, Recorded) and type(value) is dict:
+            return first_by_value(self.bench.checkpointer, value, answer)
+        return answer
+
 
 def _text(value: object) -> str:
-    """Encodes a value as the reference compares it."""
-    from durable_core.codec import JsonCodec
-
-    return JsonCodec().encode(value)
+    """Encodes a value for the reference, which compares encodings: with sorted keys, so that equal values give equal text."""
+    return json.dumps(value, sort_keys=True)
 
 
 def _value(encoded: object) -> object:
-    from durable_core.codec import JsonCodec
-
-    return JsonCodec().decode(str(encoded))
+    return json.loads(str(encoded))
 
 
 class Ledgers(Compared):
@@ -155,7 +159,7 @@ class Ledgers(Compared):
             self.states.get(holder.workflow, State(holder.workflow)), self.now, holder, key, _text(value)
         )
         self.keep(state)
-        self.agree(seen, self.recorded(promised), f"record of {key!r}")
+        self.agree(self.by_value(value, seen), self.recorded(promised), f"record of {key!r}")
 
     @rule(workflow=WORKFLOWS, key=KEYS, value=VALUES)
     def supply(self, workflow: str, key: str, value: object) -> None:
@@ -163,7 +167,7 @@ class Ledgers(Compared):
         seen = self.ask(self.bench.checkpointer.supply(self.name(workflow), key, value), "supply")
         state, promised = reference.supply(self.state(workflow), self.now, key, _text(value))
         self.keep(state)
-        self.agree(seen, self.recorded(promised), f"supply of {key!r}")
+        self.agree(self.by_value(value, seen), self.recorded(promised), f"supply of {key!r}")
 
     @rule(workflow=WORKFLOWS, value=VALUES, once=st.sampled_from((None, None, "one", "two")))
     def append(self, workflow: str, value: object, once: str | None) -> None:
@@ -320,7 +324,7 @@ class Turns(Compared):
         seen = self.ask(self.bench.durable.arrive(self.name(workflow), key, value), "arrive")
         state, promised = reference.arrive(self.state(workflow), self.now, key, _text(value))
         self.keep(state)
-        self.agree(seen, self.recorded(promised), f"arrive of {key!r}")
+        self.agree(self.by_value(value, seen), self.recorded(promised), f"arrive of {key!r}")
 
     @rule(workflow=WORKFLOWS)
     def delete(self, workflow: str) -> None:
@@ -373,7 +377,7 @@ class Turns(Compared):
         before = self.states.get(turn.holder.workflow, State(turn.holder.workflow))
         state, promised = reference.finish(before, self.now, turn, _text(value))
         self.keep(state)
-        self.agree(seen, self.recorded(promised), "finish")
+        self.agree(self.by_value(value, seen), self.recorded(promised), "finish")
 
     @rule(turn=turns, moment=st.sampled_from((None, -LONG, LONG)))
     def pause(self, turn: Turn, moment: timedelta | None) -> None:

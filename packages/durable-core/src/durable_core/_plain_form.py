@@ -21,7 +21,7 @@ _FIRST_TOO_LONG = 10**MAX_DIGITS
 
 
 def plain(value: object) -> object:
-    """Returns the plain form of a value: a copy, with sorted keys. Raises: `NotEncodable`, naming the part that has none."""
+    """Returns the plain form of a value: a copy. Raises: `NotEncodable`, naming the part that has none."""
     try:
         return _plain(value, MAX_DEPTH)
     except NotEncodable as refused:
@@ -51,7 +51,7 @@ def _plain(value: object, depth: int) -> object:
                 if not name.isascii():
                     _plain(name, 0)
                 made[name] = _plain(part, depth - 1)
-            return made if len(made) < 2 else dict(sorted(made.items()))
+            return made
         if is_list(value):
             parts: list[object] = []
             for part in value:
@@ -80,7 +80,7 @@ def _form(value: object) -> object:
     if hasattr(kind, "__struct_fields__"):
         return cast("object", sys.modules["msgspec"].to_builtins(value))
     if dataclasses.is_dataclass(kind):
-        return {field.name: getattr(value, field.name) for field in dataclasses.fields(kind) if field.init}
+        return {name: getattr(value, name) for name in sorted(field.name for field in dataclasses.fields(kind) if field.init)}
     if is_stored_as_text(kind):
         return str(value)
     name = kind.__qualname__ if kind.__module__ == "builtins" else f"{kind.__module__}.{kind.__qualname__}"

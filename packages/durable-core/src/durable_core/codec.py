@@ -6,7 +6,7 @@ from contextlib import suppress
 from json.scanner import make_scanner
 from typing import Generic, NoReturn, cast
 
-from durable_core._plain_form import plain
+from durable_core._plain_form import is_dict, is_list, plain
 from durable_core.contract import CheckpointCodec, Encoded, Recorded
 from durable_core.errors import NotEncodable, NotParsed, shortened
 
@@ -16,16 +16,16 @@ class JsonCodec:
 
     Dataclasses, named tuples, pydantic models, msgspec structs, enums, datetime, date, time, timedelta, Decimal and UUID are held
     in their plain form, and that is what comes back: the parser makes them again, and any other language can read them.
-    [CDC-PLAIN] Equal values give equal text, but for -0.0, which stays what it is. Everything else is refused: other types and
-    subclasses, sets, bytes, a datetime without a time zone, NaN and infinities, lone surrogates, keys that are not str, integers
-    of more than 4 300 digits, nesting deeper than 200 levels. [CDC-ROUND] [CDC-SAME] [CDC-REFUSE]
+    [CDC-PLAIN] A dict keeps its order, and -0.0 its sign. Everything else is refused: other types and subclasses, sets, bytes,
+    a datetime without a time zone, NaN and infinities, lone surrogates, keys that are not str, integers of more than 4 300
+    digits, nesting deeper than 200 levels. [CDC-ROUND] [CDC-SAME] [CDC-REFUSE]
     """
 
     def __repr__(self) -> str:
         return "JsonCodec()"
 
     def encode(self, value: object, /) -> str:
-        """Returns the JSON text; keys are sorted. Raises: `NotEncodable`."""
+        """Returns the JSON text. Raises: `NotEncodable`."""
         return _encode(plain(value))
 
     def decode(self, encoded: str, /) -> object:
@@ -88,8 +88,55 @@ class Coding(Generic[Encoded]):
         return {key: self.decode(workflow, key, encoded) for key, encoded in records.items()}
 
     def recorded(self, workflow: str, key: str, value: object, other: Encoded | None) -> Recorded:
-        """Returns the answer to a write of `value`. `other` is what the store held instead, if anything. [CKP-RECORD-FIRST]"""
-        return Recorded(value, True) if other is None else Recorded(self.decode(workflow, key, other), False)
+        """Returns the answer to a write. [CKP-RECORD-FIRST]
+
+        `value` is the decoded value that `encode` gave. `other` is the encoding that the store held instead, if any.
+        """
+        if other is None:
+            return Recorded(value, True)
+        stored = self.decode(workflow, key, other)
+        return Recorded(stored, is_same_value(stored, value))
+
+
+def is_same_value(one: object, other: object) -> bool:
+    """Returns whether two decoded values are equal, type for type at every level. The order of a dict does not count.
+
+    `1`, `1.0` and `True` are three values, and `0.0` and `-0.0` are two. [CKP-RECORD-FIRST]
+    """
+    if type(one) is not type(other):
+        return False
+    if is_dict(one) and is_dict(other):
+        return one.keys() == other.keys() and all(is_same_value(part, other[name]) for name, part in one.items())
+    if is_list(one) and is_list(other):
+        return len(one) == len(other) and all(map(is_same_value, one, other))
+    if type(one) is float:
+        return repr(one) == repr(other)
+    try:
+        return bool(one == other)
+    except Exception:  # a custom codec may carry arrays, which compare element by element
+        return False
+
+
+def first_by_value(store: object, value: object, recorded: Recorded) -> Recorded:
+    """Returns a store's answer to a write, with `first` true whenever the store holds a value equal to the written one.
+
+    A store may compare only encodings, which differ for a dict in another order and for a codec with a random nonce. The engine
+    and the client functions call this, so repeating a write is safe on every store. [CKP-RECORD-FIRST]
+
+    Args:
+        store: The store, checkpointer or joined client that was written to.
+        value: The value that was written.
+        recorded: What the write returned.
+    """
+    if recorded.first:
+        return recorded
+    checkpointer = getattr(store, "checkpointer", store)
+    roundtrip: Callable[[object], object] = getattr(checkpointer, "roundtrip", plain)  # a joined client does not show its codec
+    try:
+        written = roundtrip(value)
+    except NotEncodable:  # the codec of a joined client carries more than JSON
+        written = value
+    return Recorded(recorded.value, is_same_value(recorded.value, written))
 
 
 class Decoded(Mapping[str, object], Generic[Encoded]):

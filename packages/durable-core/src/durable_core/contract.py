@@ -246,7 +246,8 @@ class CheckpointCodec(Protocol[Encoded]):
 
     [CDC-ROUND] `decode(encode(x))` MUST equal x, type for type at every level, for every value that the codec documents as
         carried.
-    [CDC-SAME] Equal values of the same types MUST encode equal, whatever the order of insertion.
+    [CDC-SAME] Equal values of the same types MUST decode to equal values, whatever the order of insertion. Their encodings may
+        differ: a codec should keep the order of a dict, and may encrypt with a random nonce.
     [CDC-REFUSE] What the codec cannot carry it MUST refuse when it encodes, with a `NotEncodable` that names the part. It MUST
         NOT change a value in silence.
     [CDC-PLAIN] A codec may hold a model, a date or an enum in its plain form (a mapping, a text, a number). Then `decode` MUST
@@ -300,7 +301,8 @@ class Checkpointer(Protocol[E_contra]):
 
         [CKP-RECORD-DURABLE] The record MUST be durable before the call returns, as far as `describe()` says.
         [CKP-RECORD-ONCE] The first writer MUST win, and winner and loser MUST both get the stored value, in every interleaving.
-        [CKP-RECORD-FIRST] `first` MUST be true exactly when the stored encoding is equal to this call's.
+        [CKP-RECORD-FIRST] `first` MUST be true when the stored encoding is equal to this call's, and false when the decoded
+            values differ, type for type. Where only the encodings differ it should be true, as `codec.Coding.recorded` has it.
         [CKP-RECORD-FENCED] A write MUST be refused with `Fenced` when its token is not the last one issued, or when the store
             has lost the claim. It then changes nothing: no record, no order, no sign of life.
         [CKP-RECORD-LAPSED] A pass whose claim has lapsed MUST still be able to write, as long as nobody else has claimed the

@@ -7,7 +7,7 @@ from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import NamedTuple, TypeAlias, cast
 
-from durable_core.codec import Coding, Decoded
+from durable_core.codec import Coding, Decoded, is_same_value
 from durable_core.contract import CheckpointCodec, Published, Recorded, Torn, Written
 from durable_core.errors import EffectTorn, NotParsed, shortened
 from durable_redis._connection import Reply
@@ -101,7 +101,8 @@ class RedisCoding:
     def recorded(self, workflow: str, key: str, mine: Encoded, reply: Reply) -> Recorded:
         """Returns the answer of a write: 1, or what was there instead. Raises: `EffectTorn`, `NotParsed`."""
         if isinstance(reply, bytes):
-            return Recorded(self.whole(workflow, key, reply), False)
+            stored = self.whole(workflow, key, reply)
+            return Recorded(stored, is_same_value(stored, mine.value))
         return Recorded(mine.value, True)
 
     def values(self, workflow: str, reply: Reply) -> dict[str, object]:

@@ -94,7 +94,7 @@ class MemoryCheckpointer:
         answer = self.memory.change(
             holder.workflow, None, lambda state, now: reference.record(state, now, holder, key, encoded, took)
         )
-        return self.recorded(holder.workflow, key, answer, holder)
+        return self.recorded(holder.workflow, key, answer, holder, written=encoded)
 
     async def transact(self, holder: Pass, key: str, effect: MemoryEffect, /) -> object:
         """Applies an effect and records what it gives. [CKP-TRANSACT-ATOMIC] [CKP-TRANSACT-RECORDED]
@@ -119,7 +119,7 @@ class MemoryCheckpointer:
         encoded = self.encoded(workflow, key, value)
         await entered(self._home)
         answer = self.memory.change(workflow, None, lambda state, now: reference.supply(state, now, key, encoded))
-        return self.recorded(workflow, key, answer)
+        return self.recorded(workflow, key, answer, written=encoded)
 
     async def append(self, workflow: str, value: object, /, *, once: str | None = None) -> Entry[object]:
         """Adds a message to the inbox. [CKP-APPEND-ABOVE] [CKP-APPEND-ONCE]"""
@@ -239,15 +239,22 @@ class MemoryCheckpointer:
         """Decodes what is held. Raises: `NotParsed`."""
         return encoded if isinstance(encoded, Torn) else self._coding.decode(workflow, key, encoded)
 
-    def recorded(self, workflow: str, key: str, answer: reference.Answer, holder: Pass | None = None) -> Recorded:
-        """Turns an answer of the reference into this store's. Raises: `Fenced`, `Unread`, `EffectTorn`, `NotParsed`."""
+    def recorded(
+        self, workflow: str, key: str, answer: reference.Answer, holder: Pass | None = None, *, written: object = None
+    ) -> Recorded:
+        """Turns an answer of the reference into this store's. `written` is the encoding of this write. [CKP-RECORD-FIRST]
+
+        Raises: `Fenced`, `Unread`, `EffectTorn`, `NotParsed`.
+        """
         if isinstance(answer, Torn):
             raise EffectTorn(workflow, key, answer.reason)
         if answer is reference.UNREAD:
             raise Unread(workflow)
         if isinstance(answer, reference.Refusal):
             raise Fenced(workflow, 0 if holder is None else holder.token, key)
-        return Recorded(self.decoded(workflow, key, answer.value), answer.first)
+        if answer.first or written is None:
+            return Recorded(self.decoded(workflow, key, answer.value), answer.first)
+        return self._coding.recorded(workflow, key, self.decoded(workflow, key, written), answer.value)
 
     def entry(self, workflow: str, entry: Entry[object]) -> Entry[object]:
         """Decodes an entry. Raises: `NotParsed`."""

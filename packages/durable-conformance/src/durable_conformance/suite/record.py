@@ -98,7 +98,7 @@ async def a_tie_is_a_win_for_both(bench: Bench) -> None:
 
 @shows("CKP-RECORD-FIRST")
 async def what_the_codec_reshapes_is_a_win(bench: Bench) -> None:
-    """A tuple that comes back as a list was first all the same: encodings are compared, not values."""
+    """A tuple that comes back as a list was first all the same: what counts is the value as it is stored."""
     holder = await bench.claim(bench.workflow())
     value = ("a", ("b", 1))
     for name in ("lone", "repeated"):

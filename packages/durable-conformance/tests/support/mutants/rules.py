@@ -175,8 +175,8 @@ def floats_become_ints(_, __, text):
 
 
 def order_matters(old, self, value):
-    old(self, value)
-    return json.dumps(value, ensure_ascii=False)
+    is_unsorted = isinstance(value, dict) and list(value) != sorted(value, key=str)
+    return old(self, [list(item) for item in value.items()] if is_unsorted else value)
 
 
 def lossy(old, self, value):
@@ -209,7 +209,7 @@ mutant(
     Codec,
     encode=lambda old, self, value: old(self, value.timestamp() if isinstance(value, datetime) else value),
 )
-mutant("CDC-SAME", "the encoding depends on the order of a mapping", Codec, encode=order_matters)
+mutant("CDC-SAME", "what comes back depends on the order of a mapping", Codec, encode=order_matters)
 mutant("CDC-REFUSE", "lossy encodings are accepted", Codec, encode=lossy)
 mutant(
     "CDC-REFUSE",
