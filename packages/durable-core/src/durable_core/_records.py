@@ -6,13 +6,14 @@ from bisect import bisect_right, insort
 from collections.abc import Callable, Mapping
 from datetime import datetime, timedelta
 from functools import partial
+from itertools import takewhile
 from typing import TYPE_CHECKING, Generic, Literal, TypeAlias, cast
 
 from durable_core._backoff import Retry
 from durable_core._claim import Claim
 from durable_core._stream import Stream, as_stored
 from durable_core.contract import Checkpointer, E_contra, Recorded, Wait
-from durable_core.keys import AGAIN, CHILD, ENDED, FAILED, INBOX, LIFE
+from durable_core.keys import AGAIN, CHILD, ENDED, FAILED, FORMAT, INBOX, LIFE
 
 if TYPE_CHECKING:
     from durable_core.events import Observer
@@ -37,6 +38,7 @@ class Records(Generic[E_contra]):
         names = "\n".join(loaded)  # one search takes less than one for each name
         self.has_failures: bool = FAILED in names or AGAIN in names  # most workflows have none
         self._inbox = sorted(key for key in loaded if key.startswith(INBOX)) if INBOX in names else []
+        self._of_format_1 = frozenset(takewhile(FORMAT.__ne__, loaded) if FORMAT in loaded else ())
         self._count = len(loaded)
         self.stream: Stream[E_contra] = Stream(checkpointer, claim.holder)
         self._looked, self._old = claim.monotonic(), claim.alive.total_seconds() / 20
@@ -51,6 +53,14 @@ class Records(Generic[E_contra]):
     def get(self, key: str, default: object = None) -> object:
         """Returns a record, or something else where there is none."""
         return self._since[key] if key in self._since else self.loaded[key] if key in self.loaded else default  # noqa: SIM401
+
+    def adopt(self, prefix: str, name: str) -> None:
+        """Lets a sleep, a clock or a read find its record of data format 1, which has no prefix. [RUN-OLD-KEYS]
+
+        A migration cannot rename these records: only the call shows that they are not the results of steps.
+        """
+        if self._of_format_1 and type(name) is str and name in self._of_format_1 and prefix + name not in self:
+            self._since[prefix + name] = self.loaded[name]
 
     @property
     def life(self) -> object:

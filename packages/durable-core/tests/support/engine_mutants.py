@@ -400,3 +400,8 @@ def _(real: Callable[..., object], url: str, *bodies: object) -> object:
 @breaks("RUN-STORE", "durable_core._claim:Claim.insist", "a body is told that the store is away")
 async def _(_real: object, _claim: object, _key: object, ask: Effect) -> object:
     return await ask()
+
+
+@breaks("RUN-OLD-KEYS", "durable_core._records:Records.adopt", "a sleep of a migrated history starts again")
+def _(real, *arguments):
+    return None
