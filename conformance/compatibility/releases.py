@@ -1,0 +1,77 @@
+"""The released commits of `releases.toml`, and how to run their code."""
+
+from __future__ import annotations
+
+import io
+import os
+import subprocess
+import tarfile
+import tomllib
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+HERE = Path(__file__).parent
+ROOT = HERE.parents[1]
+
+
+class NoHistory(Exception):
+    """The clone does not have a released commit."""
+
+
+@dataclass(frozen=True)
+class Release:
+    """One entry of `releases.toml`."""
+
+    commit: str
+    format: int
+    pending: Sequence[str] = ()
+    accepted: Mapping[str, str] = field(default_factory=dict[str, str])
+
+    @property
+    def fixtures(self) -> Path:
+        """The folder with what this release wrote."""
+        return HERE / "fixtures" / self.commit
+
+    def unpack(self, folder: Path) -> Checkout:
+        """Unpacks the commit into a folder. Raises: `NoHistory`."""
+        archive = subprocess.run(["git", "archive", self.commit], cwd=ROOT, capture_output=True)
+        if archive.returncode:
+            raise NoHistory(
+                f"the released commit {self.commit} is not in this clone, and the check needs its files: run "
+                f"`git fetch --unshallow`, or check out with `fetch-depth: 0` (git says: {archive.stderr.decode().strip()})"
+            )
+        with tarfile.open(fileobj=io.BytesIO(archive.stdout)) as files:
+            files.extractall(folder / "tree", filter="data")
+        return Checkout(folder / "tree", folder / "installed")
+
+
+@dataclass(frozen=True)
+class Checkout:
+    """The files of a release, and a folder to install its distributions in."""
+
+    tree: Path
+    installed: Path
+
+    @property
+    def distributions(self) -> list[str]:
+        """The names of its distributions."""
+        return sorted(project.parent.name for project in self.tree.glob("packages/*/pyproject.toml"))
+
+    def environment(self, *distributions: str) -> dict[str, str]:
+        """Returns the environment of a process that has these distributions of the release, or all of them.
+
+        They are installed with `--no-deps`. Everything else comes from the current environment.
+        """
+        folders = [str(self._install(name)) for name in distributions or self.distributions]
+        return {**os.environ, "PYTHONPATH": os.pathsep.join(folders)}
+
+    def _install(self, distribution: str) -> Path:
+        target = self.installed / distribution
+        if not target.exists():
+            options = ["--quiet", "--no-deps", "--no-sources", "--target", str(target)]
+            subprocess.run(["uv", "pip", "install", *options, str(self.tree / "packages" / distribution)], cwd=ROOT, check=True)
+        return target
+
+
+RELEASES = {commit: Release(commit, **entry) for commit, entry in tomllib.loads((HERE / "releases.toml").read_text()).items()}
