@@ -5,6 +5,7 @@ from typing import cast
 
 from durable_core._plain_form import is_list
 from durable_core._records import Records, last_attempt
+from durable_core.codec import first_by_value
 from durable_core.contract import Durable, E_contra, Failed, Finished
 from durable_core.errors import Misconfigured, NotAsked
 from durable_core.keys import BEGAN, CANCEL, ENDED, INBOX, INPUT, OUTCOME, PARENT
@@ -19,7 +20,7 @@ async def start_child(durable: Durable[E_contra] | None, caller: list[object], c
     parent, key = caller[:2]
     if durable is None:
         return Misconfigured(f"only a worker can start {child!r}, and this pass of {parent!r} was given a checkpointer alone")
-    linked = await durable.checkpointer.supply(child, PARENT, caller)
+    linked = first_by_value(durable, caller, await durable.checkpointer.supply(child, PARENT, caller))
     records = await durable.checkpointer.load(child)
     if not linked.first or next(iter(records), None) != PARENT:
         return Misconfigured(
@@ -27,6 +28,7 @@ async def start_child(durable: Durable[E_contra] | None, caller: list[object], c
             "take another id for another workflow, also in each turn of `Again`"
         )
     given = await (durable.checkpointer.supply if OUTCOME in records else durable.arrive)(child, INPUT, value)
+    given = first_by_value(durable, value, given)
     if not given.first and (await durable.checkpointer.history(child))[INPUT].token is None:  # else it has begun again since
         return Misconfigured(
             f"{key!r} of workflow {parent!r} starts {child!r}, which was started before with another input: "

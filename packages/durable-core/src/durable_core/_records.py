@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Generic, Literal, TypeAlias, cast
 from durable_core._backoff import Retry
 from durable_core._claim import Claim
 from durable_core._stream import Stream, as_stored
+from durable_core.codec import first_by_value
 from durable_core.contract import Checkpointer, E_contra, Recorded, Wait
 from durable_core.keys import AGAIN, CHILD, ENDED, FAILED, FORMAT, INBOX, LIFE
 
@@ -106,6 +107,8 @@ class Records(Generic[E_contra]):
             await self.stream.publish()
         sent = self.claim.monotonic()
         recorded = await self.claim.insist(key, partial(self.checkpointer.record, self.claim.holder, key, value, took=took))
+        if not recorded.first:
+            recorded = first_by_value(self.checkpointer, value, recorded)
         self.wrote(sent, key, recorded)
         return recorded
 

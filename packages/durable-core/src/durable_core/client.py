@@ -8,13 +8,14 @@ from datetime import timedelta
 from typing import Protocol, overload
 
 from durable_core import keys
+from durable_core._answers import check_answer
 from durable_core._child import ending, parent_of, send_to_engine
 from durable_core._failure_report import log
-from durable_core._plain_form import plain
 from durable_core._stream import streams_of
+from durable_core.codec import first_by_value
 from durable_core.contract import Catalog, Client, Durable, E, Failed, Finished, Listed, Published, Recorded, T
-from durable_core.errors import Misconfigured, NotAsked, shortened
-from durable_core.parsing import Parser, as_choice, check_parser, parsed
+from durable_core.errors import Misconfigured, shortened
+from durable_core.parsing import Parser, check_parser, parsed
 
 ENTRY_POINTS = "durable.stores"
 _ZERO = timedelta(0)
@@ -34,7 +35,7 @@ async def start(client: Client, workflow: str, value: object = None, /, *, ahead
     """
     if not hasattr(client, "arrive"):
         raise Misconfigured(f"start() was given {shortened(client)} for a store: write start(store, 'order/42', value)")
-    recorded = await client.arrive(workflow, keys.INPUT, value, ahead=ahead)
+    recorded = first_by_value(client, value, await client.arrive(workflow, keys.INPUT, value, ahead=ahead))
     if not recorded.first:
         log.warning("%s was started before with another input, and keeps it: take another id for another workflow", workflow)
     return recorded
@@ -48,20 +49,9 @@ async def answer(client: Client, workflow: str, key: str, value: object, /) -> R
 
     Raises: `NotAsked`, which says what the workflow waits for; `NotEncodable`; `Misconfigured` where the store cannot know.
     """
-    found = await status(client, workflow) if isinstance(client, Catalog) else None
-    if found is not None and found.state not in ("finished", "failed"):
-        for wait in found.waiting:
-            if (wait.kind, wait.key) == ("value", key) and not _has_type(value, wait.type):
-                raise NotAsked(workflow, key, found.state, (key,), wait.type, shortened(value))
-    return await client.arrive(workflow, key, value, asked=True)
-
-
-def _has_type(value: object, wanted: str) -> bool:
-    given = plain(value)
-    forms = {"", type(given).__name__, as_choice(given)}
-    if type(given) is int:  # many write 1 for 1.0, and JavaScript always does
-        forms |= {"float", f"{given}.0"}
-    return not forms.isdisjoint(wanted.split("|"))
+    if isinstance(client, Catalog):
+        check_answer(await status(client, workflow), key, value)
+    return first_by_value(client, value, await client.arrive(workflow, key, value, asked=True))
 
 
 async def send(client: Client, workflow: str, message: object, /, *, once: str | None = None) -> None:

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from typing import TypeVar
 
 from durable_core import keys
+from durable_core.codec import first_by_value
 from durable_core.contract import Durable, Torn
 from durable_core.errors import EffectTorn
 
@@ -35,7 +36,7 @@ async def fork(durable: Durable[E], source: str, new: str, /, *, before: str) ->
     if held != list(copied)[: len(held)]:
         raise ValueError(f"{new!r} holds records that this fork does not begin with: fork into an id of its own")
     for key, value in copied.items():
-        if not (await checkpointer.supply(new, key, value)).first:
+        if not first_by_value(checkpointer, value, await checkpointer.supply(new, key, value)).first:
             raise ValueError(f"{new!r} holds another value under {key!r} than {source!r}: fork into an id of its own")
     if list(await checkpointer.load(new)) != list(copied):
         raise ValueError(f"{new!r} was written by somebody else meanwhile: fork into an id of its own")

@@ -134,7 +134,7 @@ class MemoryDurable:
         answer = self.memory.change(workflow, self.memory.queue_of(workflow, self._queue), step)
         if isinstance(answer, reference.Unasked):
             raise NotAsked(workflow, key, answer.state, answer.waiting)
-        return self._checkpointer.recorded(workflow, key, answer)
+        return self._checkpointer.recorded(workflow, key, answer, written=encoded)
 
     async def deliver(self, workflow: str, value: object, /, *, once: str | None = None, asked: bool = False) -> Entry[object]:
         """Adds a message to the inbox and lets the workflow run. [DUR-DELIVER] [DUR-DELIVER-ASKED]"""
@@ -183,7 +183,7 @@ class MemoryDurable:
         encoded = self._checkpointer.encoded(workflow, OUTCOME, value)
         await entered(self._home)
         answer = self.memory.change(workflow, self._queue, lambda state, now: reference.finish(state, now, turn, encoded, seen))
-        return self._checkpointer.recorded(workflow, OUTCOME, answer, turn.holder)
+        return self._checkpointer.recorded(workflow, OUTCOME, answer, turn.holder, written=encoded)
 
     async def restart(self, turn: Turn, value: object, /, *, after: str | None = None) -> None:
         """Begins the workflow again with another input. [DUR-RESTART] [DUR-RESTART-FENCED] [DUR-RESTART-ONCE]"""
