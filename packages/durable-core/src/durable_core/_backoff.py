@@ -4,6 +4,7 @@ import random
 from dataclasses import dataclass
 from datetime import timedelta
 
+from durable_core._failure_report import is_marked_final, leaves
 from durable_core.keys import check_duration, check_limit
 
 _SECOND = timedelta(seconds=1)
@@ -17,7 +18,8 @@ class Retry:
     """When a failed attempt is tried again: after `first`, then after twice as long each time, up to `most`.
 
     Each wait is shortened at random by up to half, so that what failed together is not tried again together. If the exception has
-    an attribute `retry_after`, the wait lasts at least that many seconds, but never longer than `most`.
+    an attribute `retry_after`, the wait lasts at least that many seconds, but never longer than `most`. An exception whose attribute
+    `durable_final` is `True` is not retried.
 
     After `attempts` failures in a row a step has failed for good, and a worker gives the workflow up. The worker begins its count
     again after a pass that recorded anything new.
@@ -38,10 +40,10 @@ class Retry:
 
     def again_in(self, failures: int, error: BaseException | None = None) -> timedelta | None:
         """Returns when to try again after so many failures in a row, or `None`: not any more."""
-        if failures >= self.attempts:
+        if failures >= self.attempts or (error is not None and is_marked_final(error)):
             return None
-        asked = getattr(error, "retry_after", None)
-        if not isinstance(asked, int | float) or not asked > 0:
+        asked = 0 if error is None else _retry_after(error)
+        if not asked:
             return self.delay(failures)
         return max(self.delay(failures), timedelta(seconds=min(asked * random.uniform(1, 1.5), self.most.total_seconds())))
 
@@ -50,6 +52,12 @@ class Retry:
         doubled = 2 ** min(failures - 1, 64)
         longest = self.first * doubled if self.first < self.most / doubled else self.most
         return max(longest * random.uniform(0.5, 1), timedelta.resolution)
+
+
+def _retry_after(error: BaseException) -> float:
+    """Returns the longest wait in seconds that an exception asks for, or one in its group; 0 if none does."""
+    asked = [getattr(one, "retry_after", None) for one in (error, *leaves(error))]
+    return max((seconds for seconds in asked if isinstance(seconds, int | float) and seconds > 0), default=0)
 
 
 def without_body(met_for: float) -> timedelta:

@@ -127,9 +127,16 @@ def is_final(error: BaseException, give_up_on: tuple[type[BaseException], ...]) 
     """Says whether a retry is useless. For a group, that must be true of every exception in it. [RUN-WORK-RETRY]"""
     if is_group(error):
         return all(is_final(inner, give_up_on) for inner in error.exceptions)
+    if is_marked_final(error):
+        return True
     if isinstance(error, NotParsed):  # another version of the code may be able to read an older record
         return error.fresh or isinstance(error, give_up_on)
     return isinstance(error, (*SAME_EVERY_PASS, *give_up_on)) or _is_misuse(error)
+
+
+def is_marked_final(error: BaseException) -> bool:
+    """Says whether a library marked the exception, or all in a group, as not worth a retry. It keeps its type for the body."""
+    return all(getattr(leaf, "durable_final", False) is True for leaf in leaves(error))
 
 
 def _is_misuse(error: BaseException) -> bool:

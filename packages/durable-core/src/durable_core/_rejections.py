@@ -1,0 +1,42 @@
+"""Recorded results that a library found unusable, such as a malformed answer of a model."""
+
+from __future__ import annotations
+
+from typing import Generic
+
+from durable_core._records import Records, last_attempt, next_record
+from durable_core.contract import E_contra
+
+
+class Rejections(Generic[E_contra]):
+    """Lets a library do a step again, under another name, when the step's result has made a pass fail.
+
+    A rejection is recorded only if the pass fails before the body makes another call. A body that caught the error and went on
+    has acted on the result, so later passes have to see the same one.
+
+    The record is the one that begins a new round of attempts, so this is only for steps without `retry`.
+    """
+
+    def __init__(self, records: Records[E_contra]) -> None:
+        self._records = records
+        self.pending: dict[str, int] = {}  # the number of the attempt, by the key of the step; each call of the body clears it
+
+    def __contains__(self, key: str) -> bool:
+        """Says whether an earlier pass rejected the result of the step."""
+        count, _ = last_attempt(self._records, key)
+        return count > 0
+
+    def add(self, key: str, attempt: int) -> None:
+        """Rejects the result of a step, which was this attempt to get a usable one."""
+        self.pending[key] = attempt
+
+    @property
+    def failures(self) -> int:
+        """How many results in a row were unusable. Each was a new record, but a worker must not take that for progress."""
+        return max(self.pending.values(), default=0)
+
+    async def record(self) -> None:
+        """Records the rejections, because the pass has failed."""
+        for key in sorted(self.pending):
+            if key not in self:
+                await self._records.record(next_record(self._records, key), None)
