@@ -8,6 +8,7 @@ from durable_core._records import Records, last_attempt
 from durable_core.contract import Durable, E_contra, Failed, Finished
 from durable_core.errors import Misconfigured, NotAsked
 from durable_core.keys import BEGAN, CANCEL, ENDED, INBOX, INPUT, OUTCOME, PARENT
+from durable_core.sealing import Sealer
 
 
 async def start_child(durable: Durable[E_contra] | None, caller: list[object], child: str, value: object) -> object:
@@ -33,7 +34,7 @@ async def start_child(durable: Durable[E_contra] | None, caller: list[object], c
             "take another id for another workflow"
         )
     ended = None if len(records) == 1 else await durable.result(child)
-    return None if ended is None else as_record(ended)
+    return None if ended is None else as_record(Sealer.of(durable).reveal(ended))
 
 
 def parent_of(records: Mapping[str, object]) -> str | None:

@@ -15,6 +15,7 @@ from durable_core._stream import streams_of
 from durable_core.contract import Catalog, Client, Durable, E, Failed, Finished, Listed, Published, Recorded, T
 from durable_core.errors import Misconfigured, NotAsked, shortened
 from durable_core.parsing import Parser, as_choice, check_parser, parsed
+from durable_core.sealing import Sealer
 
 ENTRY_POINTS = "durable.stores"
 _ZERO = timedelta(0)
@@ -122,7 +123,7 @@ async def result(
             return Finished(parsed(workflow, keys.OUTCOME, parse, ended.value))
         left = until - monotonic()
         if ended is not None or left <= 0:
-            return ended
+            return Sealer.of(durable).reveal(ended)
         has_waited = True
         await durable.watch(workflow, timedelta(seconds=left))
 
@@ -137,7 +138,7 @@ async def status(store: Catalog, workflow: str, /) -> Listed | None:
     """Says where a workflow stands: its `state`, what it waits for, who runs it, why it last failed. `None` if there is none."""
     keys.check_workflow(workflow)
     found = await store.workflows(prefix=workflow, limit=1)
-    return found[0] if found and found[0].workflow == workflow else None
+    return Sealer.of(store).reveal(found[0]) if found and found[0].workflow == workflow else None
 
 
 async def revive(durable: Durable[E], workflow: str, /) -> bool:

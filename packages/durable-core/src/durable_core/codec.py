@@ -69,7 +69,12 @@ class Coding(Generic[Encoded]):
             raise NotEncodable(f"its encoding cannot be decoded: {type(refused).__name__}: {refused}", workflow, key) from refused
 
     def roundtrip(self, value: object) -> object:
-        """Returns a value as it would come back from the store. Raises: `NotEncodable`, without workflow and key."""
+        """Returns a value as it would come back from the store. Raises: `NotEncodable`, without workflow and key.
+
+        For the class `Coding` it returns this object: that is how the engine finds the codec of any store, see `Sealer.of`.
+        """
+        if value is Coding:
+            return self
         return self.encode(None, None, value)[1]
 
     def decode(self, workflow: str, key: str, encoded: Encoded) -> object:

@@ -19,6 +19,7 @@ from durable_core.contract import Durable, E
 from durable_core.errors import Misconfigured, shortened
 from durable_core.events import Observer
 from durable_core.keys import check_duration, check_limit, check_wait
+from durable_core.sealing import Sealer
 
 __all__ = ["Retry", "Worker", "serve"]
 
@@ -36,7 +37,7 @@ class Worker(Generic[E]):
     what every pass would raise. After `crashes` a workflow is given up, see RUN-WORK-SUSPECT. `grace` is how long a drained
     worker lets its passes go on. `observer` is called with the events of `durable_core.events`, in the event loop. `name` is what
     operators see, by default host, process and version. With `log_messages=False` the log names only the types of errors, because
-    messages may hold personal data.
+    messages may hold personal data. It always does so with an encrypting codec.
 
     [RUN-WORK] The part of an id before the first `/`, or all of it, names the body. Turns are renewed three times per liveness
         window; a body whose claim is lost ends within a third of it. The worker survives an outage of the store. A body's
@@ -80,6 +81,7 @@ class Worker(Generic[E]):
     def __post_init__(self) -> None:
         self.lease: timedelta = self.durable.scheduler.lease
         self.monotonic: Callable[[], float] = monotonic_of(self.durable)
+        self.sealer: Sealer = Sealer.of(self.durable)
         check_limit(self.limit)
         check_limit(self.crashes, "crashes")
         check_duration(self.budget, "budget")

@@ -336,6 +336,16 @@ async def _(_real: object, _run: object) -> None:
     pass
 
 
+@breaks("RUN-SEAL", "durable_core.sealing:Sealer.seal", "reasons are stored in the clear")
+def _(_real: object, _sealer: object, text: str, _label: str = "") -> str:
+    return text
+
+
+@breaks("RUN-CODEC-NOTE", "durable_core._turn:note_codec", "nothing shows which codec a workflow has")
+async def _(_real: object, *_arguments: object) -> None:
+    return None
+
+
 @breaks("RUN-WORK-UNREAD", "durable_core._turn:send", "what comes while the body ends is never read")
 async def _(real: Real, durable: object, turn: object, answer: object) -> object:
     return await real(durable, turn, replace(answer, seen=None) if isinstance(answer, Finish) else answer)

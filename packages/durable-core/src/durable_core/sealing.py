@@ -1,0 +1,146 @@
+"""Passes failure reasons, tracebacks and the choices of a wait through an encrypting codec. [RUN-SEAL]
+
+A store keeps these as plain text beside the records, so the engine encodes them before the store sees them. A sealed text is
+`LookupError: <encoded:b:…>`: a label in the clear, then the codec's output in base64.
+"""
+
+import base64
+import re
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import cached_property
+from typing import TypeVar, cast
+
+from durable_core.codec import Coding, JsonCodec
+from durable_core.contract import Checkpointer, Failed, Failure, Listed, Wait
+
+__all__ = ["CODEC_NOTE", "Sealer", "is_sealed", "label_of"]
+
+CODEC_NOTE = "life:codec"
+"""The key of a record that holds `None`, and so shows whether a client has the right codec. [RUN-CODEC-NOTE]"""
+
+Report = TypeVar("Report")
+
+_SEALED = re.compile(r"(?P<label>[^\n]*?)<encoded:(?P<form>[tb]):(?P<encoding>[\w=-]*)>", re.ASCII)
+_SAMPLE = "a-text-in-the-clear"
+_TYPE_NAMES = frozenset({"", "bool", "int", "float", "str", "list", "dict", "null"})
+
+
+class Sealer:
+    """Seals texts with a store's codec, and reveals them again.
+
+    [RUN-SEAL] If the codec hides values, a worker stores the reason and the traceback of a failure, and the values that a wait
+        allows, only through that codec. The exception's type and the step's name stay in the clear. The log and the observer get
+        the type alone. `status`, `result` and a parent get the whole reason, and one that was stored in the clear stays readable.
+
+    A codec hides values if a text cannot be found in its own encoding. A codec's attribute `hides_values` overrides that.
+    """
+
+    def __init__(self, coding: Coding[object] | None) -> None:
+        self._coding = None if coding is None or coding.is_json else coding
+
+    @classmethod
+    def of(cls, store: object) -> "Sealer":
+        """Returns the sealer for a store. It changes no text if the store does not use its codec through `Coding`."""
+        try:
+            checkpointer = cast("Checkpointer", getattr(store, "checkpointer", store))  # or the next line raises
+            coding = checkpointer.roundtrip(Coding)
+        except Exception:
+            return cls(None)
+        return cls(cast("Coding[object]", coding) if isinstance(coding, Coding) else None)
+
+    @property
+    def has_custom_codec(self) -> bool:
+        """Whether the store has another codec than `JsonCodec`."""
+        return self._coding is not None
+
+    @property
+    def hides_values(self) -> bool:
+        """Whether texts are sealed. While the codec fails, it is assumed to hide them."""
+        if self._coding is None:
+            return False
+        declared: object = getattr(self._coding.codec, "hides_values", None)
+        if isinstance(declared, bool):
+            return declared
+        try:
+            return self._sample is not None and _SAMPLE.encode() not in self._sample
+        except Exception:
+            return True
+
+    @property
+    def looks_like_json(self) -> bool:
+        """Whether `JsonCodec` would read this codec's output without an error, but as another value."""
+        try:
+            return self._sample is not None and JsonCodec().decode(self._sample.decode()) != _SAMPLE
+        except Exception:
+            return False
+
+    @cached_property
+    def _sample(self) -> bytes | None:
+        """The encoding of a known text, or `None` if there is no custom codec that produces text or bytes."""
+        encoded = None if self._coding is None else self._coding.codec.encode(_SAMPLE)
+        if isinstance(encoded, str):
+            return encoded.encode()
+        return encoded if isinstance(encoded, bytes) else None
+
+    def seal(self, text: str, label: str = "") -> str:
+        """Returns what to store for a text. If the codec fails, the text is dropped: it is never stored in the clear."""
+        if not text or self._coding is None or not self.hides_values:
+            return text
+        try:
+            # In a wrapper, so that the encoding of a record can never be revealed as if it were a reason.
+            encoded = self._coding.codec.encode({"sealed": text})
+            form, data = ("t", encoded.encode()) if isinstance(encoded, str) else ("b", cast("bytes", encoded))  # or it raises
+            return f"{label}<encoded:{form}:{base64.urlsafe_b64encode(data).decode()}>"
+        except Exception as error:
+            return f"{label}<dropped:{type(error).__name__}-in-the-codec>"
+
+    def seal_waits(self, waits: Sequence[Wait]) -> tuple[Wait, ...]:
+        """Returns what to store for waits. Their choices may come from the result of a step."""
+        # The label is an empty alternative. To a client that cannot reveal the type, it means that any answer is allowed.
+        return tuple(wait if _names_types(wait) else replace(wait, type=self.seal(wait.type, "|")) for wait in waits)
+
+    def reveal_text(self, text: str) -> str:
+        """Returns the text that was sealed. One that is not sealed, or that this codec cannot decode, is returned as it is."""
+        found = None if self._coding is None else _SEALED.fullmatch(text)
+        if self._coding is None or found is None:
+            return text
+        try:
+            data = base64.urlsafe_b64decode(found["encoding"])
+            wrapper = self._coding.codec.decode(data.decode() if found["form"] == "t" else data)
+        except Exception:
+            return text
+        match wrapper:
+            case {"sealed": str(revealed)}:
+                return revealed
+            case _:
+                return text
+
+    def reveal(self, report: Report) -> Report:
+        """Returns a `Listed`, `Failure` or `Failed` with its texts revealed, and anything else as it is."""
+        if self._coding is None:
+            return report
+        revealed: object = report
+        if isinstance(report, Listed):
+            waits = tuple(replace(wait, type=self.reveal_text(wait.type)) for wait in report.waiting)
+            revealed = replace(report, reason=report.reason and self.reveal_text(report.reason), waiting=waits)
+        elif isinstance(report, Failure):
+            revealed = replace(report, reason=self.reveal_text(report.reason), trace=self.reveal_text(report.trace))
+        elif isinstance(report, Failed):
+            revealed = replace(report, reason=self.reveal_text(report.reason))
+        return cast("Report", revealed)  # `replace` keeps the class
+
+
+def is_sealed(text: str) -> bool:
+    """Says whether a text is sealed."""
+    return _SEALED.fullmatch(text) is not None
+
+
+def label_of(text: str) -> str:
+    """Returns the part of a text that is in the clear: all of it, unless it is sealed."""
+    found = _SEALED.fullmatch(text)
+    return text if found is None else found["label"]
+
+
+def _names_types(wait: Wait) -> bool:
+    return _TYPE_NAMES.issuperset(wait.type.split("|"))
