@@ -214,6 +214,7 @@ async def walked_queue(durable: PostgresDurable, plans: Plans, me: str, there: b
     await sch.make_due(f"{me}/anew", ahead=LONG * 100)
     (turn,) = await durable.begin(NOW, LONG)
     await durable.restart(turn, 1)
+    await durable.revive(turn.holder.workflow)
     await durable.delete(turn.holder.workflow)
     plans.check("restart")
     await sch.make_due(f"{me}/failed")

@@ -150,6 +150,8 @@ async def _through_the_second_part(durable: RedisDurable) -> None:
     assert len(await durable.ended(turn.holder.at - HOUR)) == 1
     assert (await durable.recent())[0].workflow == "again"
     await durable.due(turn.holder.at)
+    await durable.revive("again")
+    await durable.locate("again")
     await durable.delete("again")
     await durable.delete("x")
     await durable.deliver("x", 1)

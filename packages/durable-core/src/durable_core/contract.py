@@ -772,7 +772,7 @@ class Catalog(Protocol):
             retrying (it waits to be tried again after a failure), sleeping, waiting. With a whole id as the prefix that workflow
             MUST come first.
         [CAT-QUEUE] `other_queue` MUST name the queue of a workflow that has paused or failed in another one than the caller's:
-            only there it can be revived, made due or deleted. It is empty for one of the caller's own.
+            only there it can be made due and, without DUR-REVIVE, revived or deleted. It is empty for one of the caller's own.
         """
         ...
 
@@ -827,6 +827,28 @@ class Catalog(Protocol):
         [CAT-SWEEP] It MUST work in batches and never take one that is claimed, due, sleeping, waiting or failed. A workflow
             that is not finished never expires.
         """
+        ...
+
+
+@runtime_checkable
+class Reviver(Protocol):
+    """A store or a joined client that reaches a failed workflow in any queue. Optional."""
+
+    async def revive(self, workflow: str, /) -> bool:
+        """Makes a failed workflow due in its own queue, with attempt one, and returns whether it had failed.
+
+        [DUR-REVIVE] It MUST work from every queue, and change nothing for a workflow that has not failed. `result`, `watch` and
+            `delete` of such a store MUST work from every queue as well.
+        """
+        ...
+
+
+@runtime_checkable
+class Locator(Protocol):
+    """For a catalog whose lists know only the wakeups of the caller's queue. Optional."""
+
+    async def locate(self, workflow: str, /) -> Listed | None:
+        """Returns one workflow as its own queue shows it, with `other_queue` as in CAT-QUEUE; `None` if there is none."""
         ...
 
 

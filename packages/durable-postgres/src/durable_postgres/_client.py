@@ -58,7 +58,13 @@ class PostgresClient:
     async def delete(self, workflow: str, /) -> int:
         """Forgets the workflow, whatever it is doing, and returns how many records it had. [DUR-DELETE]"""
         check_workflow(workflow)
-        return number((await self._call(sql.DISCARD, (workflow, self._queue, self._alone), locks=True))[0][0])
+        params = workflow, workflow, self._queue, self._queue, self._alone
+        return number((await self._call(sql.DELETE, params, locks=True))[0][0])
+
+    async def revive(self, workflow: str, /) -> bool:
+        """Makes a failed workflow due in its own queue, and returns whether it had failed. [DUR-REVIVE]"""
+        check_workflow(workflow)
+        return bool(await self._call(sql.REVIVE, (self._alone, workflow), locks=False))
 
     async def _call(self, statement: str, params: tuple[object, ...], *, locks: bool) -> Rows:
         """Makes a call. `locks` says that it takes the workflow's lock even in a transaction of the application."""

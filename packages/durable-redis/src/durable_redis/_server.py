@@ -59,6 +59,7 @@ _LASTING = frozenset(
         "mend",
         "record",
         "restart",
+        "revive",
         "supply",
         "transact",
     }

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Sequence
+from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Protocol
 
@@ -16,6 +17,7 @@ from durable_core.contract import (
     Entry,
     Failed,
     Finished,
+    Listed,
     Pass,
     Recorded,
     Turn,
@@ -43,7 +45,7 @@ from durable_redis._catalog import RedisCatalog
 from durable_redis._coding import RedisCodec, RedisCoding, decoded, micros, micros_at, moment, number, parts, text
 from durable_redis._connection import Argument, Reply
 from durable_redis._describe import describe, prepare
-from durable_redis._listed import check_asked, what_to_leave
+from durable_redis._listed import check_asked, listed, what_to_leave
 from durable_redis._server import Client, Server, nonce
 from durable_redis.checkpointer import RedisCheckpointer, entry, message_id
 from durable_redis.effect import LuaEffect
@@ -174,6 +176,16 @@ class RedisDurable(Opened, RedisCatalog):
     async def delete(self, workflow: str, /) -> int:
         """Forgets the workflow, whatever it is doing, and returns how many records it had. [DUR-DELETE]"""
         return number(await self._run("delete", workflow, nonce()))
+
+    async def revive(self, workflow: str, /) -> bool:
+        """Makes a failed workflow due in its own queue, and returns whether it had failed. [DUR-REVIVE]"""
+        return await self._run("revive", workflow, nonce()) == 1
+
+    async def locate(self, workflow: str, /) -> Listed | None:
+        """Returns one workflow as its own queue shows it, or `None`. [CAT-QUEUE]"""
+        now, one, queue = parts(await self._run("locate", workflow))
+        found = listed(moment(now), parts(one))
+        return None if found is None else replace(found, other_queue=text(queue))
 
     # ---------------------------------------------------------------------------------------------------------- worker
 

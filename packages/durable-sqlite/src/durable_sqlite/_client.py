@@ -57,6 +57,11 @@ class ClientHalf:
         check_workflow(workflow)
         return await self._write(_turns.delete, self._queue, workflow)
 
+    async def revive(self, workflow: str, /) -> bool:
+        """Makes a failed workflow due in its own queue, and returns whether it had failed. [DUR-REVIVE]"""
+        check_workflow(workflow)
+        return await self._write(_turns.revive, workflow)
+
 
 class JoinedClient(ClientHalf):
     """A `Client` bound to an open transaction. Each call is all or nothing within it; its commit decides about all of them."""

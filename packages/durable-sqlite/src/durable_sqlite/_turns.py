@@ -70,8 +70,17 @@ def deliver(tx: Tx, queue: str, workflow: str, stored: Stored, once: str | None,
 
 def delete(tx: Tx, queue: str, workflow: str) -> int:
     """`cancel` and `discard`. [DUR-DELETE]"""
+    _wakeups.cancel(tx, workflow, _home(tx, workflow, queue))
     _wakeups.cancel(tx, workflow, queue)
     return _records.discard(tx, workflow)
+
+
+def revive(tx: Tx, workflow: str) -> bool:
+    """Makes a failed workflow due in its own queue, and returns whether it had failed. [DUR-REVIVE]"""
+    queues: list[tuple[str]] = tx.execute(sql.FAILED_IN, (workflow,)).fetchall()
+    for (queue,) in queues:
+        _wakeups.make_due(tx, workflow, queue, revive=True)
+    return bool(queues)
 
 
 def begin(tx: Tx, taking: Taking) -> list[Turn] | None:
@@ -170,7 +179,7 @@ def give_up(tx: Tx, queue: str, holder: Pass, workflow: str, receipt: int, reaso
     _wakeups.give_up(tx, workflow, queue, receipt, reason)
 
 
-def result(tx: Tx, queue: str, workflow: str) -> tuple[Stored | None, str | None]:
+def result(tx: Tx, workflow: str) -> tuple[Stored | None, str | None]:
     """Returns the outcome, and the reason why the workflow has failed. [DUR-RESULT]"""
-    row: tuple[Stored | None, str | None] = tx.execute(sql.RESULT, (workflow, workflow, queue)).fetchall()[0]
+    row: tuple[Stored | None, str | None] = tx.execute(sql.RESULT, (workflow, workflow)).fetchall()[0]
     return row

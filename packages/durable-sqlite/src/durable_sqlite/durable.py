@@ -230,7 +230,7 @@ class SqliteDurable(ClientHalf, Opened):
     async def result(self, workflow: str, /) -> Finished[object] | Failed | None:
         """Returns how the workflow ended, or `None`. Raises: `NotParsed`. [DUR-RESULT]"""
         check_workflow(workflow)
-        outcome, reason = await self._connection.read(_turns.result, self._queue, workflow, is_short=True)
+        outcome, reason = await self._connection.read(_turns.result, workflow, is_short=True)
         if outcome is not None:
             return Finished(self._coding.decode(workflow, OUTCOME, outcome))
         return None if reason is None else Failed(reason)
@@ -241,7 +241,7 @@ class SqliteDurable(ClientHalf, Opened):
         wait = check_wait(wait)
 
         def ended(tx: Tx) -> int | None:
-            return None if _turns.result(tx, self._queue, workflow) == (None, None) else 0
+            return None if _turns.result(tx, workflow) == (None, None) else 0
 
         await self._connection.wait(ended, ended, 0, wait)
 

@@ -201,8 +201,9 @@ WANTED = "UPDATE workflow_claim SET wanted = 1 WHERE workflow = ?"
 LOOK_AGAIN = "UPDATE workflow_queue SET look = due WHERE workflow = ? AND look <> due"
 RESULT = """
 SELECT (SELECT value FROM workflow_checkpoint WHERE workflow = ? AND key = 'outcome:'),
-       (SELECT reason FROM workflow_queue WHERE workflow = ? AND queue = ?)
+       (SELECT max(reason) FROM workflow_queue WHERE workflow = ?)
 """
+FAILED_IN = "SELECT queue FROM workflow_queue WHERE workflow = ? AND reason IS NOT NULL"
 
 # ------------------------------------------------------------------------------------------------------------- joined
 

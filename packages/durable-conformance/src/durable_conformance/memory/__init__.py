@@ -156,7 +156,29 @@ class MemoryDurable:
         """Forgets the workflow. [DUR-DELETE]"""
         check_workflow(workflow)
         await entered(self._home)
+        home = self.memory.queue_of(workflow, self._queue)
+        if home != self._queue:
+            self.memory.change(workflow, home, lambda state, _: (replace(state, wakeup=None), None))
         return self.memory.change(workflow, self._queue, lambda state, _: reference.delete(state))
+
+    async def revive(self, workflow: str, /) -> bool:
+        """Makes a failed workflow due in its own queue, and returns whether it had failed. [DUR-REVIVE]"""
+        check_workflow(workflow)
+        await entered(self._home)
+
+        def step(state: reference.State, now: datetime) -> tuple[reference.State, bool]:
+            has_failed = isinstance(reference.result(state), Failed)
+            return reference.make_due(state, now, revive=True) if has_failed else state, has_failed
+
+        return self.memory.change(workflow, self.memory.queue_of(workflow, self._queue), step)
+
+    async def locate(self, workflow: str, /) -> Listed | None:
+        """Returns one workflow as its own queue shows it, or `None`. [CAT-QUEUE]"""
+        check_workflow(workflow)
+        await entered(self._home)
+        state = self.memory.see(workflow, self.memory.queue_of(workflow, self._queue))
+        page = reference.workflows([state], self.memory.clock.now(), workflow, None, None, 1)
+        return next(iter(self._with_queues(page)), None)
 
     async def begin(self, wait: timedelta, budget: timedelta, /, *, limit: int = 1, worker: str = "") -> Sequence[Turn]:
         """Takes, claims and loads up to `limit` workflows. [DUR-BEGIN] [DUR-BEGIN-FRESH]"""
@@ -243,7 +265,7 @@ class MemoryDurable:
         """Returns how the workflow ended. [DUR-RESULT]"""
         check_workflow(workflow)
         await entered(self._home)
-        result = reference.result(self.memory.see(workflow, self._queue))
+        result = reference.result(self.memory.see(workflow, self.memory.queue_of(workflow, self._queue)))
         if not isinstance(result, Finished):
             return result
         return Finished(self._checkpointer.decoded(workflow, OUTCOME, result.value))

@@ -68,7 +68,7 @@ class Memory:
     def queue_of(self, workflow: str, queue: str) -> str:
         """Returns the queue where the workflow paused last, or has a wakeup, or else this one. [DUR-ARRIVE-QUEUE]"""
         woken = next((name for name, found in self._queues.items() if workflow in found.wakeups), queue)
-        return self.see(workflow).ledger.queue or woken
+        return self._state(workflow, None).ledger.queue or woken
 
     def claim(self, workflow: str, budget: timedelta, alive: timedelta, worker: str) -> Pass | None:
         """Grants a pass under the next token of the store. [CKP-CLAIM-RISING]"""
@@ -184,7 +184,7 @@ class Memory:
             return await self._found(
                 lambda: self._watchers.setdefault(workflow, set()),
                 wait,
-                lambda _: look(self._state(workflow, queue)),
+                lambda _: look(self._state(workflow, queue and self.queue_of(workflow, queue))),
                 lambda: None,
             )
         finally:

@@ -8,7 +8,7 @@ from durable_conformance.bench import LONG, NOW, Bench
 from durable_conformance.case import shows
 from durable_conformance.expect import answers, holds, raises, same
 from durable_conformance.suite._common import begun, co_commits, splits, started, together, unchanged
-from durable_core.contract import Entry, Recorded, Wait
+from durable_core.contract import Entry, Failed, Recorded, Reviver, Wait
 from durable_core.errors import Misconfigured, NotAsked
 
 PLACES = 256  # by so many a store may be wrong about who is next [SCH-NEXT-OLDEST]
@@ -115,6 +115,26 @@ async def it_is_woken_where_its_workers_are(bench: Bench) -> None:
     await other.arrive(workflow, "input", 1)
     begun_there = await answers(other.begin(LONG, LONG), "begin where a new life was started")
     same([turn.holder.workflow for turn in begun_there], [workflow], "the workflow of the new life")
+
+
+@shows("DUR-REVIVE", "queues", when=co_commits)
+async def a_failure_is_reached_from_every_queue(bench: Bench) -> None:
+    """Where the store has `revive`: through another queue a failure is seen, revived in its own queue, and deleted."""
+    other = await bench.open(queue=f"{bench.at.queue}-other")
+    if not isinstance(other, Reviver):
+        return
+    turn = await begun(bench)
+    workflow = turn.holder.workflow
+    same(await other.revive(workflow), False, "revive of a workflow that runs")
+    await bench.durable.fail(turn, "broken", None)
+    await answers(other.watch(workflow, LONG), "watch through another queue")
+    same(await other.result(workflow), Failed("broken"), "the result through another queue")
+    same(await other.revive(workflow), True, "revive through another queue")
+    same(await other.begin(NOW, LONG), [], "the turns in the other queue")
+    await bench.durable.fail(await bench.turn(workflow), "broken again", None)
+    await other.delete(workflow)
+    same(await bench.durable.result(workflow), None, "the result after a delete through another queue")
+    same(await other.revive(workflow), False, "revive of a workflow that is unknown")
 
 
 @shows("DUR-ARRIVE-AHEAD")

@@ -171,6 +171,7 @@ mutant("DUR-ARRIVE-ASKED", "a pair takes what it cannot know to be asked for", S
 mutant("DUR-ARRIVE-ASKED", "a failure forgets the question", RULES, fail=forgets_the_question)
 mutant("DUR-ARRIVE-ENGINE", "a failed workflow cannot be cancelled", RULES, unasked=like_a_message)
 mutant("DUR-ARRIVE-QUEUE", "wakes it where nobody knows it", RULES, pause=lambda old, *rest: old(*rest[:-1]))
+mutant("DUR-REVIVE", "revives nothing", Durable, revive=lambda old, self, _: old(self, "nobody"))
 mutant("DUR-ARRIVE-AHEAD", "goes behind all others", RULES, arrive=lambda old, *rest: old(*rest[:4]))
 mutant("DUR-ARRIVE-AHEAD", "goes to the very front", RULES, arrive=lambda old, *rest: old(*rest[:4], HOUR))
 mutant("DUR-DELIVER-ASKED", "takes a message that nobody will read", RULES, unasked=lambda *_: None)

@@ -9,8 +9,12 @@
 --@include claims
 --@include discard
 --@include wakeups
+local own = {Z, D, X, N, B, Y, W, S}
+go_home()
 local count, repeated = discard(ARGV[1], ARGV[2])
 if not repeated then
+  cancel(ARGV[1])
+  Z, D, X, N, B, Y, W, S = unpack(own)
   cancel(ARGV[1])
   redis.call('ZREM', I, ARGV[1])
   redis.call('ZREM', U, ARGV[1])

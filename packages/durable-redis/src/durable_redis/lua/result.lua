@@ -8,4 +8,5 @@
 --@include clock
 --@include records
 --@include wakeups
+go_home()
 return {stored(OUTCOME) or false, given_up(ARGV[1]) or false}
