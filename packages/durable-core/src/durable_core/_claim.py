@@ -7,8 +7,11 @@ from datetime import datetime, timedelta
 from functools import partial
 
 from durable_core._backoff import while_store_is_away
+from durable_core._drain import StepGate
 from durable_core.contract import Checkpointer, Pass, T
 from durable_core.errors import DurableError, Fenced, Misconfigured, SchemaMismatch
+
+_TICK = timedelta(microseconds=1)  # a store refuses a duration that was rounded to zero
 
 
 class Claim:
@@ -29,7 +32,9 @@ class Claim:
         self._last = sent
         self._end = sent + budget.total_seconds()
         self._window, self._half = alive.total_seconds(), budget.total_seconds() / 2
+        self._promised = self._end  # when the step that began last has had the whole budget
         self._asking = asyncio.Lock()
+        self.gate: StepGate | None = None  # of the worker that holds the claim, which may be shutting down
 
     @property
     def spent(self) -> bool:
@@ -69,6 +74,18 @@ class Claim:
                         raise Fenced(self.holder.workflow, self.holder.token, key)
                     self.confirm(sent)
                     self._end = max(self._end, sent + granted.total_seconds())
+        if within is None:
+            self._promised = self.monotonic() + self.budget.total_seconds()
+
+    async def top_up(self, checkpointer: Checkpointer) -> None:
+        """Extends a claim that is about to end before its last step has had the whole budget. [RUN-STEP-BUDGET]
+
+        The heartbeat calls this, so that only slow steps cost a store call, and none waits for it.
+        """
+        sent, promised = self.monotonic(), self._promised
+        is_needed = self._end - self._window < sent < promised and self._end < promised
+        if is_needed and await checkpointer.extend(self.holder, timedelta(seconds=promised - sent) + _TICK, self.alive):
+            self._end = max(self._end, promised)
 
     async def insist(self, key: str | None, ask: Callable[[], Awaitable[T]]) -> T:
         """Asks the store until it answers, for as long as a claim lives without a sign of life. [RUN-STORE]

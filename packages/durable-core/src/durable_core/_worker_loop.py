@@ -14,8 +14,9 @@ from typing import TYPE_CHECKING, Generic, TypeVar, cast
 
 from durable_core._backoff import while_store_is_away, without_body
 from durable_core._crashes import Suspects
+from durable_core._drain import Grace
 from durable_core._failure_report import reason_of
-from durable_core._thread import executor
+from durable_core._thread import executor, slots
 from durable_core._turn import ActiveTurn, Body, HandBack
 from durable_core._worker_start import NO_FUNCTION, look_around
 from durable_core.errors import Misconfigured, SchemaMismatch
@@ -50,7 +51,7 @@ class Stage(IntEnum):
     """How far the worker is on its way to its end. [RUN-WORK-DRAIN]"""
 
     WORKING = 0
-    DRAINING = 1  # nothing more is taken, and passes may end
+    DRAINING = 1  # nothing more is taken, and passes may end or come to a step boundary
     HANDING_BACK = 2  # passes end now, except for `at_most_once` steps
     LEAVING = 3  # everything ends now
 
@@ -100,6 +101,7 @@ class Loop(Generic[E]):
         self.worker = worker
         self.outage: Outage = Outage(worker.lease, worker.observer)
         self.suspects: Suspects[E] = Suspects(worker, self.outage, settling=settling)
+        self.grace: Grace = Grace(worker.grace)
         self._bodies: Mapping[str, Body[E]] = {} if callable(bodies) else bodies
         self._only_body: Body[E] | None = bodies if callable(bodies) else None
         self._settling = settling
@@ -119,6 +121,7 @@ class Loop(Generic[E]):
         """Works until it is told to end; a cancellation is raised once everything is answered."""
         pool = ThreadPoolExecutor(self.worker.limit, "durable")
         token = executor.set(pool)
+        slots_token = slots.set(asyncio.Semaphore(self.worker.limit))
         heartbeat = asyncio.create_task(self._renew_all())
         self._taking = asyncio.create_task(self._take())
         for task in (heartbeat, self._taking):
@@ -134,6 +137,7 @@ class Loop(Generic[E]):
             except asyncio.CancelledError as error:
                 cancelled = error
                 self.end(Stage.HANDING_BACK if self._stage < Stage.HANDING_BACK else Stage.LEAVING)
+        slots.reset(slots_token)
         executor.reset(token)
         pool.shutdown(wait=False)
         if cancelled is not None:
@@ -149,11 +153,18 @@ class Loop(Generic[E]):
             self._runs_in.call_soon_threadsafe(self.end, Stage.DRAINING)
 
     def end(self, stage: Stage | None = None) -> None:
-        """Moves to a later stage of the shutdown, by default the next one. The grace time starts when `WORKING` is left."""
-        stage = Stage(min(self._stage + 1, Stage.LEAVING)) if stage is None else stage
+        """Moves to a later stage of the shutdown, or for a signal to the next one, in which no step begins.
+
+        The grace time starts when `WORKING` is left. [RUN-WORK-BOUNDARY]
+        """
+        if stage is None:
+            self.end(Stage(min(self._stage + 1, Stage.LEAVING)))
+            self.grace.close()
+            return
         if stage <= self._stage:
             return
         if self._stage is Stage.WORKING:
+            self.grace.start()
             self._runs_in.call_later(self.worker.grace.total_seconds(), self.end, Stage.LEAVING)
         self._stage = stage
         if self._taking is not None:  # `begin` may have taken turns all the same: `_start` hands them back

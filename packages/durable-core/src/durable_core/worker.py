@@ -109,6 +109,11 @@ class Worker(Generic[E]):
             attempt. A second signal hands back at once, and so does a cancellation, which is raised afterwards; then only a step
             that is `at_most_once` is waited for, within the grace time: a third signal or second cancellation ends that too.
             Signal handlers are set, and put back, only for `signals`; outside the main thread there are none.
+        [RUN-WORK-BOUNDARY] After a signal no step begins: a workflow is handed back when its running steps have ended. After
+            `drain()` steps still begin in the first fifth of the grace time, so that short workflows finish, unless the time left
+            is less than the step's `within` or, without that, than twice the slowest step of the pass.
+        [RUN-WORK-THREADS] A step with `in_thread` begins when it has a thread; a function that is cancelled before then never
+            runs. When a step's `timeout` cannot stop it, the log says so while it still runs.
 
         Raises: `Misconfigured` and `SchemaMismatch` when the store does, and for a worker that runs already.
         """

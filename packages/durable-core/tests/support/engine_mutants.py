@@ -13,6 +13,8 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
+import lifecycle_mutants
+
 from durable_conformance.passes import Completed, Sleeping, Waiting
 from durable_core._turn import Finish, HandBack
 from durable_core._worker_loop import Stage
@@ -24,7 +26,7 @@ __all__ = ["MUTANTS"]
 Real = Callable[..., Awaitable[Any]]  # any function of the engine
 Effect = Callable[..., Awaitable[object]]
 
-MUTANTS = Mutants()
+MUTANTS = Mutants(lifecycle_mutants.MUTANTS)
 breaks = MUTANTS.breaks
 
 STEP = "durable_core.run:Run.step"

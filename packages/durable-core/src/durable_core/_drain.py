@@ -1,0 +1,76 @@
+"""Which steps a worker still begins once it shuts down. [RUN-WORK-BOUNDARY]"""
+
+import asyncio
+import math
+import time
+from collections.abc import Callable
+from datetime import timedelta
+from typing import Never
+
+_EARLY_PART = 0.2  # of the grace period, in which short workflows may still finish
+_MARGIN = 2  # a step may take so many times as long as the slowest one before it
+_POLL = 0.01  # seconds between two checks whether the other steps of a pass have ended
+
+
+class Grace:
+    """The grace period of a worker's shutdown."""
+
+    def __init__(self, length: timedelta) -> None:
+        self._length = length.total_seconds()
+        self._ends = self._last_begin = math.inf
+
+    def start(self) -> None:
+        """Starts the period: steps may begin in its early part."""
+        now = time.monotonic()
+        self._ends = now + self._length
+        self._last_begin = now + self._length * _EARLY_PART
+
+    def close(self) -> None:
+        """Lets no further step begin."""
+        self._last_begin = -math.inf
+
+    def covers(self, seconds: float) -> bool:
+        """Says whether a step that is expected to take so long may begin now."""
+        now = time.monotonic()
+        return now < self._last_begin and now + seconds < self._ends
+
+
+class StepGate:
+    """Stops one pass at a step boundary when the grace period could cut off its next step.
+
+    `is_busy` says whether other steps of the pass are running, and `hand_back` ends the pass.
+    """
+
+    def __init__(self, grace: Grace, is_busy: Callable[[], bool], hand_back: Callable[[], object]) -> None:
+        self._grace, self._is_busy, self._hand_back = grace, is_busy, hand_back
+        self._slowest = 0.0
+        self._stopped = 0  # steps that wait in `stop`
+        self._timer: asyncio.TimerHandle | None = None
+
+    def note(self, began: float) -> None:
+        """Notes that a step has returned which began at this reading of `time.monotonic`, the clock of the grace period."""
+        self._slowest = max(self._slowest, time.monotonic() - began)
+
+    def admits(self, within: timedelta | None) -> bool:
+        """Says whether a step may begin now. `within` is how long it declares to take."""
+        expected = self._slowest * _MARGIN if within is None else within.total_seconds()
+        return self._grace.covers(expected)
+
+    async def stop(self) -> Never:
+        """Holds a step until the pass is cancelled, which happens as soon as its running steps have ended."""
+        loop = asyncio.get_running_loop()
+        self._stopped += 1
+        if self._timer is None:
+            self._timer = loop.call_later(_POLL, self._hand_back_when_idle)
+        try:
+            return await asyncio.Future[Never]()
+        finally:
+            self._stopped -= 1
+
+    def _hand_back_when_idle(self) -> None:
+        if not self._stopped:  # the body has cancelled those steps, and may end without another one
+            self._timer = None
+        elif self._is_busy():
+            self._timer = asyncio.get_running_loop().call_later(_POLL, self._hand_back_when_idle)
+        else:
+            self._hand_back()
