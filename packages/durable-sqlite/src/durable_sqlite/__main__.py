@@ -1,19 +1,45 @@
-"""`python -m durable_sqlite schema [FILE]` prints the SQL that a file lacks, for those who apply it themselves."""
+"""Commands for those who change the schema themselves.
+
+`python -m durable_sqlite schema [FILE]` prints the SQL that a file lacks.
+`python -m durable_sqlite migrate FILE` brings a file up to date, also one of data format 1.
+"""
 
 from __future__ import annotations
 
+import os
+import sqlite3
 import sys
 
+from durable_core.errors import DurableError, Misconfigured
 from durable_sqlite import schema
+from durable_sqlite._connection import BUSY_TIMEOUT
+from durable_sqlite._file import open_file
 
 
 def main(arguments: list[str]) -> int:
-    """Prints what was asked for, and returns the exit code."""
-    if arguments[:1] != ["schema"] or len(arguments) > 2:
-        print("usage: python -m durable_sqlite schema [FILE]", file=sys.stderr)
-        return 2
-    print(schema.missing(*arguments[1:] or (None,)))
+    """Runs a command, and returns the exit code."""
+    try:
+        match arguments:
+            case ["schema"]:
+                print(schema.missing(None))
+            case ["schema", path]:
+                print(schema.missing(path))
+            case ["migrate", path]:
+                _migrate(path)
+            case _:
+                print("usage: python -m durable_sqlite schema [FILE] | migrate FILE", file=sys.stderr)
+                return 2
+    except (DurableError, sqlite3.Error) as error:
+        print(error, file=sys.stderr)
+        return 1
     return 0
+
+
+def _migrate(path: str) -> None:
+    if not os.access(path, os.W_OK):
+        raise Misconfigured(f"{path!r} does not exist, or this user may not write to it")
+    open_file(os.path.realpath(path), "FULL", BUSY_TIMEOUT.total_seconds(), create=True).close()
+    print(f"{path!r} is up to date")
 
 
 if __name__ == "__main__":

@@ -33,6 +33,18 @@ def open_file(path: str, synchronous: str, patience: float, create: bool) -> sql
     _refuse_no_file(path, create)
     _refuse_orphan(path)
     writable = not os.path.exists(path) or os.access(path, os.W_OK)
+    try:
+        return _connect(path, synchronous, patience, create, writable)
+    except schema.Unmigrated:
+        if not (create and writable):
+            raise
+    from durable_sqlite._compat import format1
+
+    unless_busy(patience, format1.migrate, path)
+    return _connect(path, synchronous, patience, create, writable)
+
+
+def _connect(path: str, synchronous: str, patience: float, create: bool, writable: bool) -> sqlite3.Connection:
     connection = GuardedConnection(
         _uri(path, create, writable), timeout=0, isolation_level=None, uri=True, check_same_thread=False
     )

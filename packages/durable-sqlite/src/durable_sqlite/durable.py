@@ -27,6 +27,7 @@ from durable_core.contract import (
     Wait,
     WorkerSeen,
 )
+from durable_core.deprecation import current_state
 from durable_core.errors import Misconfigured
 from durable_core.home import Opened
 from durable_core.keys import (
@@ -256,6 +257,7 @@ class SqliteDurable(ClientHalf, Opened):
     ) -> Sequence[Listed]:
         """Returns a page of workflows in the order of their ids, by code point; of every queue. [CAT-LIST]"""
         check_limit(limit)
+        state = current_state(state)
         if state is not None and state not in _catalog.STATES:
             raise ValueError(f"state must be one of {', '.join(_catalog.STATES)}, and is {state!r}")
         return await self._connection.read(_catalog.workflows, self._queue, prefix, state, after, limit)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from datetime import datetime, timedelta
 
 from durable_core.contract import Delivery, Description, Scheduler
+from durable_core.deprecation import FormerSchedulerMethods
 from durable_core.errors import Misconfigured
 from durable_core.keys import (
     check_ahead,
@@ -24,7 +25,7 @@ from durable_sqlite._transaction import Tx, micros, micros_at
 LEASE = timedelta(seconds=60)
 
 
-class SqliteScheduler:
+class SqliteScheduler(FormerSchedulerMethods):
     """A `Scheduler`: the clauses of `durable_core.contract.Scheduler` hold.
 
     A wakeup made in this process is seen at once, one made in another process after some tens of milliseconds. `queue` divides

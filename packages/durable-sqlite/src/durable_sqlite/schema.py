@@ -3,15 +3,27 @@
 from __future__ import annotations
 
 import os
+import shlex
 import sqlite3
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import closing
 from functools import cache
 
 from durable_core.errors import SchemaMismatch
 from durable_sqlite import sql
 
-VERSION = 1
+VERSION = 2
+_OPTIONAL = {2}  # versions that the code works without, so that a file that cannot be changed still opens
+
+
+class Unmigrated(SchemaMismatch):
+    """The file has data format 1, which the first release wrote."""
+
+
+def unmigrated(path: str, obstacle: str, remedy: str) -> Unmigrated:
+    """Returns the error that says what prevents the migration from format 1, what to do about it, and the command to run."""
+    command = f"python -m durable_sqlite migrate {shlex.quote(path)}"
+    return Unmigrated(f"{path!r} has data format 1, and {obstacle}: {remedy}, then run `{command}`")
 
 
 @cache
@@ -25,34 +37,31 @@ def migrations() -> tuple[str, ...]:
 
 
 def verify(connection: sqlite3.Connection, path: str) -> bool:
-    """Says whether this code can work with the schema; `False` where it is missing or older.
-
-    A newer schema is fine while it says so: then two releases can be at work at once. Raises: `SchemaMismatch` when it does not.
-    """
-    version, oldest = _found(connection, path)
-    if oldest > VERSION:
-        raise SchemaMismatch(
-            f"{path!r} has schema version {version}, which needs a durable-sqlite that knows version {oldest}, and this one "
-            f"knows {VERSION}: upgrade it"
-        )
-    return version >= VERSION
+    """Says whether this code can work with the schema; `False` where it is missing or older. Raises: `SchemaMismatch`."""
+    return _OPTIONAL.issuperset(range(_version(connection, path) + 1, VERSION + 1))
 
 
 def create(connection: sqlite3.Connection, path: str) -> None:
     """Applies what is missing. Safe when several processes do it at once. Raises: `SchemaMismatch`."""
-    if verify(connection, path):
+    if _version(connection, path) >= VERSION:
         return
     connection.execute(sql.BEGIN)
     try:
-        for script in migrations()[_found(connection, path)[0] :]:
-            for statement in _statements(script):
-                connection.execute(statement)
+        apply(connection, path, migrations()[_version(connection, path) :])
         connection.execute(sql.COMMIT)
-    except sqlite3.OperationalError as error:
-        raise _foreign(path, error) from error
     finally:
         if connection.in_transaction:
             connection.execute(sql.ROLLBACK)
+
+
+def apply(connection: sqlite3.Connection, path: str, scripts: Sequence[str]) -> None:
+    """Runs schema files in the open transaction. Raises: `SchemaMismatch`."""
+    try:
+        for script in scripts:
+            for statement in statements(script):
+                connection.execute(statement)
+    except sqlite3.OperationalError as error:
+        raise _foreign(path, error) from error
 
 
 def missing(path: str | None) -> str:
@@ -60,20 +69,36 @@ def missing(path: str | None) -> str:
     version = 0
     if path is not None and os.path.exists(path):  # to connect would make the file
         with closing(sqlite3.connect(path)) as connection:
-            version = _found(connection, path)[0]
+            version = _version(connection, path)
     scripts = migrations()[version:]
     return "\n".join(["BEGIN IMMEDIATE;", *scripts, "COMMIT;"]) if scripts else ""
 
 
-def _found(connection: sqlite3.Connection, path: str) -> tuple[int, int]:
-    """Returns the last version that was applied, and the oldest that can work with it."""
+def has_format1(connection: sqlite3.Connection) -> bool:
+    """Returns whether the tables are those of the first release. Their version number does not tell."""
+    return bool(connection.execute(sql.HAS_FORMAT1).fetchall())
+
+
+def _version(connection: sqlite3.Connection, path: str) -> int:
+    """Returns the last version that was applied. A newer one is fine while it says so: then two releases can work at once.
+
+    Raises: `Unmigrated`, and `SchemaMismatch` for a version that this code cannot work with.
+    """
+    if has_format1(connection):
+        raise unmigrated(path, "this program may not change it", "stop the workers of the first release")
     if not connection.execute(sql.SCHEMA_EXISTS).fetchall():
-        return 0, 0
+        return 0
     try:
         rows: list[tuple[int, int]] = connection.execute(sql.SCHEMA_VERSION).fetchall()
     except sqlite3.OperationalError as error:
         raise _foreign(path, error) from error
-    return rows[0] if rows else (0, 0)
+    version, oldest = rows[0] if rows else (0, 0)
+    if oldest > VERSION:
+        raise SchemaMismatch(
+            f"{path!r} has schema version {version}, which needs a durable-sqlite that knows version {oldest}, and this one "
+            f"knows {VERSION}: upgrade it"
+        )
+    return version
 
 
 def _foreign(path: str, error: sqlite3.OperationalError) -> Exception:
@@ -85,7 +110,8 @@ def _foreign(path: str, error: sqlite3.OperationalError) -> Exception:
     )
 
 
-def _statements(script: str) -> Iterator[str]:
+def statements(script: str) -> Iterator[str]:
+    """Splits a script, because `executescript` would commit the open transaction."""
     pending = ""
     for line in script.splitlines(keepends=True):
         pending += line

@@ -19,6 +19,10 @@ EMPTY_LOG = "PRAGMA wal_checkpoint(TRUNCATE)"
 # ------------------------------------------------------------------------------------------------------------- schema
 
 SCHEMA_EXISTS = "SELECT 1 FROM sqlite_schema WHERE type = 'table' AND name = 'workflow_schema'"
+HAS_FORMAT1 = """
+SELECT 1 FROM pragma_table_info('workflow_checkpoint') WHERE name = 'seq' AND pk
+    AND (SELECT group_concat(name) FROM pragma_table_info('workflow_schema')) = 'version'
+"""
 SCHEMA_VERSION = "SELECT version, oldest FROM workflow_schema ORDER BY version DESC LIMIT 1"
 
 # ------------------------------------------------------------------------------------------------------- Checkpointer
