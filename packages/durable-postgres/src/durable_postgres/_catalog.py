@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 from typing import Literal, TypeAlias, cast, get_args
 
 from durable_core.contract import Catalog, Failure, Listed, Minute, State, Wait, WorkerSeen
+from durable_core.deprecation import current_state
 from durable_core.keys import MAX_BYTES, check_limit, check_moment, check_workflow
 from durable_postgres import sql
 from durable_postgres._coding import instant, moment, number, text
@@ -31,6 +32,7 @@ class PostgresCatalog:
     ) -> Sequence[Listed]:
         """Returns a page of workflows in the order of their ids, by code point. [CAT-LIST]"""
         check_limit(limit)
+        state = current_state(state)
         if state is not None and state not in get_args(State):
             raise ValueError(f"state must be one of {', '.join(get_args(State))}, and is {state!r}")
         if "\0" in prefix:  # no id has one, and Postgres takes no text that has

@@ -1,0 +1,189 @@
+"""Migrates a schema of data format 1, which the first release wrote. The work is one statement: see `format1.sql`."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import re
+import shlex
+import time
+from collections.abc import Iterable
+from importlib import resources
+from typing import NamedTuple
+
+import psycopg
+from psycopg.errors import (
+    DeadlockDetected,
+    DependentObjectsStillExist,
+    Diagnostic,
+    DuplicateFunction,
+    DuplicateObject,
+    DuplicateTable,
+    InsufficientPrivilege,
+    LockNotAvailable,
+    ReadOnlySqlTransaction,
+)
+
+from durable_core.errors import SchemaMismatch
+from durable_postgres import schema, sql
+from durable_postgres._coding import number, text
+from durable_postgres._connection import READING, Connections
+from durable_postgres._driver import Rows, fetched
+
+log = logging.getLogger("durable_postgres")
+
+LEASES = 65.0  # seconds to wait for the leases of stopped workers to expire: a little more than the default lease
+PROGRESS = 5.0  # seconds between two lines in the log
+PART = 20_000  # records that are copied between two looks at the clock
+_PAUSE = 0.2
+_WORKER_RUNS, _OBSTACLE = "DU010", "DU011"
+_LOCK = "SELECT pg_advisory_xact_lock(7041988311)"  # of every migration
+
+# The claims and deliveries that have not expired, and whose holder may still be connected: a session that began after the last
+# heartbeat did not send it. A role does not see when the sessions of other roles began.
+_LEASES = """
+SELECT lease.workflow, lease.ends AT TIME ZONE 'UTC' AS ends FROM (
+    SELECT c.workflow, least(c.seen + c.alive, c.until), c.seen FROM @schema@.workflow_claim c WHERE c.held
+    UNION ALL
+    SELECT q.workflow, q.lease, q.lease FROM @schema@.workflow_queue q WHERE q.receipt IS NOT NULL
+        AND NOT EXISTS (SELECT FROM @schema@.workflow_claim c WHERE c.workflow = q.workflow AND c.token = q.receipt)
+) AS lease (workflow, ends, seen)
+WHERE lease.ends > clock_timestamp() AND EXISTS (
+    SELECT FROM pg_stat_activity a WHERE a.datname = current_database() AND a.pid <> pg_backend_pid() AND a.usesysid IS NOT NULL
+        AND coalesce(a.backend_start <= lease.seen, true))
+ORDER BY lease.ends DESC
+"""
+
+
+def around(migration: str, name: str, partitions: int) -> str:
+    """Returns a statement that runs `migration`, which makes the current schema, and moves the data of format 1 into it."""
+    template = (resources.files("durable_postgres._compat") / "format1.sql").read_text("utf-8")
+    marks = {
+        "@leases@": _LEASES,
+        "@relations@": _listed(schema.made("table", "view")),
+        "@functions@": _listed(schema.made("function")),
+        "@partitions@": str(partitions),
+        "@part@": str(PART),
+        "@progress@": str(PROGRESS),
+    }
+    filled = re.sub("|".join(marks), lambda mark: marks[mark.group()], template)
+    before, _, after = filled.partition("@migration@")
+    return schema.rendered(before, name) + migration + schema.rendered(after, name)
+
+
+def _listed(names: Iterable[str]) -> str:
+    return ", ".join(f"'{name}'" for name in names)
+
+
+class OldSchema(NamedTuple):
+    """A schema that has data format 1."""
+
+    database: str
+    name: str
+    partitions: int
+
+    @classmethod
+    def from_rows(cls, rows: Rows) -> OldSchema:
+        """Parses the answer to `sql.FORMAT1`."""
+        ((database, name, partitions),) = rows
+        return cls(text(database), text(name), number(partitions))
+
+    def error(self, obstacle: str = "this program may not change it. Stop the workers of the first release.") -> SchemaMismatch:
+        """Returns the error that says what prevents the migration, and the command to run."""
+        arguments = shlex.join([self.name, str(self.partitions)] if self.partitions else [self.name])
+        command = f"python -m durable_postgres schema {arguments} | psql -v ON_ERROR_STOP=1 -d {shlex.quote(self.database)}"
+        return SchemaMismatch(f"schema {self.name!r} has data format 1, and {obstacle} Then run as its owner: `{command}`")
+
+
+class Migration:
+    """The migration of one schema by a store that is being opened."""
+
+    def __init__(self, connections: Connections, old: OldSchema) -> None:
+        self._connections = connections
+        self._old = old
+        self._began = self._reported = time.monotonic()
+        self._applied: float | None = None  # when the statement was sent
+        self._first_leases: set[tuple[object, ...]] | None = None
+
+    async def run(self) -> None:
+        """Migrates, unless another process does it first.
+
+        Raises:
+            SchemaMismatch: It cannot be done from here. Nothing has changed.
+        """
+        while True:
+            try:
+                if not await self._is_leased():
+                    return await self._apply()
+            except (LockNotAvailable, DeadlockDetected) as error:
+                if time.monotonic() - self._began > schema.MIGRATING:
+                    raise self._old.error("another transaction holds its tables. Let that finish.") from error
+                self._report("waiting for another transaction, which holds the tables")
+            except psycopg.Error as error:
+                if error.sqlstate != _WORKER_RUNS:  # else the next look at the leases decides
+                    self._explain(error)
+                    raise
+            await asyncio.sleep(_PAUSE)
+
+    async def _is_leased(self) -> bool:
+        """Returns whether a lease is still to expire. Raises: `SchemaMismatch` after a heartbeat, and when time is up."""
+        statement = schema.rendered(_LEASES, self._old.name).replace("%", "%%").encode()
+        async with schema.transaction(self._connections, READING, "the search for old workers") as connection:
+            await connection.execute(_LOCK)  # so that nobody migrates between the next two statements
+            if not await fetched(connection, sql.FORMAT1.encode(), (self._old.name,)):
+                return False
+            leases = await fetched(connection, statement, ())
+        if self._first_leases is None:
+            self._first_leases = set(leases)
+        if not leases:
+            return False
+        renewed = [workflow for workflow, ends in leases if (workflow, ends) not in self._first_leases]
+        if renewed:
+            raise self._old.error(f"a worker of the first release is running workflow {renewed[0]!r}. Stop those workers.")
+        workflow, ends = leases[0]
+        if time.monotonic() - self._began > LEASES:
+            holds = f"a worker of the first release holds workflow {workflow!r} until {ends} UTC"
+            raise self._old.error(f"{holds}. Stop those workers, and wait until then.")
+        self._report(f"waiting until {ends} UTC for the lease on workflow {workflow!r} to expire")
+        return True
+
+    async def _apply(self) -> None:
+        statement = schema.printed(self._old.name, partitions=self._old.partitions)
+        self._applied = time.monotonic()
+        async with schema.transaction(self._connections, schema.MIGRATING, "the migration") as connection:
+            connection.add_notice_handler(self._noticed)
+            try:
+                await schema.apply(connection, statement)
+            finally:
+                connection.remove_notice_handler(self._noticed)
+        log.info("migrated schema %r from data format 1", self._old.name)
+
+    def _explain(self, error: psycopg.Error) -> None:
+        """Raises an error that names the command, wherever the command can help."""
+        said = error.diag.message_primary
+        if error.sqlstate == _OBSTACLE:
+            raise self._old.error(f"{said}. {error.diag.message_hint}") from error
+        if isinstance(error, (InsufficientPrivilege, ReadOnlySqlTransaction)):
+            raise self._old.error(
+                f"this role or server cannot migrate it ({said}). Stop the workers of the first release."
+            ) from error
+        if isinstance(error, (DependentObjectsStillExist, DuplicateFunction, DuplicateObject, DuplicateTable)):
+            detail = error.diag.message_detail or said
+            raise self._old.error(f"an object of the application is in the way ({detail}). Rename or drop that first.") from error
+        if self._applied is not None and time.monotonic() - self._applied >= schema.MIGRATING:
+            raise self._old.error(
+                f"its migration was undone after {schema.MIGRATING:.0f} s. Keep the workers stopped."
+            ) from error
+
+    def _noticed(self, notice: Diagnostic) -> None:
+        if notice.severity_nonlocalized == "INFO":
+            self._log(str(notice.message_primary))
+
+    def _report(self, message: str) -> None:
+        if time.monotonic() - self._reported >= PROGRESS:
+            self._reported = time.monotonic()
+            self._log(message)
+
+    def _log(self, message: str) -> None:
+        """Logs progress as a warning, because Python prints those where no logging is set up."""
+        log.warning("migrating schema %r from data format 1: %s", self._old.name, message)
