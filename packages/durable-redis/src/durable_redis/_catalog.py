@@ -8,6 +8,7 @@ from datetime import datetime, timedelta
 from typing import get_args
 
 from durable_core.contract import Catalog, Failure, Listed, Minute, State, WorkerSeen
+from durable_core.deprecation import current_state
 from durable_core.keys import check_limit, check_moment, check_workflow
 from durable_redis._coding import micros, micros_at, moment, number, parts, text
 from durable_redis._connection import Reply
@@ -33,6 +34,7 @@ class RedisCatalog:
     ) -> Sequence[Listed]:
         """Returns a page in the order of the ids, by code point; wakeups are those of this queue. [CAT-LIST]"""
         check_limit(limit)
+        state = current_state(state)
         if state is not None and state not in get_args(State):
             raise ValueError(f"state must be one of {', '.join(get_args(State))}, and is {state!r}")
         page = list[Listed]()

@@ -14,11 +14,13 @@ from redis.asyncio.sentinel import Sentinel
 from durable_core.errors import Misconfigured
 from durable_core.keys import check_url
 from durable_redis._coding import RedisCodec
+from durable_redis._deprecated import accepts_declared
 from durable_redis._server import Client
 from durable_redis.durable import Closable, RedisDurable
 from durable_redis.scheduler import LEASE, RedisScheduler, RedisStreamScheduler
 
 
+@accepts_declared
 def open(
     url: str,
     *,

@@ -31,6 +31,7 @@ from durable_core.keys import (
 from durable_redis import _places, effect
 from durable_redis._coding import RedisCodec, RedisCoding, micros, moment, number, parts
 from durable_redis._connection import Argument, Reply
+from durable_redis._deprecated import accepts_workflow_first, partitions_of
 from durable_redis._describe import describe, prepare
 from durable_redis._server import LISTENING, Client, Server, nonce
 from durable_redis.effect import LuaEffect
@@ -50,7 +51,8 @@ class RedisCheckpointer:
     def __init__(
         self, client: Client, *, namespace: str = "durable", partitions: int | None = None, codec: RedisCodec | None = None
     ) -> None:
-        self._set_up(Server(client), Layout(client, namespace, partitions), RedisCoding(codec), has_queue=False)
+        layout = Layout(client, namespace, partitions_of(self, client, partitions))
+        self._set_up(Server(client), layout, RedisCoding(codec), has_queue=False)
 
     @classmethod
     def within(cls, server: Server, layout: Layout, coding: RedisCoding) -> RedisCheckpointer:
@@ -74,11 +76,22 @@ class RedisCheckpointer:
         """Ends what is under way. The client stays open: it is the application's."""
         await self._server.aclose()
 
+    @accepts_workflow_first
     def hash_key(self, name: str, workflow: str | None = None) -> str:
-        """Returns a key for application data that the workflow's effects can use. With one partition, all workflows can.
+        """Returns a key for application data that a workflow's effects can use. With one partition, all workflows can.
 
-        Raises: `Misconfigured` with several partitions, when no workflow is named.
+        Args:
+            name: What the key is called. Given alone, it is also the id of the workflow, so that `hash_key(workflow)` is a
+                prefix for that workflow's own keys.
+            workflow: The workflow in whose partition the key lives. All workflows of a partition share the key of one name.
+
+        Example:
+            ```python
+            LuaEffect(source, keys=(f"{checkpointer.hash_key(workflow)}:ledger",))
+            ```
         """
+        if workflow is None and self._layout.partitions > 1:
+            workflow = name
         return self._layout.hash_key(name, workflow)
 
     def roundtrip(self, value: object, /) -> object:

@@ -44,6 +44,7 @@ from durable_core.keys import (
 from durable_redis._catalog import RedisCatalog
 from durable_redis._coding import RedisCodec, RedisCoding, decoded, micros, micros_at, moment, number, parts, text
 from durable_redis._connection import Argument, Reply
+from durable_redis._deprecated import accepts_declared
 from durable_redis._describe import describe, prepare
 from durable_redis._listed import check_asked, listed, what_to_leave
 from durable_redis._server import Client, Server, nonce
@@ -84,6 +85,7 @@ class RedisDurable(Opened, RedisCatalog):
     Raises: `Misconfigured` for a cluster's client without `partitions`.
     """
 
+    @accepts_declared
     def __init__(
         self,
         client: Client,

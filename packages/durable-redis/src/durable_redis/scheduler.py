@@ -6,10 +6,12 @@ from datetime import datetime, timedelta
 from typing import ClassVar
 
 from durable_core.contract import Delivery, Description, Scheduler
+from durable_core.deprecation import FormerSchedulerMethods
 from durable_core.keys import check_ahead, check_count, check_duration, check_moment, check_wait, check_workflow, storable
 from durable_redis._bell import Bell, Partitions
 from durable_redis._coding import micros, micros_at, moment, number, parts, text
 from durable_redis._connection import Argument, Reply
+from durable_redis._deprecated import partitions_of
 from durable_redis._describe import describe, prepare
 from durable_redis._server import Client, Server, nonce
 from durable_redis.schema import Layout
@@ -17,7 +19,7 @@ from durable_redis.schema import Layout
 LEASE = timedelta(seconds=60)
 
 
-class RedisScheduler:
+class RedisScheduler(FormerSchedulerMethods):
     """A `Scheduler`: the clauses of `durable_core.contract.Scheduler` hold, each operation is one script.
 
     An idle worker waits on a list and does not poll. `queue` divides wakeups only. Every method may raise what redis-py raises
@@ -36,7 +38,8 @@ class RedisScheduler:
         queue: str = "default",
         lease: timedelta = LEASE,
     ) -> None:
-        self._set_up(Server(client), Layout(client, namespace, partitions, queue, stream=self.has_stream), lease)
+        layout = Layout(client, namespace, partitions_of(self, client, partitions), queue, stream=self.has_stream)
+        self._set_up(Server(client), layout, lease)
 
     @classmethod
     def within(cls, server: Server, layout: Layout, lease: timedelta) -> RedisScheduler:

@@ -1,0 +1,55 @@
+"""Where deprecated arguments are noticed, out of sight of type checkers. `_compat.arguments` handles them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import wraps
+from typing import TYPE_CHECKING, ParamSpec, TypeVar, cast
+
+from redis.asyncio.cluster import RedisCluster
+
+from durable_redis._server import Client
+
+if TYPE_CHECKING:
+    from durable_redis.checkpointer import RedisCheckpointer
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+def accepts_declared(function: Callable[P, T]) -> Callable[P, T]:
+    """Lets a function take `declared=`."""
+
+    @wraps(function)
+    def call(*args: P.args, **kwargs: P.kwargs) -> T:
+        if kwargs.pop("declared", None) is not None:
+            from durable_redis._compat.arguments import warn_of_declared
+
+            warn_of_declared()
+        return function(*args, **kwargs)
+
+    return call
+
+
+def accepts_workflow_first(hash_key: Callable[P, str]) -> Callable[P, str]:
+    """Lets the `hash_key` of a checkpointer take `(workflow, name=name)`."""
+
+    @wraps(hash_key)
+    def call(*args: P.args, **kwargs: P.kwargs) -> str:
+        if len(args) != 2 or kwargs.keys() != {"name"}:
+            return hash_key(*args, **kwargs)
+        from durable_redis._compat.arguments import workflow_first
+
+        checkpointer, workflow = cast("tuple[RedisCheckpointer, str]", args)  # `self`, and the one positional argument
+        return workflow_first(checkpointer, workflow, cast("str", kwargs["name"]))  # as that release declared it
+
+    return call
+
+
+def partitions_of(half: object, client: Client, partitions: int | None) -> int | None:
+    """Lets a checkpointer or a scheduler on a cluster go without `partitions=`."""
+    if partitions is not None or not isinstance(client, RedisCluster):
+        return partitions
+    from durable_redis._compat.arguments import partitions_of_half
+
+    return partitions_of_half(type(half).__name__)
