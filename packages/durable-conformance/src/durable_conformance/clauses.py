@@ -14,6 +14,7 @@ ENGINE = (
     "durable_core._run_steps",
     "durable_core.run",
     "durable_core._pass",
+    "durable_core.execution",
     "durable_core.worker",
     "durable_core.client",
     "durable_core._stream",

@@ -1,8 +1,9 @@
 """Durable workflows without a server: the names that a workflow and its application rely on.
 
-Everything else is imported by module: `durable_core.contract` and `.errors` (the whole of both), `.events`.
+Everything else is imported by module: `durable_core.contract` and `.errors` (the whole of both), `.events`, `.execution`.
 """
 
+import os
 from importlib import import_module
 from typing import TYPE_CHECKING
 
@@ -10,8 +11,10 @@ from durable_core._stream import tell
 from durable_core.client import Store, answer, cancel, delete, joined, open, result, revive, send, start, status, told
 from durable_core.codec import JsonCodec
 from durable_core.contract import Catalog, Checkpointer, Client, Durable, Entry, Failed, Finished, Listed, Recorded, Scheduler
+from durable_core.deprecation import former_names
 from durable_core.errors import (
     Cancelled,
+    Contended,
     DurableError,
     EffectTorn,
     Fenced,
@@ -22,30 +25,40 @@ from durable_core.errors import (
     OutcomeUnknown,
     StepFailed,
     Suspended,
+    Swallowed,
 )
 from durable_core.parsing import optional
 
 if TYPE_CHECKING:
     from durable_core._thread import in_thread
+    from durable_core.execution import Blocked, Completed, Outcome, Sleeping, resume
     from durable_core.run import Again, Run
     from durable_core.worker import Retry, Worker, serve
 
 # What a workflow is written with, and what runs it
 __all__ = ["Again", "JsonCodec", "Retry", "Run", "Worker", "in_thread", "optional", "serve", "tell"]
+# One pass, for an application with a queue of its own
+__all__ += ["Blocked", "Completed", "Outcome", "Sleeping", "resume"]
 # What an application does with workflows, and what it is told
 __all__ += ["answer", "cancel", "delete", "joined", "open", "result", "revive", "send", "start", "status", "told"]
 __all__ += ["Entry", "Failed", "Finished", "Listed", "Recorded"]
 # What can go wrong; `durable_core.errors` has the others
 __all__ += ["Cancelled", "DurableError", "EffectTorn", "Fenced", "GiveUp", "NotAsked", "NotEncodable", "NotParsed"]
-__all__ += ["OutcomeUnknown", "StepFailed", "Suspended"]
+__all__ += ["Contended", "OutcomeUnknown", "StepFailed", "Suspended", "Swallowed"]
 # What a store is
 __all__ += ["Catalog", "Checkpointer", "Client", "Durable", "Scheduler", "Store"]
 
 _ENGINE = {"Again": "run", "Run": "run", "in_thread": "_thread", "Retry": "_backoff", "Worker": "worker", "serve": "worker"}
+_ENGINE |= dict.fromkeys(("Blocked", "Completed", "Outcome", "Sleeping", "resume"), "execution")
+
+_DEPRECATED = ("dict_of", "fork", "list_of", "moment", "nothing")
+__path__.append(os.path.join(os.path.dirname(__file__), "_compat", "modules"))  # deprecated modules, such as `memory`
 
 
 def __getattr__(name: str) -> object:
     """Loads the engine when it is asked for: a web handler that only starts workflows does without it."""
+    if name in _DEPRECATED:
+        return former_names(__name__, "durable_core._compat.names")(name)
     if name not in _ENGINE:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     return getattr(import_module(f"{__name__}.{_ENGINE[name]}"), name)

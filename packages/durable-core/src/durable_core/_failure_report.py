@@ -10,7 +10,7 @@ from types import FrameType, TracebackType
 from typing import TypeGuard
 
 from durable_core.contract import Delivery
-from durable_core.errors import SAME_EVERY_PASS, GiveUp, NotParsed
+from durable_core.errors import SAME_EVERY_PASS, GiveUp, NotParsed, Swallowed
 from durable_core.keys import storable
 
 MOST_REASON = 4_000
@@ -188,6 +188,12 @@ def log_unasked(workflow: str, names: tuple[str, ...]) -> None:
     if names and _is_first(workflow.partition("/")[0], *names):
         why = "a step that was renamed has run again; one that was removed does no harm"
         log.warning("%s: ended, and did not ask for what is saved as %s: %s", workflow, ", ".join(map(repr, names)), why)
+
+
+def log_hidden(workflow: str, keys: tuple[str, ...]) -> None:
+    """Logs, once for each function, that a body returned after it had hidden a suspension. [RUN-RESUME-SWALLOWED]"""
+    if keys and _is_first(Swallowed, workflow.partition("/")[0]):
+        log.warning("%s. What it returned is ignored, and the workflow waits", str(Swallowed(workflow, keys)))
 
 
 def _is_first(*said: object) -> bool:

@@ -31,6 +31,7 @@ class ActivePass(Generic[E_contra]):
         self.records = records
         self.calls = Calls(claim.holder, claim.now, claim.alive.total_seconds())
         self.run = Run(self.calls, records, durable)
+        self.hidden: tuple[str, ...] = ()  # the keys that the pass waits for, if the body returned all the same
 
     @property
     def retrying(self) -> tuple[str, str] | None:
@@ -105,6 +106,7 @@ class ActivePass(Generic[E_contra]):
             if not has_returned and not task.cancelled():
                 error = self._failure(task.exception())
             if calls.suspended and (error is None or isinstance(error, Cancelled)):
+                self.hidden = tuple(sorted({wait.key for wait in calls.suspended})) if has_returned else ()
                 return calls.suspended
             if (error := error or calls.failure()) is not None:
                 raise error

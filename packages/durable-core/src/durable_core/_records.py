@@ -39,7 +39,8 @@ class Records(Generic[E_contra]):
         names = "\n".join(loaded)  # one search takes less than one for each name
         self.has_failures: bool = FAILED in names or AGAIN in names  # most workflows have none
         self._inbox = sorted(key for key in loaded if key.startswith(INBOX)) if INBOX in names else []
-        self._of_format_1 = frozenset(takewhile(FORMAT.__ne__, loaded) if FORMAT in loaded else ())
+        has_format_1 = FORMAT in loaded or hasattr(checkpointer, "has_plain_names")  # a store that nobody has migrated
+        self._of_format_1 = frozenset(takewhile(FORMAT.__ne__, loaded) if has_format_1 else ())
         self._count = len(loaded)
         self.stream: Stream[E_contra] = Stream(checkpointer, claim.holder)
         self._looked, self._old = claim.monotonic(), claim.alive.total_seconds() / 20

@@ -5,7 +5,7 @@ import time
 from collections.abc import AsyncGenerator, Callable
 from contextlib import AbstractAsyncContextManager
 from datetime import timedelta
-from typing import Protocol, overload
+from typing import TYPE_CHECKING, Protocol, overload
 
 from durable_core import keys
 from durable_core._answers import check_answer
@@ -14,6 +14,7 @@ from durable_core._failure_report import log
 from durable_core._stream import streams_of
 from durable_core.codec import first_by_value
 from durable_core.contract import Catalog, Client, Durable, E, Failed, Finished, Listed, Published, Recorded, T
+from durable_core.deprecation import current_store, former_names
 from durable_core.errors import Misconfigured, shortened
 from durable_core.parsing import Parser, check_parser, parsed
 from durable_core.sealing import Sealer
@@ -36,7 +37,7 @@ async def start(client: Client, workflow: str, value: object = None, /, *, ahead
     """
     if not hasattr(client, "arrive"):
         raise Misconfigured(f"start() was given {shortened(client)} for a store: write start(store, 'order/42', value)")
-    recorded = first_by_value(client, value, await client.arrive(workflow, keys.INPUT, value, ahead=ahead))
+    recorded = first_by_value(client, value, await current_store(client).arrive(workflow, keys.INPUT, value, ahead=ahead))
     if not recorded.first:
         log.warning("%s was started before with another input, and keeps it: take another id for another workflow", workflow)
     return recorded
@@ -52,7 +53,7 @@ async def answer(client: Client, workflow: str, key: str, value: object, /) -> R
     """
     if isinstance(client, Catalog):
         check_answer(await status(client, workflow), key, value)
-    return first_by_value(client, value, await client.arrive(workflow, key, value, asked=True))
+    return first_by_value(client, value, await current_store(client).arrive(workflow, key, value, asked=True))
 
 
 async def send(client: Client, workflow: str, message: object, /, *, once: str | None = None) -> None:
@@ -60,7 +61,7 @@ async def send(client: Client, workflow: str, message: object, /, *, once: str |
 
     Raises: `NotAsked` for a workflow that is unknown, finished or failed; `NotEncodable`.
     """
-    await client.deliver(workflow, message, once=once, asked=True)
+    await current_store(client).deliver(workflow, message, once=once, asked=True)
 
 
 async def cancel(client: Client, workflow: str, reason: str = "", /) -> None:
@@ -76,7 +77,7 @@ async def cancel(client: Client, workflow: str, reason: str = "", /) -> None:
 
     Raises: `NotAsked` for a workflow that is unknown or finished.
     """
-    await client.arrive(workflow, keys.CANCEL, reason, asked=True)
+    await current_store(client).arrive(workflow, keys.CANCEL, reason, asked=True)
 
 
 @overload
@@ -127,7 +128,7 @@ def monotonic_of(store: object) -> Callable[[], float]:
 async def status(store: Catalog, workflow: str, /) -> Listed | None:
     """Says where a workflow stands: its `state`, what it waits for, who runs it, why it last failed. `None` if there is none."""
     keys.check_workflow(workflow)
-    found = await store.workflows(prefix=workflow, limit=1)
+    found = await current_store(store).workflows(prefix=workflow, limit=1)
     return Sealer.of(store).reveal(found[0]) if found and found[0].workflow == workflow else None
 
 
@@ -138,7 +139,7 @@ async def revive(durable: Durable[E], workflow: str, /) -> bool:
     """
     has_failed = isinstance(await durable.result(workflow), Failed)
     if has_failed:
-        await durable.scheduler.make_due(workflow, revive=True)
+        await current_store(durable.scheduler).make_due(workflow, revive=True)
     return has_failed
 
 
@@ -150,7 +151,7 @@ async def delete(durable: Durable[E], workflow: str, /) -> int:
     """
     if (parent := parent_of(await durable.checkpointer.load(workflow))) is not None:
         gone = {"kind": "Deleted", "message": f"somebody deleted {workflow!r}"}
-        await send_to_engine(durable, parent, keys.ENDED + workflow, gone)
+        await send_to_engine(current_store(durable), parent, keys.ENDED + workflow, gone)
     return await durable.delete(workflow)
 
 
@@ -224,3 +225,7 @@ def open(url: str, /, **options: object) -> AbstractAsyncContextManager[Store]:
         raise Misconfigured(f"several stores are installed for {scheme}://: {', '.join(sorted(found))}; open one by its own name")
     opener: Callable[..., AbstractAsyncContextManager[Store]] = next(iter(found.values())).load()
     return opener(url, **options)
+
+
+if not TYPE_CHECKING:  # or type checkers would accept any name
+    __getattr__ = former_names(__name__, "durable_core._compat.names")

@@ -4,10 +4,11 @@ import json
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from json.scanner import make_scanner
-from typing import Generic, NoReturn, cast
+from typing import TYPE_CHECKING, Generic, NoReturn, cast
 
 from durable_core._plain_form import is_dict, is_list, plain
 from durable_core.contract import CheckpointCodec, Encoded, Recorded
+from durable_core.deprecation import former_names
 from durable_core.errors import NotEncodable, NotParsed, shortened
 
 
@@ -176,3 +177,7 @@ def _no_constant(name: str) -> NoReturn:
 _encode = json.JSONEncoder(ensure_ascii=False, check_circular=False, allow_nan=False, separators=(",", ":")).encode
 _decoder = json.JSONDecoder(parse_constant=_no_constant)
 _scan = make_scanner(_decoder)  # type: ignore[arg-type] # pyright: ignore[reportArgumentType] # their stub wants a scanner
+
+
+if not TYPE_CHECKING:  # or type checkers would accept any name
+    __getattr__ = former_names(__name__, "durable_core._compat.names")

@@ -3,11 +3,12 @@
 import sys
 import warnings
 from collections.abc import Callable
+from functools import wraps
 from importlib import import_module
 from types import FrameType
-from typing import TYPE_CHECKING, get_args
+from typing import TYPE_CHECKING, cast, get_args
 
-from durable_core.contract import State
+from durable_core.contract import State, T
 
 _STATES = get_args(State)
 _DISTRIBUTIONS = ("ai", "conformance", "console", "core", "flow", "postgres", "redis", "split", "sqlite")
@@ -51,6 +52,45 @@ def former_names(module: str, compat: str) -> Callable[[str], object]:
         return found
 
     return find
+
+
+def rename_argument(arguments: dict[str, object], old: str, new: str) -> None:
+    """Gives the keyword argument `old` of a call its current name. Raises: `TypeError` if the call has both."""
+    if new in arguments:
+        raise TypeError(f"{old}= is the deprecated name of {new}=: give only one of them")
+    warn(f"{old}=", f"{new}=")
+    arguments[new] = arguments.pop(old)
+
+
+def former_argument(old: str, new: str) -> Callable[[type[T]], type[T]]:
+    """Returns a decorator that lets a class accept a deprecated name for a keyword argument of its constructor."""
+
+    def decorate(kind: type[T]) -> type[T]:
+        initialize = cast("Callable[..., None]", kind.__init__)
+
+        @wraps(initialize)
+        def accept(self: T, /, *args: object, **arguments: object) -> None:
+            if old in arguments:
+                rename_argument(arguments, old, new)
+            initialize(self, *args, **arguments)
+
+        setattr(kind, "__init__", accept)  # noqa: B010 - type checkers refuse the assignment
+        return kind
+
+    return decorate
+
+
+def current_store(store: T) -> T:
+    """Returns a store, a half of one or a joined client as it is; in an adapter if it has the first release's contract."""
+    if hasattr(store, "make_due") or hasattr(store, "restart"):
+        return store
+    if "asked" in (getattr(getattr(store, "arrive", None), "__kwdefaults__", None) or ()):  # a joined client
+        return store
+    adapter = import_module("durable_core._compat.stores").adapter_for(store)
+    if adapter is None:
+        return store
+    warn(f"the first release's contract, which {type(store).__name__} has,", "that of durable_core.contract")
+    return cast("T", adapter)
 
 
 def current_state(state: State | None) -> State | None:

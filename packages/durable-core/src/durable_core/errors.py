@@ -4,16 +4,20 @@
         Cancelled                       Ended
         Interruption
             Fenced                  Exception
-            Suspended                   DurableError
-                                            DuplicateStep  ReservedKey  NotEncodable  NotParsed
-                                            StepFailed  OutcomeUnknown  EffectTorn  GiveUp
-                                            Misconfigured  SchemaMismatch  Unread  NotAsked
+            Contended                   DurableError
+            Suspended                       DuplicateStep  ReservedKey  NotEncodable  NotParsed
+                AwaitingValue               StepFailed  OutcomeUnknown  EffectTorn  GiveUp  Swallowed
+                AwaitingMessage             Misconfigured  SchemaMismatch  Unread  NotAsked
+                AwaitingTime
 
 `Ended` is imported from `durable_core.run`, because it alone needs asyncio.
 """
 
 from dataclasses import dataclass
+from datetime import datetime
 from typing import ClassVar, dataclass_transform
+
+from durable_core.contract import Wait
 
 INSTEAD = "use text, a list, a dict with str keys, a dataclass or a pydantic model"  # advice for a type that cannot be saved
 
@@ -74,10 +78,37 @@ class Fenced(_WithAttributes, Interruption):
         return f"the pass with token {self.token} no longer holds workflow {self.workflow!r}{what}"
 
 
+class Contended(_AtKey, Interruption):
+    """Another pass recorded this node of a graph first, and is advancing the workflow. [RUN-GRAPH-CONTENDED]"""
+
+    _text = "another pass of workflow {workflow!r} recorded {key!r} first"
+
+
 class Suspended(_AtKey, Interruption):
     """The pass waits for something that is not there yet: a value, a message or a moment."""
 
     _text = "workflow {workflow!r} waits for {key!r}"
+
+
+class AwaitingValue(Suspended):
+    """The pass waits for a value that somebody supplies."""
+
+
+class AwaitingMessage(Suspended):
+    """The pass waits for a message."""
+
+
+class AwaitingTime(Suspended):
+    """The pass waits until `due`."""
+
+    due: datetime
+
+
+def suspension(workflow: str, wait: Wait) -> Suspended:
+    """Returns what a wait raises when its pass suspends."""
+    if wait.kind == "time" and wait.due is not None:
+        return AwaitingTime(workflow, wait.key, wait.due)
+    return {"value": AwaitingValue, "message": AwaitingMessage}.get(wait.kind, Suspended)(workflow, wait.key)
 
 
 class Cancelled(_AtKey):
@@ -130,6 +161,19 @@ class NotAsked(_WithAttributes, DurableError):
         names = "" if self.state == "failed" else ", ".join(repr(key) for key in self.waiting)
         waits = f", and it waits for {names}" if names else ""
         return f"workflow {self.workflow!r} does not wait for {what}: its state is {self.state}{waits}"
+
+
+class Swallowed(_WithAttributes, DurableError):
+    """The body returned after it had hidden a suspension. `keys` are all that the pass waits for. [RUN-RESUME-SWALLOWED]"""
+
+    workflow: str
+    keys: tuple[str, ...]
+    hidden: str = "the wait for"
+
+    def __str__(self) -> str:
+        names = ", ".join(map(repr, self.keys))
+        advice = "let `Suspended` through, also out of `asyncio.wait` and `gather(return_exceptions=True)`"
+        return f"the body of workflow {self.workflow!r} returned and hid {self.hidden} {names}: {advice}"
 
 
 class DuplicateStep(_AtKey, DurableError):
@@ -227,6 +271,6 @@ class SchemaMismatch(DurableError):
 
 
 SAME_EVERY_PASS: tuple[type[DurableError], ...] = (
-    *(GiveUp, StepFailed, OutcomeUnknown, EffectTorn, DuplicateStep, ReservedKey, NotEncodable, Misconfigured),
+    *(GiveUp, StepFailed, OutcomeUnknown, EffectTorn, DuplicateStep, ReservedKey, NotEncodable, Misconfigured, Swallowed),
 )
 """Errors that are never retried: every pass would raise them again, or the code is wrong. [RUN-WORK-RETRY]"""

@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import timedelta
 from signal import Signals
-from typing import Generic, Never
+from typing import TYPE_CHECKING, Generic, Never
 
 from durable_core._backoff import Retry
 from durable_core._pass import BUDGET
@@ -16,6 +16,7 @@ from durable_core._worker_loop import Loop, Stage
 from durable_core._worker_start import name_of_process
 from durable_core.client import Store, monotonic_of, open
 from durable_core.contract import Durable, E
+from durable_core.deprecation import current_store, former_argument, former_names
 from durable_core.errors import Misconfigured, shortened
 from durable_core.events import Observer
 from durable_core.keys import check_duration, check_limit, check_wait
@@ -28,6 +29,7 @@ _GRACE = timedelta(seconds=30)
 _RETRY = Retry()
 
 
+@former_argument("lapses_alone", "crashes")
 @dataclass(eq=False, repr=False)
 class Worker(Generic[E]):
     """Advances the workflows of one queue.
@@ -79,6 +81,7 @@ class Worker(Generic[E]):
     log_messages: bool = True
 
     def __post_init__(self) -> None:
+        self.durable = current_store(self.durable)
         self.lease: timedelta = self.durable.scheduler.lease
         self.monotonic: Callable[[], float] = monotonic_of(self.durable)
         self.sealer: Sealer = Sealer.of(self.durable)
@@ -183,3 +186,7 @@ async def serve(url: str, /, *bodies: Body[Never], **options: object) -> AsyncGe
     with quiet_interrupt():
         async with open(url, **options) as durable, Worker(durable).running(names):
             yield durable
+
+
+if not TYPE_CHECKING:  # or type checkers would accept any name
+    __getattr__ = former_names(__name__, "durable_core._compat.names")

@@ -267,6 +267,21 @@ def _(_real: object, *_arguments: object) -> bool:
     return False
 
 
+@breaks("RUN-RESUME-SWALLOWED", "durable_core.execution:resume", "a hidden suspension is not refused")
+async def _(real: Real, *arguments: object, **options: object) -> object:
+    return await real(*arguments, **{**options, "inspect_only": True})
+
+
+@breaks("RUN-RESUME-SWALLOWED", "durable_core._failure_report:log_hidden", "a worker says nothing of a hidden suspension")
+def _(*_arguments: object) -> None:
+    return None
+
+
+@breaks("RUN-RESUME-AGAIN", "durable_core.execution:resume", "a workflow that begins again counts as finished")
+async def _(real: Real, *arguments: object, **options: object) -> object:
+    return await real(*arguments, **{**options, "inspect_only": True})
+
+
 @breaks("RUN-SUSPEND-NOTED", "durable_conformance.passes:resume", "a body that hides its waits has finished")
 async def _(real: Real, *arguments: object, **options: object) -> object:
     outcome = await real(*arguments, **options)

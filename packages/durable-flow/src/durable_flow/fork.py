@@ -6,6 +6,7 @@ from typing import TypeVar
 from durable_core import keys
 from durable_core.codec import first_by_value
 from durable_core.contract import Durable, Torn
+from durable_core.deprecation import current_store
 from durable_core.errors import EffectTorn
 
 __all__ = ["fork"]
@@ -40,7 +41,7 @@ async def fork(durable: Durable[E], source: str, new: str, /, *, before: str) ->
             raise ValueError(f"{new!r} holds another value under {key!r} than {source!r}: fork into an id of its own")
     if list(await checkpointer.load(new)) != list(copied):
         raise ValueError(f"{new!r} was written by somebody else meanwhile: fork into an id of its own")
-    await durable.scheduler.make_due(new)
+    await current_store(durable.scheduler).make_due(new)
 
 
 def copied_before(source: str, records: Mapping[str, object], before: str) -> dict[str, object]:

@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
+from datetime import timedelta
 from typing import Generic, ParamSpec, TypeAlias, TypeGuard, TypeVar, cast, overload
 
 from durable_core import Run, keys
+from durable_core.contract import Checkpointer, Pass
+from durable_core.errors import Contended, DurableError, shortened
+from durable_core.execution import ALIVE, BUDGET, resume
+from durable_flow._verifying import VerifyingCheckpointer
 
-__all__ = ["Node", "compute"]
+__all__ = ["Contended", "Node", "compute", "run_durably"]
 
 E = TypeVar("E")
 P = ParamSpec("P")
@@ -76,6 +81,93 @@ async def compute(run: Run[E], output: Node[T], /, *, limit: int = 16) -> T:
     Raises: an `ExceptionGroup` of what the steps raise.
     """
     keys.check_limit(limit)
+
+    async def step(node: Node[object], arguments: list[object]) -> object:
+        return await run.step(node.name, node.effect, *arguments)
+
+    return await _value_of(output, step, limit)
+
+
+async def run_durably(
+    output: Node[T],
+    checkpointer: Checkpointer[E],
+    holder: Pass,
+    /,
+    *,
+    limit: int = 16,
+    budget: timedelta = BUDGET,
+    alive: timedelta = ALIVE,
+) -> T:
+    """Runs a node and all that it needs over a bare checkpointer, without a workflow function or a worker.
+
+    Nodes need no parser and no annotation: each result is compared with what the store would return. Plain arguments are not
+    recorded, so give every pass the same ones. The caller claims the workflow before and releases it afterwards.
+
+    [RUN-GRAPH-VERIFIED] A result that does not come back from the codec type for type is refused before it is recorded, and the
+        error names the node. Every node that needs a result gets a copy of its own.
+    [RUN-GRAPH-CONTENDED] When the store holds another result for a node than this pass wants to record, `Contended` is raised,
+        and no node that needs the result starts.
+
+    Args:
+        output: The node whose value is returned.
+        checkpointer: Where the results are recorded, each under the name of its node.
+        holder: What `checkpointer.claim(workflow, budget, alive)` returned.
+        limit: How many nodes run at once.
+        budget: As given to `claim`.
+        alive: As given to `claim`.
+
+    Returns:
+        The value of `output`.
+
+    Raises:
+        Fenced: Another pass has taken the workflow.
+        Contended: Another pass recorded a node first.
+        NotEncodable: A result does not survive the codec.
+        Exception: What the first node that failed raised. The others are cancelled.
+
+    Example:
+        ```python
+        total = Node("total", add, Node("flight", flight, city), Node("hotel", hotel, city))
+        price = await run_durably(total, checkpointer, holder)
+        ```
+    """
+    keys.check_limit(limit)
+    verifying = VerifyingCheckpointer(checkpointer)
+    values: list[T] = []
+
+    async def body(run: Run[E]) -> None:
+        async def step(node: Node[object], arguments: list[object]) -> object:
+            verifying.nodes.add(node.name)
+            pairs = zip(node.arguments, arguments, strict=True)
+            copies = [checkpointer.roundtrip(value) if _is_node(given) else value for given, value in pairs]
+            return await run.step(node.name, node.effect, *copies, returns=object)
+
+        values.append(await _value_of(output, step, limit))
+
+    records = await checkpointer.load(holder.workflow)
+    records.pop(keys.OUTCOME, None)  # with it the body would not be called, and it need not be the value of `output`
+    try:
+        await resume(cast("Checkpointer[E]", verifying), holder, body, budget=budget, alive=alive, records=records)
+    except BaseExceptionGroup as group:
+        failure = _foremost(group.exceptions)
+    else:
+        if not values:
+            raise DurableError(f"workflow {holder.workflow!r} was cancelled, so its graph does not run")
+        return values[0]
+    raise failure  # out here, so that it does not come with the group
+
+
+def _foremost(failures: Sequence[BaseException]) -> BaseException:
+    """Returns the failure to raise, with the others as notes. That another pass is advancing the workflow comes first."""
+    foremost = min(failures, key=lambda failure: not isinstance(failure, Contended))
+    for other in failures:
+        if other is not foremost:
+            foremost.add_note(f"another node failed with {shortened(other)}")
+    return foremost
+
+
+async def _value_of(output: Node[T], step: Callable[[Node[object], list[object]], Awaitable[object]], limit: int) -> T:
+    """Calls `step` for each node, with the values of its arguments, once all that it needs is done."""
     places = asyncio.Semaphore(limit)
     tasks: dict[Node[object], asyncio.Task[object]] = {}
 
@@ -89,7 +181,7 @@ async def compute(run: Run[E], output: Node[T], /, *, limit: int = 16) -> T:
         values = {one: await task for one, task in needed.items()}
         arguments = [values[one] if _is_node(one) else one for one in node.arguments]
         async with places:
-            return await run.step(node.name, node.effect, *arguments)
+            return await step(node, arguments)
 
     async with asyncio.TaskGroup() as group:
         ended = begun(output)

@@ -26,6 +26,7 @@ from durable_core.contract import (
     Wait,
     Word,
 )
+from durable_core.deprecation import current_store
 from durable_core.errors import Fenced, Misconfigured, NotAsked, NotEncodable, Unread
 from durable_split._readable import load_readable
 
@@ -80,7 +81,7 @@ class SplitDurable(Generic[E_contra]):
     def __init__(
         self, checkpointer: Checkpointer[E_contra], scheduler: Scheduler, *, monotonic: Callable[[], float] = time.monotonic
     ) -> None:
-        self._checkpointer, self._scheduler = checkpointer, scheduler
+        self._checkpointer, self._scheduler = current_store(checkpointer), current_store(scheduler)
         self.monotonic: Callable[[], float] = monotonic
 
     def __repr__(self) -> str:

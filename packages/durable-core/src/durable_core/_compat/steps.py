@@ -1,0 +1,77 @@
+"""`run.step(key, effect, parser, *args)`: tells the first release's form of a step from a function that is an argument."""
+
+import inspect
+import sys
+from collections.abc import Callable
+from functools import lru_cache
+from types import FunctionType
+from typing import TypeVar, cast
+
+from durable_core._compat.parsers import FormerParser
+from durable_core._failure_report import log
+from durable_core.deprecation import warn
+from durable_core.errors import Misconfigured
+from durable_core.parsing import Parser, check_parser, function_of, returned_by
+
+Arguments = TypeVar("Arguments", bound=tuple[object, ...])
+
+_ANY_NUMBER = range(sys.maxsize)
+_CLASSES = (str, int, float, bool, list, dict, type(None))  # the only classes that the first release took as parsers
+_logged: set[str] = set()
+
+
+def take_parser(effect: object, args: Arguments) -> tuple[Parser[object] | None, Arguments]:
+    """Returns the parser of a step without `returns`, if its first argument is one, and the arguments of the effect."""
+    if not isinstance(args[0], FormerParser) and not _is_meant_as_parser(effect, args):
+        return None, args
+    warn("a parser as the third argument of run.step", "the return annotation of the function, or returns=")
+    return cast("Parser[object]", args[0]), cast("Arguments", args[1:])
+
+
+def _is_meant_as_parser(effect: object, args: tuple[object, ...]) -> bool:
+    """Says whether the call is valid with a parser in front of the arguments, and invalid without one."""
+    counts = _counts_of_function(effect) if type(effect) is FunctionType else _counts(effect)
+    if len(args) - 1 not in counts or not _is_accepted(check_parser, args[0]):
+        return False
+    if len(args) not in counts or not _is_accepted(returned_by, effect):
+        return True
+    if any(args[0] is kind for kind in _CLASSES):
+        _log_ambiguity(effect, args[0])
+    return False
+
+
+def _is_accepted(check: Callable[[object], object], given: object) -> bool:
+    try:
+        check(given)
+    except Misconfigured:
+        return False
+    return True
+
+
+def _counts(effect: object) -> range:
+    """Returns how many positional arguments an effect takes. A decorator that takes any number passes them on."""
+    try:
+        own = _counts_in(inspect.signature(cast("Callable[..., object]", effect), follow_wrapped=False))
+        return own if own != _ANY_NUMBER else _counts_in(inspect.signature(cast("Callable[..., object]", effect)))
+    except (TypeError, ValueError):  # it has no signature, or is no function: the step says so
+        return _ANY_NUMBER
+
+
+_counts_of_function = lru_cache(maxsize=1024)(_counts)  # not for a method or a partial, which would be kept with all it holds
+
+
+def _counts_in(signature: inspect.Signature) -> range:
+    parameters = signature.parameters.values()
+    positional = [one for one in parameters if one.kind in (one.POSITIONAL_ONLY, one.POSITIONAL_OR_KEYWORD)]
+    required = sum(one.default is one.empty for one in positional)
+    takes_more = any(one.kind is one.VAR_POSITIONAL for one in parameters)
+    return range(required, sys.maxsize if takes_more else len(positional) + 1)
+
+
+def _log_ambiguity(effect: object, argument: object) -> None:
+    function = function_of(effect)
+    name = str(getattr(function, "__qualname__", type(function).__qualname__))
+    if name not in _logged:
+        _logged.add(name)
+        said = "a step passes %r to %s as an argument. If that is meant as the parser of the result, write returns= instead"
+        log.warning(said, argument, name)

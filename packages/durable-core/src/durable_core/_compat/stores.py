@@ -1,0 +1,204 @@
+"""Stores that were written to the first release's contract, behind the current one.
+
+Each adapter forwards what has not changed. It drops what is only shown to operators, and refuses what such a store cannot do.
+"""
+
+import inspect
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
+from datetime import datetime, timedelta
+from typing import Protocol, cast, runtime_checkable
+
+from durable_core import keys
+from durable_core._compat.renamed import SCHEDULER_METHODS, STATES
+from durable_core.contract import (
+    Catalog,
+    Checkpointer,
+    Client,
+    Durable,
+    Entry,
+    Failed,
+    Listed,
+    Pass,
+    Recorded,
+    State,
+    Turn,
+    Wait,
+)
+from durable_core.errors import Misconfigured, NotAsked
+
+_ZERO = timedelta(0)
+_FORMER_METHODS = {current: former for former, current in SCHEDULER_METHODS.items()}
+_FORMER_STATES: dict[str, str] = {current: former for former, current in STATES.items()}
+
+
+@runtime_checkable
+class Timed(Protocol):
+    """A store whose clock need not be the system's."""
+
+    @property
+    def monotonic(self) -> Callable[[], float]:
+        """Seconds that pass as the store's clock does."""
+        ...
+
+
+def adapter_for(store: object) -> "Adapter | None":
+    """Returns an adapter for a store, a half of one or a joined client of the first release; `None` for anything else."""
+    if _lacks_parameter(store, "arrive", "asked"):
+        return FormerDurable(store) if hasattr(store, "checkpointer") else FormerClient(store)
+    if _lacks_parameter(store, "record", "took"):
+        return FormerCheckpointer(store)
+    if hasattr(store, "make_ready") and not hasattr(store, "make_due"):
+        return FormerScheduler(store)
+    return None
+
+
+def _lacks_parameter(store: object, method: str, name: str) -> bool:
+    if not hasattr(store, method):
+        return False
+    parameters = inspect.signature(getattr(store, method)).parameters
+    return name not in parameters and not any(one.kind is one.VAR_KEYWORD for one in parameters.values())
+
+
+class Adapter:
+    """Forwards every attribute that a subclass does not have."""
+
+    def __init__(self, store: object) -> None:
+        self._store = store
+
+    def __repr__(self) -> str:
+        return repr(self._store)
+
+    def __getattr__(self, name: str) -> object:
+        return getattr(self._store, name)
+
+    def _refusal(self, feature: str) -> Misconfigured:
+        name = type(self._store).__name__
+        return Misconfigured(f"{name} is written to the contract of the first release, which has no {feature}: upgrade the store")
+
+
+class FormerCheckpointer(Adapter):
+    """A checkpointer. It cannot be migrated, so any of its histories may have sleeps, clocks and reads under plain names."""
+
+    has_plain_names = True
+
+    def __init__(self, store: object) -> None:
+        super().__init__(store)
+        self._checkpointer = cast("Checkpointer", store)
+
+    async def record(self, holder: Pass, key: str, value: object, /, *, took: timedelta | None = None) -> Recorded:
+        """Records a value, without how long its effect took."""
+        return await self._checkpointer.record(holder, key, value)
+
+    async def claim(self, workflow: str, budget: timedelta, alive: timedelta, /, *, worker: str = "") -> Pass | None:
+        """Takes the workflow, without the name of the worker."""
+        return await self._checkpointer.claim(workflow, budget, alive)
+
+    async def restart(self, holder: Pass, value: object, /, *, after: str | None = None) -> None:
+        """Raises: `Misconfigured`."""
+        raise self._refusal(f"restart, so workflow {holder.workflow!r} cannot return `Again`")
+
+
+class FormerScheduler(Adapter):
+    """A scheduler."""
+
+    def __getattr__(self, name: str) -> object:
+        return getattr(self._store, _FORMER_METHODS.get(name, name))
+
+    async def make_due(self, workflow: str, /, *, revive: bool = False, ahead: timedelta = _ZERO) -> None:
+        """Lets the workflow run. Raises: `Misconfigured` with `ahead`."""
+        if ahead:
+            raise self._refusal(f"priorities, so workflow {workflow!r} cannot have `ahead`")
+        await cast("Callable[..., Awaitable[None]]", self.make_ready)(workflow, revive=revive)
+
+
+class FormerClient(Adapter):
+    """A client that writes in the application's transaction."""
+
+    def __init__(self, store: object) -> None:
+        super().__init__(store)
+        self._client = cast("Client", store)
+
+    async def arrive(
+        self, workflow: str, key: str, value: object, /, *, asked: bool = False, ahead: timedelta = _ZERO
+    ) -> Recorded:
+        """Records a value and lets the workflow run. Raises: `Misconfigured` with `ahead`."""
+        if ahead:
+            raise self._refusal(f"priorities, so workflow {workflow!r} cannot have `ahead`")
+        if asked:
+            await self._check_asked(workflow, key)
+        return await self._client.arrive(workflow, key, value)
+
+    async def deliver(self, workflow: str, value: object, /, *, once: str | None = None, asked: bool = False) -> Entry[object]:
+        """Adds a message to the inbox and lets the workflow run."""
+        if asked:
+            await self._check_asked(workflow, None)
+        return await self._client.deliver(workflow, value, once=once)
+
+    async def _check_asked(self, workflow: str, key: str | None) -> None:
+        call = "deliver" if key is None else "arrive"
+        raise self._refusal(f"way to tell what workflow {workflow!r} waits for, so call its `{call}`")
+
+
+class FormerDurable(FormerClient):
+    """A whole store."""
+
+    def __init__(self, store: object) -> None:
+        super().__init__(store)
+        self._durable = cast("Durable", store)
+        self.checkpointer = adapter_for(self._durable.checkpointer) or self._durable.checkpointer
+        self.scheduler = adapter_for(self._durable.scheduler) or self._durable.scheduler
+
+    async def begin(self, wait: timedelta, budget: timedelta, /, *, limit: int = 1, worker: str = "") -> Sequence[Turn]:
+        """Takes turns, without the name of the worker."""
+        return await self._durable.begin(wait, budget, limit=limit)
+
+    async def renew(self, turn: Turn, /, *, waiting: Sequence[Wait] | None = None) -> Turn | None:
+        """Renews the turn, without what it waits for."""
+        return await self._durable.renew(turn)
+
+    async def finish(self, turn: Turn, value: object, /, *, seen: str | None = None) -> Recorded:
+        """Ends the workflow, without looking for unread messages."""
+        return await self._durable.finish(turn, value)
+
+    async def restart(self, turn: Turn, value: object, /, *, after: str | None = None) -> None:
+        """Raises: `Misconfigured`."""
+        raise self._refusal(f"restart, so workflow {turn.holder.workflow!r} cannot return `Again`")
+
+    async def pause(
+        self, turn: Turn, due: datetime | None, /, *, waiting: Sequence[Wait] = (), reason: str | None = None, trace: str = ""
+    ) -> None:
+        """Ends the pass, without what it waits for."""
+        await self._durable.pause(turn, due)
+
+    async def fail(
+        self, turn: Turn, reason: str, again_in: timedelta | None, /, *, trace: str = "", attempt: int | None = None
+    ) -> None:
+        """Ends the pass as a failed attempt, without the traceback."""
+        if attempt == 1 and again_in is not None:  # it does not count
+            return await self._durable.hand_back(turn, again_in)
+        if attempt is not None and attempt > 1:  # the store adds one
+            turn = replace(turn, delivery=replace(turn.delivery, attempt=attempt - 1))
+        await self._durable.fail(turn, reason, again_in)
+
+    async def workflows(
+        self, /, *, prefix: str = "", state: State | None = None, after: str | None = None, limit: int = 100
+    ) -> Sequence[Listed]:
+        """Returns a page of workflows, with the current names of their states. Those that are tried again count as sleeping."""
+        if not hasattr(self._store, "workflows"):
+            raise Misconfigured(f"{type(self._store).__name__} does not list its workflows")
+        if state == "retrying":
+            return []
+        former = None if state is None else cast("State", _FORMER_STATES.get(state, state))
+        page = await cast("Catalog", self._store).workflows(prefix=prefix, state=former, after=after, limit=limit)
+        return [replace(listed, state=STATES.get(listed.state, listed.state)) for listed in page]
+
+    async def _check_asked(self, workflow: str, key: str | None) -> None:
+        """Looks whether the workflow can still read a message or a record for its engine. The write is another commit."""
+        if key is not None and not keys.is_for_engine(key):
+            return await super()._check_asked(workflow, key)
+        records = await self._durable.checkpointer.load(workflow)
+        if not records or (keys.OUTCOME in records and key not in records):
+            raise NotAsked(workflow, key, "finished" if records else None)
+        if key is None and isinstance(await self._durable.result(workflow), Failed):
+            raise NotAsked(workflow, None, "failed")
