@@ -24,6 +24,10 @@ _HOMES = {"Conformance": "pytest_class", "Report": "report", "check": "run"}
 
 
 def __getattr__(name: str) -> object:
+    if name == "Stores":  # deprecated
+        from durable_core.deprecation import former_names
+
+        return former_names(__name__, "durable_conformance._compat.names")(name)
     if name not in __all__:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     return getattr(importlib.import_module(f"{__name__}.{_HOMES.get(name, 'harness')}"), name)

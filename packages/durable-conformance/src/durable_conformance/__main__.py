@@ -25,7 +25,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         for case in chosen(asked.only):
             print(f"{case.name}: {case.promise}")
         return 0
-    if not asked.harness:
+    if not asked.harness and not asked.power:
         _parser().error("name a harness, as MODULE:CLASS or path/of/a/file.py:CLASS")
     reports: list[Report] = []
     for name in asked.harness:
@@ -40,6 +40,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
     for path, text in ((asked.junit, to_junit(reports)), (asked.markdown, to_markdown(reports))):
         if path is not None:
             path.write_text(text)
+    if asked.json is not None or asked.power:
+        from durable_conformance._compat.reports import obey_flags
+
+        obey_flags(asked, reports)
     codes = {report.exit_code for report in reports}
     return 1 if 1 in codes else 3 if 3 in codes else 0
 
@@ -59,6 +63,8 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--list", action="store_true", help="list the tests and what each asks for")
     parser.add_argument("--junit", type=Path, help="write the report as JUnit XML")
     parser.add_argument("--markdown", type=Path, help="write the report as a Markdown table")
+    parser.add_argument("--json", type=Path, help=argparse.SUPPRESS)  # deprecated
+    parser.add_argument("--power", action="store_true", help=argparse.SUPPRESS)  # deprecated
     return parser
 
 

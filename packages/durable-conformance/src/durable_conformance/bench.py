@@ -12,7 +12,7 @@ from datetime import timedelta
 from typing import TypeVar, cast
 
 from durable_conformance.expect import Broken, NotShown, answers, holds
-from durable_conformance.harness import AnyHarness, Effects, Opening
+from durable_conformance.harness import AnyHarness, Effects, Opening, durable_of
 from durable_conformance.processes import Process
 from durable_core.contract import (
     Catalog,
@@ -116,7 +116,7 @@ class Bench:
         """Opens another instance on the same datastore for the length of a block."""
         at = replace(self.at, queue=queue or self.at.queue, lease=lease or self.at.lease, codec=codec, retention=retention)
         async with self.harness.open(at) as opened:
-            yield cast("Durable[object]", opened)  # it gets effects of the same harness only
+            yield durable_of(opened, at)
 
     async def process(self, *, lease: timedelta | None = None, skew: timedelta = NOW) -> Process:
         """Starts another process on the same datastore, whose own clocks are wrong by so much; killed when the case ends."""

@@ -17,8 +17,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import BinaryIO, NoReturn, cast
 
-from durable_conformance.harness import AnyHarness, Effects, Opening
-from durable_core.contract import Durable
+from durable_conformance.harness import AnyHarness, Effects, Opening, durable_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,7 +98,7 @@ class Child:
         """Opens the datastore and carries out requests until there are no more."""
         async with AsyncExitStack() as exits:
             opened = await exits.enter_async_context(self._harness.open(self._at))
-            durable = cast("Durable[object]", opened)  # it gets effects of the same harness only
+            durable = durable_of(opened, self._at)
             parts: dict[str, object] = {"durable": durable, "checkpointer": durable.checkpointer, "scheduler": durable.scheduler}
             self._send(Reply(0, os.getpid(), None))
             async with asyncio.TaskGroup() as group:

@@ -9,7 +9,7 @@ import time
 import traceback
 import uuid
 from collections.abc import Coroutine
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
@@ -30,6 +30,7 @@ Judged: TypeAlias = tuple[Verdict, str, str]
 """The verdict, what was promised, and what was seen."""
 
 _STUCK = "stuck: "
+_FIRST_CONTRACT = "the store is written to the contract of the first release"
 
 _runs = itertools.count(1)
 
@@ -66,6 +67,7 @@ class Session:
         self.harness, self.seed, self.long = harness, seed, long
         self._address: str | None = None
         self._said: Description | None = None
+        self._has_first_contract = False  # known once the store was opened
 
     def __enter__(self) -> Session:
         return self
@@ -99,8 +101,20 @@ class Session:
         if lacking:
             return Result(case, "not applicable", "; ".join(self.harness.lacks[hook] for hook in sorted(lacking)))
         if missing:
+            with suppress(RuntimeError):  # the cases that run say why the store cannot be opened
+                _ = self.said
+            if self._is_beyond_contract(case.name):
+                return Result(case, "not applicable", _FIRST_CONTRACT)
             return Result(case, "not covered", f"the harness does not offer {', '.join(sorted(missing))}")
         return None
+
+    def _is_beyond_contract(self, name: str) -> bool:
+        """Says whether the store is written to the first release's contract, and the case of this name came later."""
+        if not self._has_first_contract or name == "describe":
+            return False
+        from durable_conformance._compat.stores import first_cases
+
+        return name not in first_cases()
 
     @property
     def said(self) -> Description:
@@ -180,6 +194,9 @@ class Session:
             async with limit, AsyncExitStack() as exits:
                 bench = Bench(self.harness, at, f"{self.seed}/{name}", window, exits, long=self.long)
                 await bench.begin()
+                self._has_first_contract = hasattr(bench.checkpointer, "has_plain_names")  # as its adapter says
+                if self._is_beyond_contract(name):
+                    return "not applicable", "", _FIRST_CONTRACT
                 await body(bench)
         except NotApplicable as reason:
             return "not applicable", "", str(reason)

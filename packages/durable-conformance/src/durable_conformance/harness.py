@@ -10,9 +10,10 @@ from dataclasses import dataclass, field
 from datetime import timedelta
 from importlib.machinery import ModuleSpec
 from pathlib import Path
-from typing import TYPE_CHECKING, ClassVar, Generic, Literal, Protocol, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, ClassVar, Generic, Literal, Protocol, TypeAlias, TypeVar, cast
 
 from durable_core.contract import CheckpointCodec, Client, Durable
+from durable_core.deprecation import current_store, former_names
 
 if TYPE_CHECKING:
     from durable_conformance.testing import ManualClock
@@ -266,6 +267,15 @@ class Harness(AnyHarness, Generic[E]):
         raise NotImplementedError
 
 
+def durable_of(opened: object, at: Opening) -> Durable[object]:
+    """Returns what a harness opened as the cases use it. It gets effects of the same harness only."""
+    if isinstance(opened, tuple):
+        from durable_conformance._compat.stores import paired
+
+        return paired(cast("tuple[object, ...]", opened), at.clock)
+    return current_store(cast("Durable[object]", opened))
+
+
 def _origin(name: str) -> str | None:
     """Returns the file that another process would find under a module's name, whatever this one has loaded under it."""
     found, path = "", None
@@ -278,3 +288,7 @@ def _origin(name: str) -> str | None:
             return None
         path = spec.submodule_search_locations
     return None if spec is None else spec.origin
+
+
+if not TYPE_CHECKING:  # or type checkers would accept any name
+    __getattr__ = former_names(__name__, "durable_conformance._compat.names")

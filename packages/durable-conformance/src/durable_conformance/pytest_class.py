@@ -29,6 +29,8 @@ class Conformance:
     gaps: ClassVar[Path | None] = None
     """What the store is known not to keep, and why: a TOML file."""
 
+    report: ClassVar[Path | None] = None  # deprecated
+
     _session: ClassVar[Session | None] = None
 
     @classmethod
@@ -64,6 +66,11 @@ class Conformance:
         record_property("store", self.harness.title())
         record_property("verdict", result.verdict)
         record_property("seen", result.seen.partition("\n")[0])
+        if self.report is not None and result.verdict not in ("broken", "error", "closed"):
+            from durable_conformance._compat.reports import contradiction
+
+            if said := contradiction(self.report, self.harness.title(), result):
+                pytest.fail(said, pytrace=False)
         _judge(result)
 
 

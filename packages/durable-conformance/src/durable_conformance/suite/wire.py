@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Awaitable
 from contextlib import asynccontextmanager
-from typing import TypeVar, cast
+from typing import TypeVar
 
 from durable_conformance.bench import LONG, NOW, Bench
 from durable_conformance.case import shows
 from durable_conformance.expect import NotShown, answers, holds, same
-from durable_conformance.harness import Wire
+from durable_conformance.harness import Wire, durable_of
 from durable_conformance.suite._common import transacts
 from durable_core.contract import Durable, Recorded, Streams
 
@@ -37,7 +37,7 @@ class Line:
 async def line(bench: Bench) -> AsyncGenerator[Line]:
     """Opens the datastore through a connection that loses replies."""
     async with bench.harness.wire(bench.at) as wire:
-        yield Line(cast("Durable[object]", wire.stores), wire)  # what a harness opened
+        yield Line(durable_of(wire.stores, bench.at), wire)
 
 
 @shows("ANY-REPEAT", "wire")
