@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import replace
 from datetime import datetime
 
 from durable_flow.graph import Node
-from durable_flow.schedule import Plan
 from replacing import Mutants
 
 MUTANTS = Mutants()
@@ -19,14 +17,24 @@ def _(_real: object, node: Node[object]) -> list[object]:
     return [argument for argument in node.arguments if isinstance(argument, Node)]
 
 
-@breaks("RUN-SCHEDULE", "durable_flow.schedule:times", "every zone has the clocks of London")
-def _(real: Callable[..., object], plan: Plan, after: datetime) -> object:
-    return real(replace(plan, zone="Europe/London"), after)
+@breaks("RUN-SCHEDULE", "durable_flow._plan:times_after", "every zone has the clocks of London")
+def _(real: Callable[..., object], cron: str, _zone: str, after: datetime) -> object:
+    return real(cron, "Europe/London", after)
 
 
-@breaks("RUN-SCHEDULE-MISSED", "durable_flow.schedule:chosen", "all missed runs are made up for")
-def _(_real: object, _missed: str, due: object, _now: object) -> object:
+@breaks("RUN-SCHEDULE-MISSED", "durable_flow._schedule_round:runs_to_start", "all missed runs are made up for")
+def _(_real: object, due: object, _now: object) -> object:
     return due
+
+
+@breaks("RUN-SCHEDULE-CHANGE", "durable_flow._schedule_round:Round._sent_at", "a change takes effect when a worker reads it")
+async def _(_real: object, _round: object, _key: str, now: datetime) -> datetime:
+    return now
+
+
+@breaks("RUN-SCHEDULE-SKIPPED", "durable_flow._schedule_round:tell", "skipped runs are not published")
+def _(_real: object, _notice: str) -> None:
+    return None
 
 
 @breaks("RUN-STEP-LIMIT", "durable_flow.limit:Entrance.run", "there is no limit")

@@ -1,0 +1,131 @@
+"""Cron expressions as people type them, and the times at which they are due in a time zone."""
+
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta, timezone
+from zoneinfo import ZoneInfo
+
+from cronsim import CronSim, CronSimError
+
+_ALIASES = {
+    "@yearly": "0 0 1 1 *",
+    "@annually": "0 0 1 1 *",
+    "@monthly": "0 0 1 * *",
+    "@weekly": "0 0 * * 0",
+    "@daily": "0 0 * * *",
+    "@midnight": "0 0 * * *",
+    "@hourly": "0 * * * *",
+    "@minutely": "* * * * *",
+}
+_MONTHS = "january february march april may june july august september october november december"
+_WEEKDAYS = "sunday monday tuesday wednesday thursday friday saturday"
+_RANGE = re.compile(r"(?P<first>\d+)-(?P<last>\d+)(/(?P<step>[1-9]\d*))?", re.ASCII)
+
+
+@dataclass(frozen=True, slots=True)
+class _Field:
+    """One field of an expression: its values, and their names if they have any."""
+
+    values: range
+    names: Sequence[str] = ()
+
+    def translate(self, text: str) -> str:
+        """Returns the field with numbers for names, and with a list for each range that wraps around."""
+        numbered = re.sub(r"[a-z]{3,}", lambda word: self._number_of(word[0]), text)
+        return ",".join(map(self._unwrap, numbered.split(",")))
+
+    def _number_of(self, word: str) -> str:
+        for value, name in zip(self.values, self.names, strict=False):
+            if name.startswith(word):
+                return str(value)
+        return word
+
+    def _unwrap(self, term: str) -> str:
+        found = _RANGE.fullmatch(term)
+        if found is None:
+            return term
+        first, last = int(found["first"]), int(found["last"])
+        is_last_sunday = self is _WEEKDAY and first == len(self.values)
+        if first <= last or last not in self.values or not (first in self.values or is_last_sunday):
+            return term
+        wrapped = [*range(first, self.values.stop), *range(self.values.start, last + 1)]
+        return ",".join(map(str, wrapped[:: int(found["step"] or 1)]))
+
+
+_WEEKDAY = _Field(range(7), _WEEKDAYS.split())
+_FIELDS = (_Field(range(60)), _Field(range(60)), _Field(range(24)), _Field(range(1, 32)), _Field(range(1, 13), _MONTHS.split()))
+_HOUR, _DAY_OF_MONTH, _DAY_OF_WEEK = -4, -3, -1  # from the end, because the seconds are optional
+
+
+def normalize(cron: str) -> str:
+    """Returns an expression that cronsim reads, and so does every release. One that it reads already keeps its text.
+
+    Raises: `ValueError`.
+    """
+    try:
+        CronSim(cron, datetime.min.replace(tzinfo=UTC))
+    except CronSimError:
+        return _translate(cron)
+    return cron
+
+
+def _translate(cron: str) -> str:
+    text = re.sub(r"\s*,\s*", ",", cron.strip().lower())
+    if text in _ALIASES:
+        return _ALIASES[text]
+    if text.startswith("@"):
+        raise ValueError(f"the aliases are {', '.join(_ALIASES)}; for every five minutes write '*/5 * * * *'")
+    if text.startswith(("tz=", "cron_tz=")):
+        raise ValueError("pass the time zone as zone='Europe/Berlin'")
+    parts = text.split()
+    if len(parts) not in (5, 6):
+        raise ValueError("write five fields, for minute, hour, day of month, month and day of week, as in '0 8 * * mon-fri'")
+    if len(parts) == 6 and parts[_DAY_OF_MONTH] == "?" and re.search(r"(?<![#/])\d", parts[_DAY_OF_WEEK]):
+        raise ValueError("Quartz and cron number the days of the week differently: write their names, as in 'mon-fri'")
+    for day in (_DAY_OF_MONTH, _DAY_OF_WEEK):
+        if parts[day] == "?":
+            parts[day] = "*"
+    fields = (*_FIELDS, _WEEKDAY)[-len(parts) :]
+    return " ".join(field.translate(part) for field, part in zip(fields, parts, strict=True))
+
+
+def times_after(cron: str, zone: str, after: datetime) -> Iterator[datetime]:
+    """Returns the times at which an expression is due after a moment, in rising order. [RUN-SCHEDULE]
+
+    Each has its zone's offset and not the zone, because Python compares and subtracts times of one zone by their wall clock.
+
+    Raises: `ValueError` for an invalid expression or zone.
+    """
+    try:
+        clocks = ZoneInfo(zone)
+    except (LookupError, ValueError, OSError):
+        raise ValueError("there is no such time zone: write an IANA name, such as 'Europe/Berlin'") from None
+    expression = normalize(cron)
+    local = after.astimezone(clocks)
+    try:
+        if expression.split()[_HOUR].startswith("*"):
+            return _rising(CronSim(expression, local), after)
+        # cronsim adjusts only some expressions with a fixed hour to a change of the clocks, so it gets no zone for any of them.
+        readings = CronSim(expression, local.replace(tzinfo=None))
+    except CronSimError as refused:
+        raise ValueError(str(refused)) from refused
+    return _rising((_first_shown(reading, clocks) for reading in readings), after)
+
+
+def _first_shown(reading: datetime, clocks: ZoneInfo) -> datetime:
+    """Returns when the clocks first show a time or, if they skip it, the end of the gap."""
+    time = reading.replace(tzinfo=clocks, fold=0)
+    while time.astimezone(UTC).astimezone(clocks) != time:
+        time = time.replace(second=0) + timedelta(minutes=1)
+    return time
+
+
+def _rising(times: Iterator[datetime], after: datetime) -> Iterator[datetime]:
+    """Leaves out repeats: all times in a gap are due at its end, and in a repeated hour some have passed already."""
+    latest = after
+    for time in times:
+        fixed = time.replace(tzinfo=timezone(time.utcoffset() or timedelta(0)))
+        if fixed > latest:
+            latest = fixed
+            yield fixed
