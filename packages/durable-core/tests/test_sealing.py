@@ -57,7 +57,11 @@ class Pickling:
 
 
 class Spied(MemoryDurable):
-    """Keeps all that the store is given beside the records."""
+    """Keeps all that the store is given beside the records, and reveals nothing itself, as any store may."""
+
+    result = MemoryDurable.result.__wrapped__
+    workflows = MemoryDurable.workflows.__wrapped__
+    failure = MemoryDurable.failure.__wrapped__
 
     def __init__(self, codec):
         super().__init__(codec=codec)
@@ -117,7 +121,7 @@ async def test_result_and_parents_get_the_whole_reason():
             messages.append(failed.message)
             raise
 
-    store, messages, events = MemoryDurable(codec=Encrypting()), [], []
+    store, messages, events = Spied(Encrypting()), [], []
     worker = Worker(store, give_up_on=[LookupError], observer=events.append)
     await start(store, "parent/1")
     await worker.settle({"parent": parent, "payout": payout})

@@ -12,6 +12,7 @@ from urllib.parse import quote
 from starlette.datastructures import FormData
 
 from durable_console import look, words
+from durable_console.encoded import check_codec
 from durable_console.reviving import run_again
 from durable_core import Listed, answer, cancel, delete, status
 from durable_flow.fork import fork
@@ -77,6 +78,7 @@ class Acts:
             own = [one for one in chosen[0].workflows if not one.other_queue]
             if not own:
                 look.check_queue(*chosen[0].workflows)
+            await check_codec(self._store, own[0].workflow)  # the job could not show a refusal
             job = self.jobs[name] = Job(chosen[0].reason, len(own))
             task = asyncio.create_task(self._revive_all(job, name, own))
             self._tasks.add(task)

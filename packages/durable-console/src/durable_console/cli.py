@@ -31,13 +31,17 @@ _COMMANDS: list[click.Command] = [
 @click.group(commands=_COMMANDS, context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100})
 @click.version_option(package_name="durable-console")
 @click.option("--store", "url", metavar="URL", help="As after the command.")
-def main(url: str | None) -> None:
+@click.option("--app", metavar="MODULE:ATTRIBUTE", help="As after the command.")
+def main(url: str | None, app: str | None) -> None:
     """See and steer the workflows of a durable store.
 
-    Name the store with --store, or once with DURABLE_URL.
+    Name the store with --store, or once with DURABLE_URL. If the application has its own codec, name that with --app or
+    DURABLE_APP.
     """
     if url:
         os.environ["DURABLE_URL"] = url  # where the option of each command looks
+    if app:
+        os.environ["DURABLE_APP"] = app
 
 
 @main.command("console")

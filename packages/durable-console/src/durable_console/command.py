@@ -8,21 +8,23 @@ import json
 import logging
 import os
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, nullcontext
 from datetime import datetime, timedelta
 from typing import Concatenate, ParamSpec, TypeGuard, TypeVar, cast
 
 import click
 
-from durable_console import look, words
+from durable_console import application, encoded, look, words
 from durable_core import open as open_store
 from durable_core import status
-from durable_core.contract import Durable, Listed
-from durable_core.errors import DurableError
+from durable_core.contract import Listed
+from durable_core.errors import DurableError, NotParsed
 
 P = ParamSpec("P")
 F = TypeVar("F", bound=Callable[..., None])
 
 _INTERRUPTED = 130
+_APP = "durable_console.app"  # where the context of a command keeps the value of --app
 
 
 class Trouble(click.ClickException):
@@ -39,8 +41,16 @@ def takes_store(command: F) -> F:
     command = click.option("--option", "options", metavar="NAME=VALUE", multiple=True, help="An option of the store's own.")(
         command
     )
+    app = "The application's codec or store, or a function that returns one; otherwise what DURABLE_APP says."
+    command = click.option(
+        "--app", metavar="MODULE:ATTRIBUTE", envvar="DURABLE_APP", help=app, expose_value=False, callback=_keep_app
+    )(command)
     command = click.option("--queue", help="The queue, where it is not the usual one.")(command)
     return click.option("--store", "url", metavar="URL", envvar="DURABLE_URL", help=url)(command)
+
+
+def _keep_app(context: click.Context, _: click.Parameter, name: str | None) -> None:
+    context.meta[_APP] = name
 
 
 def with_store(command: Callable[Concatenate[look.Store, P], Awaitable[None]]) -> Callable[..., None]:
@@ -56,15 +66,16 @@ def with_store(command: Callable[Concatenate[look.Store, P], Awaitable[None]]) -
 
 def use(url: str | None, queue: str | None, options: Sequence[str], command: Callable[[look.Store], Awaitable[None]]) -> None:
     """Opens a store for a function, and turns errors into one sentence and an exit code."""
-    if not url:
-        raise Trouble("which store? Name it with --store sqlite:///shop.db, or set DURABLE_URL")
+    app: str | None = click.get_current_context().meta.get(_APP)
     logging.getLogger("psycopg.pool").setLevel("ERROR")  # it would log every try, and the final error message is enough
     try:
-        asyncio.run(_opened(url, _options(url, queue, options), command))
+        asyncio.run(_opened(url, app, _options(queue, options), command))
     except KeyboardInterrupt:
         raise click.exceptions.Exit(_INTERRUPTED) from None
     except (click.ClickException, click.exceptions.Exit, click.Abort):
         raise
+    except NotParsed as unreadable:
+        raise Trouble(encoded.explain(unreadable)) from None
     except (DurableError, ValueError, OSError) as error:
         raise Trouble(str(error).partition(", and create=False")[0]) from None  # the user did not pass that option
     except Exception as error:  # the driver's own: a server that is away, a password that is wrong
@@ -76,9 +87,9 @@ def use(url: str | None, queue: str | None, options: Sequence[str], command: Cal
         raise Trouble(f"{type(first).__name__}: {first} (DURABLE_DEBUG=1 shows where)") from None
 
 
-def _options(url: str, queue: str | None, own: Sequence[str]) -> dict[str, object]:
-    """Returns the options for opening a store. By default, a command creates no file and no schema."""
-    found: dict[str, object] = {} if url.startswith("redis") else {"create": False}
+def _options(queue: str | None, own: Sequence[str]) -> dict[str, object]:
+    """Returns the options for opening a store."""
+    found: dict[str, object] = {}
     if queue is not None:
         found["queue"] = queue
     for option in own:
@@ -90,14 +101,42 @@ def _options(url: str, queue: str | None, own: Sequence[str]) -> dict[str, objec
     return found
 
 
-async def _opened(url: str, options: Mapping[str, object], command: Callable[[look.Store], Awaitable[None]]) -> None:
-    async with open_store(url, **options) as store:
+async def _opened(
+    url: str | None, app: str | None, options: Mapping[str, object], command: Callable[[look.Store], Awaitable[None]]
+) -> None:
+    async with await _store(url, app, options) as store:
         if not _lists(store):
-            raise Trouble(f"the store for {url.partition(':')[0]}:// has no catalog, so it cannot be looked at")
-        await command(store)
+            which = f"of {app}" if app else f"for {str(url).partition(':')[0]}://"
+            raise Trouble(f"the store {which} has no catalog, so it cannot be looked at")
+        await command(encoded.revealing(store, is_codec_assumed=not app))
 
 
-def _lists(store: Durable) -> TypeGuard[look.Store]:
+async def _store(url: str | None, app: str | None, options: Mapping[str, object]) -> AbstractAsyncContextManager[object]:
+    """Returns the application's store, or the one at the URL with the application's codec."""
+    if not app:
+        return _at(url, options)
+    loaded = await application.load(app)
+    if application.is_codec(loaded):
+        return _at(url, {**options, "codec": loaded})
+    if not isinstance(loaded, AbstractAsyncContextManager) and not _lists(loaded):
+        raise Trouble(f"--app {app} is a {type(loaded).__name__}: name a codec, a store, or a function that returns one")
+    # DURABLE_URL may be set for other commands, but what was typed for this one must not be ignored.
+    if options or (url and url != os.environ.get("DURABLE_URL")):
+        raise Trouble(f"--app {app} is a store with its own address and options: leave out --store, --queue and --option")
+    if isinstance(loaded, AbstractAsyncContextManager):
+        return cast("AbstractAsyncContextManager[object]", loaded)  # what it gives is checked
+    return nullcontext(loaded)
+
+
+def _at(url: str | None, options: Mapping[str, object]) -> AbstractAsyncContextManager[look.Store]:
+    """Returns the store at a URL. By default, a command creates no file and no schema."""
+    if not url:
+        raise Trouble("which store? Name it with --store sqlite:///shop.db, or set DURABLE_URL")
+    defaults: dict[str, object] = {} if url.startswith("redis") else {"create": False}
+    return open_store(url, **{**defaults, **options})
+
+
+def _lists(store: object) -> TypeGuard[look.Store]:
     return hasattr(store, "counts")
 
 

@@ -5,11 +5,12 @@ from __future__ import annotations
 import asyncio
 from collections import defaultdict
 from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime, timedelta, tzinfo
 
-from durable_console import words
-from durable_core import Retry, result, status
+from durable_console import encoded, words
+from durable_core import NotParsed, Retry, result, status
 from durable_core import Store as Store
 from durable_core.contract import Failed, Listed, State, Wait, Written
 
@@ -194,7 +195,8 @@ async def _asks(store: Store, one: Listed) -> bool:
     """Whether a workflow waits for an answer. While a branch runs, the store may still list questions that were answered."""
     asked = {wait.key for wait in one.waiting if wait.kind == "value"}
     if asked and one.state in ("running", "retrying"):
-        asked -= (await store.checkpointer.load(one.workflow)).keys()
+        with suppress(NotParsed):  # without the codec, what the store lists has to do
+            asked -= (await store.checkpointer.load(one.workflow)).keys()
     return bool(asked)
 
 
@@ -240,7 +242,11 @@ async def results(store: Store, workflows: Sequence[Listed]) -> dict[str, Result
     """Returns the results of the finished ones among some workflows."""
 
     async def ask(workflow: str) -> None:
-        ended = await result(store, workflow)
+        try:
+            ended = await result(store, workflow)
+        except NotParsed:
+            given[workflow] = Result("finished", encoded.UNREADABLE)
+            return
         if isinstance(ended, Failed):
             given[workflow] = Result("cancelled", ended.reason)
         elif ended is not None and ended.value is not None:

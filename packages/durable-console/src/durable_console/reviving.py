@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from durable_console import look
+from durable_console.encoded import check_codec
 from durable_core import keys
 from durable_core.contract import Listed
 
@@ -20,6 +21,7 @@ async def run_again(store: look.Store, one: Listed) -> None:
                 last += 1
             match records.get(f"{keys.AGAIN}{last}:{step}"):
                 case {"due": str()} if step not in records:
+                    await check_codec(store, one.workflow)
                     await store.checkpointer.supply(one.workflow, f"{keys.AGAIN}{last + 1}:{step}", None)
                 case _:
                     pass

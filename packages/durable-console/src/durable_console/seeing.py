@@ -11,6 +11,7 @@ import click
 
 from durable_console import look, tables, words
 from durable_console.command import Trouble, known, print_json, with_store
+from durable_console.encoded import read_history
 from durable_core.contract import State, Streams
 
 
@@ -95,7 +96,7 @@ async def show(store: look.Store, workflow: str, values: bool, as_json: bool) ->
     from durable_console.story import story
 
     one = await known(store, workflow)
-    history, failure = await store.checkpointer.history(workflow), await store.failure(workflow)
+    history, failure = await read_history(store, workflow), await store.failure(workflow)
     if as_json:
         records = {key: asdict(written) for key, written in history.items()}
         print_json(asdict(one) | {"failure": failure and asdict(failure), "history": records})
@@ -124,7 +125,7 @@ async def watch(store: look.Store, workflow: str | None) -> None:
         while isinstance(streams, Streams) and (entries := await streams.published(workflow, after=told)):
             told = entries[-1].number
             click.echo("\n".join(map(tables.told, entries)))
-        history = await store.checkpointer.history(workflow)
+        history = await read_history(store, workflow)
         for key, written in history.items():
             if (key, written.at) not in seen and (line := tables.record(key, written)):
                 click.echo(line)

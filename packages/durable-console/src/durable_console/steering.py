@@ -9,6 +9,7 @@ import click
 
 from durable_console import look, words
 from durable_console.command import Trouble, known, with_store
+from durable_console.encoded import check_codec
 from durable_console.reviving import run_again
 from durable_core import answer as give_answer
 from durable_core import cancel, keys
@@ -40,6 +41,7 @@ async def answer(store: look.Store, workflow: str, key: str, value: str, is_text
     """Answer a workflow that waits.
 
     WORKFLOW gets the VALUE under KEY: true, 12 or '"text"'."""
+    await check_codec(store, workflow)
     recorded = await give_answer(store, workflow, key, value if is_text else await look.answer_of(store, workflow, key, value))
     if not recorded.first:
         raise Trouble(f"{workflow} had an answer to {key!r} already: {words.as_text(recorded.value)}")
@@ -54,6 +56,7 @@ async def answer(store: look.Store, workflow: str, key: str, value: str, is_text
 @with_store
 async def send(store: look.Store, workflow: str, message: str, once: str | None, is_text: bool) -> None:
     """Send a workflow a message."""
+    await check_codec(store, workflow)
     await store.deliver(workflow, message if is_text else words.value_of(message), once=once, asked=True)
     click.echo("sent")
 
@@ -84,6 +87,7 @@ async def cancel_(store: look.Store, workflow: str, reason: str, yes: bool) -> N
     Its body is told, cleans up after itself, and ends. So do the workflows that it has started.
     This cannot be taken back.
     """
+    await check_codec(store, workflow)
     if not yes:
         await known(store, workflow)
         _ask(f"Cancel {words.spelled(workflow)}? It will clean up and end.")
@@ -99,6 +103,7 @@ async def delete(store: look.Store, workflow: str, yes: bool) -> None:
     """Stop a workflow, and forget it.
 
     It does not clean up after itself. This cannot be undone."""
+    await check_codec(store, workflow)
     one = await known(store, workflow)
     look.check_queue(one)
     if not yes:
@@ -161,6 +166,7 @@ async def supply(store: look.Store, workflow: str, step: str, value: str, is_tex
     """Write down the result of a step whose outcome is unknown.
 
     For OutcomeUnknown, once you have found out that the STEP was done. WORKFLOW then goes on from there."""
+    await check_codec(store, workflow)
     one, records = await known(store, workflow), await store.checkpointer.load(workflow)
     look.check_queue(one)
     if one.state != "failed" or keys.START + step not in records or step in records or keys.FAILED + step in records:
@@ -179,6 +185,7 @@ async def fork_(store: look.Store, workflow: str, new: str, before: str) -> None
     """Run again from a step, under a new id.
 
     NEW begins with what WORKFLOW had recorded before the step. WORKFLOW stays as it is."""
+    await check_codec(store, workflow)
     look.check_queue(await known(store, workflow))
     await fork(store, workflow, new, before=before)
     click.echo(f"{words.spelled(new)} goes on from {words.spelled(before)}")

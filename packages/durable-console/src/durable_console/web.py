@@ -19,14 +19,14 @@ from starlette.responses import RedirectResponse, Response
 from starlette.routing import Route
 from starlette.types import ASGIApp
 
-from durable_console import look, pages, words
+from durable_console import encoded, look, pages, words
 from durable_console.acts import Acts
 from durable_console.axis import Axis
 from durable_console.guard import HEADERS, LOCAL, Guard
 from durable_console.story import story
 from durable_core import status
 from durable_core.contract import Listed, Published, State, Streams
-from durable_core.errors import DurableError
+from durable_core.errors import DurableError, NotParsed
 
 log: logging.Logger = logging.getLogger("durable_console")
 
@@ -41,6 +41,7 @@ class Site:
     """The views. `name` and `product` say which store they show."""
 
     def __init__(self, store: look.Store, name: str, product: str, *, may_write: bool) -> None:
+        store = encoded.revealing(store)
         self._store, self._acts = store, Acts(store)
         self._known: dict[str, object] = {"store": name, "product": product, "may_write": may_write, "states": words.STATES}
         self._may_write = may_write
@@ -66,6 +67,8 @@ class Site:
         async def answer(request: Request) -> Response:
             try:
                 return await view(request)
+            except NotParsed as unreadable:
+                return self._said(encoded.explain(unreadable), 400)
             except (DurableError, ValueError) as refused:
                 return self._said(str(refused), 400)
             except Exception:
@@ -142,7 +145,7 @@ class Site:
         if one is None:
             return self._said(f"There is no workflow {workflow!r}.", 404)
         now, failure = await self._store.scheduler.now(), await self._store.failure(workflow)
-        history = await self._store.checkpointer.history(workflow)
+        history = await encoded.read_history(self._store, workflow)
         told = story(one, history, failure, now)
         axis = Axis(told, now, has_ended=one.state in ("finished", "failed"))
         rows, left_out = pages.drawn(told, axis)
@@ -214,7 +217,10 @@ class Site:
         act = self._acts.by_name.get(request.path_params["act"])
         if act is None:
             return self._said("There is no such thing to do.", 404)
-        return RedirectResponse(await act(await request.form()), 303, HEADERS)
+        form = await request.form()
+        if isinstance(workflow := form.get("workflow"), str) and workflow:
+            await encoded.check_codec(self._store, workflow)
+        return RedirectResponse(await act(form), 303, HEADERS)
 
 
 def _state(name: str) -> State | None:

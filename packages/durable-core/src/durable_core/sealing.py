@@ -6,22 +6,24 @@ A store keeps these as plain text beside the records, so the engine encodes them
 
 import base64
 import re
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
-from functools import cached_property
+from functools import cached_property, wraps
 from typing import TypeVar, cast
 
 from durable_core.codec import Coding, JsonCodec
 from durable_core.contract import Checkpointer, Failed, Failure, Listed, Wait
 
-__all__ = ["CODEC_NOTE", "Sealer", "is_sealed", "label_of"]
+__all__ = ["CODEC_NOTE", "Sealer", "is_sealed", "label_of", "reveals"]
 
 CODEC_NOTE = "life:codec"
 """The key of a record that holds `None`, and so shows whether a client has the right codec. [RUN-CODEC-NOTE]"""
 
 Report = TypeVar("Report")
+S = TypeVar("S")
 
 _SEALED = re.compile(r"(?P<label>[^\n]*?)<encoded:(?P<form>[tb]):(?P<encoding>[\w=-]*)>", re.ASCII)
+_REPORTING = ("result", "workflows", "recent", "due", "failure")
 _SAMPLE = "a-text-in-the-clear"
 _TYPE_NAMES = frozenset({"", "bool", "int", "float", "str", "list", "dict", "null"})
 
@@ -117,11 +119,13 @@ class Sealer:
                 return text
 
     def reveal(self, report: Report) -> Report:
-        """Returns a `Listed`, `Failure` or `Failed` with its texts revealed, and anything else as it is."""
+        """Returns a `Listed`, `Failure` or `Failed`, or a list of them, with its texts revealed, and anything else as it is."""
         if self._coding is None:
             return report
         revealed: object = report
-        if isinstance(report, Listed):
+        if isinstance(report, (list, tuple)):
+            revealed = [self.reveal(one) for one in cast("Sequence[object]", report)]
+        elif isinstance(report, Listed):
             waits = tuple(replace(wait, type=self.reveal_text(wait.type)) for wait in report.waiting)
             revealed = replace(report, reason=report.reason and self.reveal_text(report.reason), waiting=waits)
         elif isinstance(report, Failure):
@@ -129,6 +133,25 @@ class Sealer:
         elif isinstance(report, Failed):
             revealed = replace(report, reason=self.reveal_text(report.reason))
         return cast("Report", revealed)  # `replace` keeps the class
+
+
+def reveals(store: type[S]) -> type[S]:
+    """Decorates the class of a store, so that its own `result` and its catalog return sealed texts revealed.
+
+    This is optional: `durable_core.status`, `durable_core.result` and the console reveal the texts of any store.
+    """
+    for name in _REPORTING:
+        if hasattr(store, name):
+            setattr(store, name, _revealing(getattr(store, name)))
+    return store
+
+
+def _revealing(method: Callable[..., Awaitable[Report]]) -> Callable[..., Awaitable[Report]]:
+    @wraps(method)
+    async def reveal(store: object, /, *arguments: object, **options: object) -> Report:
+        return Sealer.of(store).reveal(await method(store, *arguments, **options))
+
+    return reveal
 
 
 def is_sealed(text: str) -> bool:

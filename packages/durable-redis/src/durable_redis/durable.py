@@ -41,6 +41,7 @@ from durable_core.keys import (
     is_for_engine,
     storable,
 )
+from durable_core.sealing import reveals
 from durable_redis._catalog import RedisCatalog
 from durable_redis._coding import RedisCodec, RedisCoding, decoded, micros, micros_at, moment, number, parts, text
 from durable_redis._connection import Argument, Reply
@@ -68,6 +69,7 @@ class Closable(Protocol):
         ...
 
 
+@reveals
 class RedisDurable(Opened, RedisCatalog):
     """A `Durable[LuaEffect]` and a `Catalog`: the clauses of `durable_core.contract` hold, and each transition is one script.
 

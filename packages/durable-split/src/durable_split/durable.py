@@ -27,6 +27,7 @@ from durable_core.contract import (
     Word,
 )
 from durable_core.errors import Fenced, Misconfigured, NotAsked, NotEncodable, Unread
+from durable_core.sealing import reveals
 from durable_split._readable import load_readable
 
 E = TypeVar("E")
@@ -44,6 +45,7 @@ class _SplitTurn(Turn):
     claimed: float
 
 
+@reveals
 class SplitDurable(Generic[E_contra]):
     """Any two stores as one. Each transition is several writes, in the order of DUR-SPLIT-ORDER. After a crash, repeat the call.
 

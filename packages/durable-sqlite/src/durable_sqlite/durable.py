@@ -45,6 +45,7 @@ from durable_core.keys import (
     receipt_number,
     storable,
 )
+from durable_core.sealing import reveals
 from durable_sqlite import _catalog, _turns, _wakeups
 from durable_sqlite._claims import Said
 from durable_sqlite._client import ClientHalf, JoinedClient
@@ -62,6 +63,7 @@ Ts = TypeVarTuple("Ts")
 _MINUTE = 60.0
 
 
+@reveals
 class SqliteDurable(ClientHalf, Opened):
     """A `Durable[SqliteEffect]` and a `Catalog`: the clauses of `durable_core.contract` hold, and each transition is one commit.
 

@@ -51,10 +51,12 @@ from durable_core.keys import (
     check_workflow,
     storable,
 )
+from durable_core.sealing import reveals
 
 __all__ = ["Memory", "MemoryCheckpointer", "MemoryDurable", "MemoryEffect", "MemoryScheduler"]
 
 
+@reveals
 class MemoryDurable:
     """Durable workflows in memory, for tests: exclusion, fencing, rollback and refusals as in the real stores.
 

@@ -1,0 +1,38 @@
+"""Loads what `--app module:attribute` names: the application's codec, or its store."""
+
+from __future__ import annotations
+
+import importlib
+import inspect
+import os
+import sys
+from functools import reduce
+from typing import TypeGuard
+
+from durable_core.contract import CheckpointCodec
+
+
+async def load(name: str) -> object:
+    """Imports `module:attribute`, also from the working directory. A class or a function is called, without arguments.
+
+    Raises:
+        ValueError: The name has another form.
+        ImportError: It cannot be imported or called.
+    """
+    module, _, attribute = name.partition(":")
+    if not module or not attribute:
+        raise ValueError(f"--app takes module:attribute, such as shop.storage:codec, and not {name!r}")
+    if os.getcwd() not in sys.path:
+        sys.path.insert(0, os.getcwd())
+    try:
+        found: object = reduce(getattr, attribute.split("."), importlib.import_module(module))
+        if callable(found) and (inspect.isclass(found) or not (is_codec(found) or hasattr(found, "__aenter__"))):
+            found = found()
+        return await found if inspect.isawaitable(found) else found
+    except Exception as error:
+        raise ImportError(f"--app {name} cannot be loaded: {type(error).__name__}: {error}") from error
+
+
+def is_codec(found: object) -> TypeGuard[CheckpointCodec[object]]:
+    """Says whether an object has the methods of a codec."""
+    return hasattr(found, "encode") and hasattr(found, "decode")

@@ -1,0 +1,139 @@
+"""A store with a custom codec: shows what that has sealed, and refuses to write with another codec than the application's."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from datetime import datetime
+from typing import cast
+
+from durable_core import NotParsed, Store, status
+from durable_core.contract import Failure, Listed, State, Written
+from durable_core.sealing import CODEC_NOTE, Sealer, is_sealed, label_of
+
+ADVICE = "pass the application's codec or store with --app module:attribute"
+UNREADABLE = f"(encoded: {ADVICE})"
+
+_IF_DEFAULT = "If it uses the default codec, pass --app durable_core:JsonCodec"
+_NEIGHBOURS = 20
+
+
+class Revealing:
+    """A store whose catalog shows sealed texts, or else how to read them. All other methods are the store's own.
+
+    `is_codec_assumed` says that the store has the default codec only because nobody named the application's.
+    """
+
+    def __init__(self, store: Store, *, is_codec_assumed: bool) -> None:
+        self._store = store
+        self._sealer = Sealer.of(store)
+        self.is_codec_assumed = is_codec_assumed
+
+    def __repr__(self) -> str:
+        return repr(self._store)
+
+    def __getattr__(self, name: str) -> object:
+        return getattr(self._store, name)
+
+    @property  # type: ignore[misc]
+    def __class__(self) -> type:  # pyright: ignore[reportIncompatibleMethodOverride]
+        """The store's class, so that `isinstance` finds its optional protocols: that does not ask `__getattr__`."""
+        return type(self._store)
+
+    async def workflows(
+        self, /, *, prefix: str = "", state: State | None = None, after: str | None = None, limit: int = 100
+    ) -> Sequence[Listed]:
+        """See `Catalog`."""
+        return self._shown(await self._store.workflows(prefix=prefix, state=state, after=after, limit=limit))
+
+    async def recent(self, /, *, before: tuple[datetime, str] | None = None, limit: int = 100) -> Sequence[Listed]:
+        """See `Catalog`."""
+        return self._shown(await self._store.recent(before=before, limit=limit))
+
+    async def due(self, before: datetime, /, *, limit: int = 100) -> Sequence[Listed]:
+        """See `Catalog`."""
+        return self._shown(await self._store.due(before, limit=limit))
+
+    async def failure(self, workflow: str, /) -> Failure | None:
+        """See `Catalog`."""
+        failure = self._sealer.reveal(await self._store.failure(workflow))
+        return failure and replace(failure, reason=_explained(failure.reason), trace=_explained(failure.trace))
+
+    def _shown(self, page: Sequence[Listed]) -> Sequence[Listed]:
+        revealed = map(self._sealer.reveal, page)
+        return [replace(one, reason=_explained(one.reason)) if one.reason and is_sealed(one.reason) else one for one in revealed]
+
+
+def revealing(store: Store, *, is_codec_assumed: bool = False) -> Store:
+    """Returns a store as the commands and the pages use it. One that it returned before stays as it is."""
+    if isinstance(store, Revealing):
+        return store
+    return cast("Store", Revealing(store, is_codec_assumed=is_codec_assumed))  # `__getattr__` has the other methods
+
+
+def _explained(text: str) -> str:
+    return label_of(text) + UNREADABLE if is_sealed(text) else text
+
+
+def explain(unreadable: NotParsed) -> str:
+    """Says what to do about a record that the codec cannot decode."""
+    return f"this codec cannot decode {unreadable.key!r} of workflow {unreadable.workflow!r}: {ADVICE}"
+
+
+async def read_history(store: Store, workflow: str) -> dict[str, Written]:
+    """Returns the records of a workflow. Raises: `NotParsed`, also where the codec reads them as other values."""
+    history = await store.checkpointer.history(workflow)
+    if CODEC_NOTE in history and history[CODEC_NOTE].value is not None:
+        raise NotParsed(workflow, CODEC_NOTE, "", "another codec wrote it")
+    return history
+
+
+async def check_codec(store: Store, workflow: str) -> None:
+    """Refuses to write to a workflow unless the codec reads what the application wrote.
+
+    The workflow that ran last is checked too, if this one has no records or nobody named the codec: the records of this one
+    may be older than the application's codec.
+
+    Raises:
+        ValueError: The codec is another one, or nothing shows which one the application has.
+    """
+    is_assumed = isinstance(store, Revealing) and store.is_codec_assumed
+    try:
+        has_records = await _has_readable_records(store, workflow, is_assumed=is_assumed)
+        if has_records and not is_assumed:
+            return
+        other = await _latest_with_records(store, but=workflow)
+        if other is not None:
+            await _has_readable_records(store, other, is_assumed=is_assumed)
+    except NotParsed as unreadable:
+        raise ValueError(f"nothing was changed, because {explain(unreadable)}" + f". {_IF_DEFAULT}" * is_assumed) from None
+    if is_assumed and not has_records and other is None and await status(store, workflow):
+        raise ValueError(f"nothing was changed, because no record shows the codec of {workflow!r}: {ADVICE}. {_IF_DEFAULT}")
+
+
+async def _has_readable_records(store: Store, workflow: str, *, is_assumed: bool) -> bool:
+    """Says whether a workflow has records. Raises: `NotParsed` if they have another codec."""
+    try:
+        return bool(await read_history(store, workflow))
+    except NotParsed as unreadable:
+        # A codec that somebody named and that reads the first record is the right one. A damaged record must not block `cancel`.
+        if is_assumed or not await _comes_after_the_first(store, workflow, unreadable.key):
+            raise
+        return True
+
+
+async def _comes_after_the_first(store: Store, workflow: str, unreadable_key: str) -> bool:
+    try:
+        await store.checkpointer.load(workflow, skip=1)
+    except NotParsed as unreadable:
+        return unreadable.key == unreadable_key
+    return False
+
+
+async def _latest_with_records(store: Store, *, but: str) -> str | None:
+    """Returns the workflow of this queue that ran last or, if none has run, any that has records."""
+    for find in (store.recent, store.workflows):
+        for one in await find(limit=_NEIGHBOURS):
+            if one.records and not one.other_queue and one.workflow != but:
+                return one.workflow
+    return None
