@@ -23,6 +23,7 @@ nav:
       - Graphs: how-to/run-a-graph.md
       - Testing: how-to/test-a-body.md
       - Deploying: how-to/deploying.md
+      - Encryption: how-to/encryption.md
       - Questions of a night shift: how-to/night-shift.md
       - Traces, metrics, health: how-to/telemetry.md
       - The same from code: how-to/operate.md

@@ -193,3 +193,14 @@ async def test_the_codec_is_noted_where_nothing_else_shows_it(codec, has_input, 
     await store.arrive("ask/1", "approved", True)
     await Worker(store).settle(ask)
     assert await result(store, "ask/1") == Finished(True)
+
+
+async def test_an_observer_that_raises_does_not_bring_the_error_of_a_step_into_the_log(caplog):
+    def broken(event):
+        raise RuntimeError("the exporter is down")
+
+    store = MemoryDurable(codec=Encrypting())
+    await start(store, "payout/1", SECRET)
+    await Worker(store, observer=broken).settle(payout)
+    assert "the exporter is down" in caplog.text
+    assert SECRET not in caplog.text

@@ -6,7 +6,8 @@ import importlib
 import inspect
 import os
 import sys
-from functools import reduce
+from collections.abc import Callable
+from operator import attrgetter
 from typing import TypeGuard
 
 from durable_core.contract import CheckpointCodec
@@ -25,12 +26,16 @@ async def load(name: str) -> object:
     if os.getcwd() not in sys.path:
         sys.path.insert(0, os.getcwd())
     try:
-        found: object = reduce(getattr, attribute.split("."), importlib.import_module(module))
-        if callable(found) and (inspect.isclass(found) or not (is_codec(found) or hasattr(found, "__aenter__"))):
-            found = found()
+        named: object = attrgetter(attribute)(importlib.import_module(module))
+        found = named() if _is_factory(named) else named
         return await found if inspect.isawaitable(found) else found
     except Exception as error:
         raise ImportError(f"--app {name} cannot be loaded: {type(error).__name__}: {error}") from error
+
+
+def _is_factory(named: object) -> TypeGuard[Callable[[], object]]:
+    """Says whether to call an object. A context manager from `asynccontextmanager` is callable too, as a decorator."""
+    return inspect.isclass(named) or (callable(named) and not hasattr(named, "__aenter__") and not is_codec(named))
 
 
 def is_codec(found: object) -> TypeGuard[CheckpointCodec[object]]:

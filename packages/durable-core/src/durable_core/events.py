@@ -106,5 +106,6 @@ def notify(observer: Observer | None, event: Event) -> None:
         return
     try:
         observer(event)
-    except Exception:
+    except Exception as error:
+        error.__suppress_context__ = True  # that may be the error of a step, whose message is not always for the log
         log.exception("an observer raised", extra={"durable_event": type(event).__name__})
