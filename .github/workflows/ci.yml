@@ -76,6 +76,18 @@ jobs:
           python-version: "3.11"
       - run: .ci/wheels
 
+  compatibility:
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v7.0.1
+        with:
+          fetch-depth: 0 # the released commits
+      - uses: astral-sh/setup-uv@v8.2.0
+        with:
+          python-version: "3.11"
+      - run: .ci/compatibility
+
   floors:
     runs-on: ubuntu-latest
     timeout-minutes: 30

@@ -18,6 +18,8 @@ jobs:
         python: ["3.11", "3.14"]
     steps:
       - uses: actions/checkout@v7.0.1
+        with:
+          fetch-depth: 0 # the released commits
       - uses: astral-sh/setup-uv@v8.2.0
         with:
           python-version: ${{ matrix.python }}
@@ -80,6 +82,7 @@ jobs:
           if [ ${{ matrix.kind }} = VALKEY ]; then
             uv run --locked --no-default-groups --group test --with "testcontainers>=4.15" pytest -m slow conformance/settings/test_redis.py::TestValkey
           fi
+          uv run --locked --no-default-groups --group test --with "testcontainers>=4.15" pytest -m slow conformance/compatibility/test_stored.py
 
   citus: # not known to hold: what fails here is what stands in the way of it, see docs/how-to/citus.md
     runs-on: ubuntu-latest

@@ -43,8 +43,20 @@ jobs:
           path: dist/
           if-no-files-found: error
 
+  compatibility:
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v7.0.1
+        with:
+          fetch-depth: 0 # the released commits
+      - uses: astral-sh/setup-uv@v8.2.0
+        with:
+          python-version: "3.11"
+      - run: .ci/compatibility
+
   publish:
-    needs: [plan, build]
+    needs: [plan, build, compatibility]
     runs-on: ubuntu-latest
     environment: pypi-${{ needs.plan.outputs.name }}
     permissions:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import hashlib
 import json
 import re
 import signal
@@ -16,6 +17,8 @@ from pathlib import Path
 from conformance.compatibility import dumps
 from conformance.compatibility.layouts import LAYOUTS, Layout
 from conformance.compatibility.releases import RELEASES, ROOT, NoHistory, Release
+
+_CHECKSUMS = "SHA256SUMS"
 
 
 @dataclass(frozen=True)
@@ -76,22 +79,46 @@ def _one_record_a_line(text: str) -> str:
     return re.sub(r"\n {5,}|\n {4}(?=\])", " ", indented) + "\n"
 
 
+def checksum(file: Path) -> str:
+    """Returns the SHA-256 of a file."""
+    return hashlib.sha256(file.read_bytes()).hexdigest()
+
+
+def migrations(tree: Path) -> dict[str, str]:
+    """Returns the checksum of each migration file, by its path in the tree."""
+    files = sorted(tree.glob("packages/*/src/*/migrations/*"))
+    return {file.relative_to(tree).as_posix(): checksum(file) for file in files}
+
+
+def checksums(release: Release) -> dict[str, str]:
+    """Returns the recorded checksums of a release's migrations and fixtures, by path."""
+    lines = (release.fixtures / _CHECKSUMS).read_text().splitlines()
+    return {path: digest for digest, path in map(str.split, lines)}
+
+
+def _freeze(release: Release, tree: Path) -> None:
+    fixtures = sorted(file for file in release.fixtures.iterdir() if file.name != _CHECKSUMS)
+    digests = migrations(tree) | {file.relative_to(ROOT).as_posix(): checksum(file) for file in fixtures}
+    (release.fixtures / _CHECKSUMS).write_text("".join(f"{digest}  {path}\n" for path, digest in digests.items()))
+
+
 def main() -> None:
-    """Makes the fixtures that a release does not have yet."""
+    """Makes the fixtures that a release does not have yet, and records the checksums of its migrations and fixtures."""
     parser = argparse.ArgumentParser(prog="python -m conformance.compatibility.fixture", description=main.__doc__)
     parser.add_argument("commit", choices=RELEASES, help="a release in releases.toml")
     release = RELEASES[parser.parse_args().commit]
     release.fixtures.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory() as folder:
         try:
-            environment = release.unpack(Path(folder)).environment()
+            checkout = release.unpack(Path(folder))
         except NoHistory as missing:
             raise SystemExit(str(missing)) from None
         for layout in LAYOUTS.values():
             fixture = Fixture(release, layout)
             if not fixture.seen.exists():
-                fixture.make(environment)
+                fixture.make(checkout.environment())
                 print(fixture.data.relative_to(ROOT))
+        _freeze(release, checkout.tree)
 
 
 if __name__ == "__main__":

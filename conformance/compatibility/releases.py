@@ -7,9 +7,10 @@ import os
 import subprocess
 import tarfile
 import tomllib
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Sequence
+from dataclasses import dataclass
 from pathlib import Path
+from typing import TypedDict
 
 HERE = Path(__file__).parent
 ROOT = HERE.parents[1]
@@ -19,6 +20,13 @@ class NoHistory(Exception):
     """The clone does not have a released commit."""
 
 
+class Accepted(TypedDict):
+    """Differences from a release that are no break. In the names, `*` stands for any text."""
+
+    names: list[str]
+    reason: str
+
+
 @dataclass(frozen=True)
 class Release:
     """One entry of `releases.toml`."""
@@ -26,7 +34,8 @@ class Release:
     commit: str
     format: int
     pending: Sequence[str] = ()
-    accepted: Mapping[str, str] = field(default_factory=dict[str, str])
+    overwritten: Sequence[str] = ()
+    accepted: Sequence[Accepted] = ()
 
     @property
     def fixtures(self) -> Path:
@@ -75,3 +84,6 @@ class Checkout:
 
 
 RELEASES = {commit: Release(commit, **entry) for commit, entry in tomllib.loads((HERE / "releases.toml").read_text()).items()}
+
+# Their workers and their backends run beside this code. A store of an older format is migrated with its workers stopped.
+OF_CURRENT_FORMAT = [release for release in RELEASES.values() if release.format == max(one.format for one in RELEASES.values())]

@@ -1,0 +1,97 @@
+"""Workers of a release and of this code share one database, and continue each other's workflows."""
+
+import asyncio
+import os
+import sys
+from collections import Counter
+from contextlib import asynccontextmanager
+from datetime import timedelta
+from subprocess import PIPE
+
+import pytest
+
+import durable_core
+from conformance.compatibility import dumps
+from conformance.compatibility.cases import case
+from conformance.compatibility.layouts import LAYOUTS
+from conformance.compatibility.releases import OF_CURRENT_FORMAT, ROOT
+from conformance.compatibility.rolling_worker import ROUNDS
+
+CASES = [case(release, f"rolling-{store}", store) for release in OF_CURRENT_FORMAT for store in ("sqlite", "postgres", "redis")]
+EFFECTS_OF_A_ROUND = 3
+
+
+@asynccontextmanager
+async def worker(store, url, name, folder, environment):
+    command = ["-m", "conformance.compatibility.rolling_worker", store, url, name, folder]
+    process = await asyncio.create_subprocess_exec(sys.executable, *command, cwd=ROOT, env=environment, stdout=PIPE)
+    try:
+        assert await process.stdout.readline() == b"open\n", f"the {name} worker cannot open the store"
+        yield
+        process.terminate()
+        assert await process.wait() == 0
+    finally:
+        if process.returncode is None:
+            process.kill()
+            await process.wait()
+
+
+async def play_round(durable, workflows, number):
+    """Sends each workflow its message, and waits until its child of this round has reported back."""
+    for workflow in workflows:
+        await durable.deliver(workflow, number)
+    for workflow in workflows:
+        while f"ended:part/{workflow}/{number}" not in await durable.checkpointer.load(workflow):
+            assert not isinstance(ended := await durable.result(workflow), durable_core.Failed), ended
+            await asyncio.sleep(0.02)
+
+
+async def start(durable, name, count):
+    workflows = [f"order/{name}-{number}" for number in range(count)]
+    for workflow in workflows:
+        await durable_core.start(durable, workflow)
+    return workflows
+
+
+async def workers_of(durable, workflow):
+    ended = await durable_core.result(durable, workflow, wait=timedelta(minutes=1))
+    assert isinstance(ended, durable_core.Finished), f"{workflow}: {ended}"
+    return ended.value
+
+
+@pytest.mark.timeout(240)
+@pytest.mark.parametrize(("release", "store"), CASES)
+async def test_old_and_new_workers_share_a_database(release, store, checkout, tmp_path):
+    environments = {"old": checkout(release).environment(), "new": os.environ}
+    with dumps.empty(store) as url:
+
+        def running(name):
+            return worker(store, url, name, tmp_path, environments[name])
+
+        # The release makes the schema, and its worker stays up while this code opens the store for the first time.
+        async with running("old"), LAYOUTS[store].open(url) as durable:
+            handed_over = await start(durable, "handed-over", 3)
+            await play_round(durable, handed_over, 0)
+            async with running("new"):
+                shared = []
+                seen = set()
+                while seen != {"old", "new"}:
+                    batch = await start(durable, f"shared-{len(shared)}", 8)
+                    for number in range(ROUNDS):
+                        await play_round(durable, batch, number)
+                    for workflow in batch:
+                        seen.update(await workers_of(durable, workflow))
+                    shared += batch
+
+        async with LAYOUTS[store].open(url) as durable:
+            async with running("new"):
+                await play_round(durable, handed_over, 1)
+            async with running("old"):  # the deploy is rolled back
+                await play_round(durable, handed_over, 2)
+                for workflow in handed_over:
+                    expected = [name for name in ("old", "new", "old") for _ in range(EFFECTS_OF_A_ROUND)]
+                    assert await workers_of(durable, workflow) == expected
+
+    effects = Counter((tmp_path / "effects").read_text().splitlines())
+    assert set(effects.values()) == {1}
+    assert len(effects) == len(handed_over + shared) * ROUNDS * EFFECTS_OF_A_ROUND

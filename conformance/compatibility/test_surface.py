@@ -1,0 +1,70 @@
+"""No name, argument, flag, route or extra of a release is gone, except those that `releases.toml` accepts."""
+
+import os
+import subprocess
+import sys
+from fnmatch import fnmatchcase
+
+import pytest
+
+from conformance.compatibility.cases import case
+from conformance.compatibility.releases import RELEASES, ROOT
+from conformance.compatibility.surface import Argument, Surface, breaks
+
+
+def output_of(environment, module, *arguments):
+    done = subprocess.run([sys.executable, "-m", module, *arguments], cwd=ROOT, env=environment, capture_output=True, text=True)
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+def matches(name, pattern):
+    return fnmatchcase(name, pattern.replace("[", "[[]"))
+
+
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("release", [case(release, "surface") for release in RELEASES.values()])
+def test_the_surface_of_a_release_is_still_there(release, checkout, tmp_path):
+    released = checkout(release)
+    saved = tmp_path / "surface.json"
+    saved.write_text(output_of(released.environment(), "conformance.compatibility.describe", released.tree))
+    current = output_of(os.environ, "conformance.compatibility.describe", ROOT, saved)
+    found = dict(breaks(Surface.loads(saved.read_text()), Surface.loads(current)))
+
+    patterns = [pattern for difference in release.accepted for pattern in difference["names"]]
+    problems = [f"{name}: {what}" for name, what in sorted(found.items()) if not any(matches(name, one) for one in patterns)]
+    unused = [pattern for pattern in patterns if not any(matches(name, pattern) for name in found)]
+    problems += [f"{pattern}: accepted in releases.toml, but it matches no difference" for pattern in unused]
+    if problems:
+        pytest.fail("\n".join([f"against {release.commit}:", *problems]), pytrace=False)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "command",
+    ["durable_sqlite schema", "durable_postgres schema", "durable_postgres schema name", "durable_postgres schema name 4"],
+)
+def test_the_schema_commands_take_their_arguments(command):
+    """They parse `sys.argv` by hand, so they have no flags to compare."""
+    assert "CREATE TABLE" in output_of(os.environ, *command.split())
+
+
+KEY = Argument("key", "positional_or_keyword", None)
+WAIT = Argument("wait", "keyword_only", "0")
+
+
+@pytest.mark.parametrize(
+    ("new", "broken"),
+    [
+        (Surface(offers={"f": [KEY, WAIT, Argument("more", "keyword_only", "1")], "g": None}, demands={"g.h": "g"}), set()),
+        (Surface(), {"f"}),
+        (Surface(offers={"f": None}), {"f"}),
+        (Surface(offers={"f": [KEY._replace(name="name"), WAIT]}), {"f(key)", "f(name)"}),
+        (Surface(offers={"f": [KEY, Argument("**", "keyword_only", "...")]}), {"f(wait)"}),
+        (Surface(offers={"f": [KEY, WAIT._replace(default="1")]}), {"f(wait)"}),
+        (Surface(offers={"f": [KEY, WAIT]}, demands={"f.method": "f"}), {"f.method"}),
+    ],
+    ids=["additions", "removed", "not callable", "renamed argument", "hidden in **options", "other default", "protocol grew"],
+)
+def test_what_counts_as_a_break(new, broken):
+    assert {name for name, _ in breaks(Surface(offers={"f": [KEY, WAIT]}), new)} == broken
