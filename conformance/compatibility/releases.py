@@ -21,7 +21,7 @@ class NoHistory(Exception):
 
 
 class Accepted(TypedDict):
-    """Differences from a release that are no break. In the names, `*` stands for any text."""
+    """Differences from a release that are no break, and why."""
 
     names: list[str]
     reason: str
@@ -36,6 +36,7 @@ class Release:
     pending: Sequence[str] = ()
     overwritten: Sequence[str] = ()
     accepted: Sequence[Accepted] = ()
+    deselected: Sequence[Accepted] = ()
 
     @property
     def fixtures(self) -> Path:

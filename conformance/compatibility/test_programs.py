@@ -28,6 +28,10 @@ def passed(folder, *arguments, environment=os.environ):
     return int(re.findall(r"(\d+) passed", done.stdout)[-1])
 
 
+def deselected(release):
+    return [f"--deselect={name}" for difference in release.deselected for name in difference["names"]]
+
+
 @pytest.mark.parametrize("release", [case(release, "programs") for release in RELEASES.values()])
 def test_the_documented_programs_of_a_release_pass(release, checkout):
     """Its own tests run the README, the tutorial and the examples; the other pages run block by block."""
@@ -35,7 +39,7 @@ def test_the_documented_programs_of_a_release_pass(release, checkout):
     pages = [*sorted(tree.glob("packages/*/README.md")), *sorted(tree.glob("docs/how-to/*.md"))]
     if not (tree / "examples/tests/test_readme.py").exists():
         pages.append(tree / "README.md")
-    assert passed(tree, "examples", *pages) > 50
+    assert passed(tree, "examples", *pages, *deselected(release)) > 50
 
 
 @pytest.mark.parametrize("release", [case(release, "example-store") for release in RELEASES.values()])
@@ -58,4 +62,4 @@ def test_a_backend_of_a_release_works_with_this_core(release, backend, checkout)
     stored = ["conformance/compatibility/test_stored.py", "-m", "", "-k", f"{release.commit}-{BACKENDS[backend]}"]
     assert passed(ROOT, *stored, environment=environment) > 0
     if backend != "split":
-        assert passed(released.tree, "conformance/cases", "-k", backend, environment=environment) > 20
+        assert passed(released.tree, "conformance/cases", "-k", backend, *deselected(release), environment=environment) > 20
