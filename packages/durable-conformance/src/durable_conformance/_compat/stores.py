@@ -26,5 +26,8 @@ def paired(halves: tuple[object, ...], clock: ManualClock | None) -> Durable[obj
 
 @cache
 def first_cases() -> frozenset[str]:
-    """Returns the current names of the cases that the first release had. A store of its contract is held to these alone."""
+    """Returns the current names of the cases that the first release had. A store of its contract is held to these alone.
+
+    The case that reads the signatures of a store's class is left out: it would see those of the adapter.
+    """
     return frozenset(files(__package__).joinpath("first_cases.txt").read_text().split())
