@@ -24,6 +24,8 @@ nav:
       - Testing: how-to/test-a-body.md
       - Deploying: how-to/deploying.md
       - Encryption: how-to/encryption.md
+      - Upgrading: how-to/upgrading.md
+      - Your own queue: how-to/own-queue.md
       - Questions of a night shift: how-to/night-shift.md
       - Traces, metrics, health: how-to/telemetry.md
       - The same from code: how-to/operate.md
