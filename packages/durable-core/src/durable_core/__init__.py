@@ -8,7 +8,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 from durable_core._stream import tell
-from durable_core.client import Store, answer, cancel, delete, joined, open, result, revive, send, start, status, told
+from durable_core.client import Store, answer, cancel, delete, joined, open, result, revive, send, signal, start, status, told
 from durable_core.codec import JsonCodec
 from durable_core.contract import Catalog, Checkpointer, Client, Durable, Entry, Failed, Finished, Listed, Recorded, Scheduler
 from durable_core.deprecation import former_names
@@ -40,7 +40,7 @@ __all__ = ["Again", "JsonCodec", "Retry", "Run", "Worker", "in_thread", "optiona
 # One pass, for an application with a queue of its own
 __all__ += ["Blocked", "Completed", "Outcome", "Sleeping", "resume"]
 # What an application does with workflows, and what it is told
-__all__ += ["answer", "cancel", "delete", "joined", "open", "result", "revive", "send", "start", "status", "told"]
+__all__ += ["answer", "cancel", "delete", "joined", "open", "result", "revive", "send", "signal", "start", "status", "told"]
 __all__ += ["Entry", "Failed", "Finished", "Listed", "Recorded"]
 # What can go wrong; `durable_core.errors` has the others
 __all__ += ["Cancelled", "DurableError", "EffectTorn", "Fenced", "GiveUp", "NotAsked", "NotEncodable", "NotParsed"]

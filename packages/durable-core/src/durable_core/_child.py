@@ -6,9 +6,10 @@ from typing import cast
 from durable_core._plain_form import is_list
 from durable_core._records import Records, last_attempt
 from durable_core.codec import first_by_value
-from durable_core.contract import Durable, E_contra, Failed, Finished
+from durable_core.contract import Durable, E_contra, Failed, Finished, Reviver
+from durable_core.deprecation import current_store
 from durable_core.errors import Misconfigured, NotAsked
-from durable_core.keys import BEGAN, CANCEL, ENDED, INBOX, INPUT, OUTCOME, PARENT
+from durable_core.keys import BEGAN, CANCEL, CANCELLED, ENDED, INBOX, INPUT, OUTCOME, PARENT
 from durable_core.sealing import Sealer
 
 
@@ -56,15 +57,40 @@ def how_it_ended(record: object) -> str:
 
 
 async def cancel_children(durable: Durable[E_contra], records: Records[E_contra], reason: str) -> bool:
-    """Cancels the children that have not ended, and returns whether there are any. [RUN-CHILD]"""
+    """Cancels the children that have not ended, and returns whether there are any. [RUN-CHILD]
+
+    If this workflow was cancelled, so are its failed children: they may have children of their own. [RUN-CANCEL-FAILED]
+    """
     are_running = False
     for name, child in records.children().items():
-        if f"{ENDED}{child}" not in records:
-            are_running |= await send_to_engine(durable, str(child), CANCEL, reason)
-        elif (last := last_attempt(records, name)[1]) is not None and last["due"] is not None:
-            # It had failed, and was revived. It tells its end only once, so nobody can wait for a second one.
-            await send_to_engine(durable, str(child), CANCEL, reason)
+        end = f"{ENDED}{child}"
+        if end not in records:
+            are_running |= await _cancel_child(durable, str(child), reason)
+            continue
+        last = last_attempt(records, name)[1]
+        was_revived = last is not None and last["due"] is not None
+        if was_revived or (CANCEL in records and how_it_ended(records[end]) == "Failed"):
+            await _cancel_child(durable, str(child), reason)  # it tells its end only once, so nobody can wait for a second one
     return are_running
+
+
+async def _cancel_child(durable: Durable[E_contra], child: str, reason: str) -> bool:
+    """Cancels a child, and returns whether it exists. If it has failed it runs again, unless it failed in its cleanup."""
+    exists = await send_to_engine(durable, child, CANCEL, reason)
+    has_failed = exists and isinstance(await durable.result(child), Failed)
+    if has_failed and CANCELLED not in await durable.checkpointer.load(child):
+        await revive_failed(durable, child)
+    return exists
+
+
+async def revive_failed(durable: Durable[E_contra], workflow: str) -> bool:
+    """Makes a failed workflow due, and returns whether it had failed. Without DUR-REVIVE it sees only its own queue."""
+    if isinstance(durable, Reviver):
+        return await durable.revive(workflow)
+    has_failed = isinstance(await durable.result(workflow), Failed)
+    if has_failed:
+        await current_store(durable.scheduler).make_due(workflow, revive=True)
+    return has_failed
 
 
 async def send_to_engine(durable: Durable[E_contra], workflow: str, key: str, value: object) -> bool:

@@ -10,14 +10,14 @@ from weakref import ref
 from durable_core._branches import scope
 from durable_core._calls import Calls, until_done
 from durable_core._child import ending
-from durable_core._failure_report import is_group, leaves
+from durable_core._failure_report import is_group, leaves, step_of
 from durable_core._records import Records, last_attempt
 from durable_core._stream import current
 from durable_core.contract import Durable, E_contra, Failed, Finished, T, Wait
 from durable_core.current import running
-from durable_core.errors import Cancelled, DurableError, Fenced, Interruption, Misconfigured, NotParsed, Suspended
-from durable_core.keys import CANCEL, INPUT, OUTCOME
-from durable_core.run import WRONG_ANSWER, Again, Run
+from durable_core.errors import Cancelled, DurableError, Fenced, Interruption, Misconfigured, NotParsed, StepFailed, Suspended
+from durable_core.keys import CANCEL, CANCELLED, INPUT, OUTCOME
+from durable_core.run import Again, Run
 
 BUDGET = timedelta(minutes=15)
 
@@ -32,6 +32,7 @@ class ActivePass(Generic[E_contra]):
         self.calls = Calls(claim.holder, claim.now, claim.alive.total_seconds())
         self.run = Run(self.calls, records, durable)
         self.hidden: tuple[str, ...] = ()  # the keys that the pass waits for, if the body returned all the same
+        self.waits_for_other_code = True  # whether a cancellation is left to a version of the body that reads more records
 
     @property
     def retrying(self) -> tuple[str, str] | None:
@@ -67,17 +68,36 @@ class ActivePass(Generic[E_contra]):
                     await until_done(calls.rest(), calls.cancel)
             finally:
                 await until_done(calls.close(), calls.cancel)
-            if CANCEL in self.records and not (calls.suspended or task.cancelled() or self.run.unasked):
-                calls.suspended = _wrong_answers(task.exception())
+            dead_ends = self._dead_ends(task)
+            calls.suspended = calls.suspended or dead_ends
             if calls.suspended and not calls.lost:
                 await self.run.end_suspended()
             if self.records.stream.entries:
                 await self.records.stream.publish()
-            return self._verdict(task)
+            return calls.suspended if dead_ends else self._verdict(task)
         finally:
             if not task.cancelled():
                 task.exception()  # whoever cancelled the pass is told of the cancellation, and the loop need not complain
             del task  # avoids a reference cycle: task, exception, this frame
+
+    @property
+    def may_be_outdated(self) -> bool:
+        """Whether another version of the body may have got further, and so knows better what a cancellation has to undo."""
+        return self.waits_for_other_code and bool(self.run.unasked)
+
+    def _dead_ends(self, task: asyncio.Task[T]) -> tuple[Wait, ...]:
+        """Returns the calls that make a cancelled body fail. It never gets past them, so it is told there. [RUN-CANCEL-FAILED]"""
+        calls = self.calls
+        if CANCEL not in self.records or CANCELLED in self.records or calls.is_told or calls.suspended or calls.lost:
+            return ()
+        error = None if task.cancelled() else task.exception()
+        names: list[str] = []
+        for leaf in () if error is None else leaves(error):
+            if isinstance(leaf, StepFailed) and self.run.has_just_failed(leaf.key):
+                names.append(leaf.key)
+            elif isinstance(leaf, NotParsed) and not self.may_be_outdated:
+                names.append(step_of(leaf) or leaf.key)
+        return tuple(Wait("time", name, None) for name in names if name != INPUT and name in self.run.called)
 
     async def _called(self, body: Callable[[Run[E_contra]], Awaitable[T]]) -> T:
         scope.set(self.calls.mark)
@@ -139,12 +159,6 @@ class ActivePass(Generic[E_contra]):
             if error is not None and error.split(Cancelled)[1] is None:
                 return next(leaves(error))  # a `TaskGroup` has wrapped `Cancelled` in an exception group
         return None if isinstance(error, Suspended) else error
-
-
-def _wrong_answers(error: BaseException | None) -> tuple[Wait, ...]:
-    """Returns the waits whose answers made the body fail. It never gets past them, so a cancellation is raised there."""
-    found = () if error is None else leaves(error)
-    return tuple(Wait("value", one.key, None) for one in found if isinstance(one, NotParsed) and one.advice == WRONG_ANSWER)
 
 
 def _has_returned(task: asyncio.Task[T]) -> bool:

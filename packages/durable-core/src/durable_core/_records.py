@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_right, insort
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import datetime, timedelta
 from functools import partial
 from itertools import takewhile
@@ -15,6 +15,7 @@ from durable_core._stream import Stream, as_stored
 from durable_core.codec import first_by_value
 from durable_core.contract import Checkpointer, E_contra, Recorded, Wait
 from durable_core.keys import AGAIN, CHILD, ENDED, FAILED, FORMAT, INBOX, LIFE
+from durable_core.signalling import holds_signals
 
 if TYPE_CHECKING:
     from durable_core.events import Observer
@@ -38,7 +39,10 @@ class Records(Generic[E_contra]):
         self._since: dict[str, object] = {}
         names = "\n".join(loaded)  # one search takes less than one for each name
         self.has_failures: bool = FAILED in names or AGAIN in names  # most workflows have none
-        self._inbox = sorted(key for key in loaded if key.startswith(INBOX)) if INBOX in names else []
+        self._inbox: list[str] = []
+        self.has_signals: bool = False
+        if INBOX in names:
+            self._add_entries(loaded)
         has_format_1 = FORMAT in loaded or hasattr(checkpointer, "has_plain_names")  # a store that nobody has migrated
         self._of_format_1 = frozenset(takewhile(FORMAT.__ne__, loaded) if has_format_1 else ())
         self._count = len(loaded)
@@ -48,6 +52,9 @@ class Records(Generic[E_contra]):
 
     def __contains__(self, key: str) -> bool:
         return key in self._since or key in self.loaded
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(dict.fromkeys((*self.loaded, *self._since)))
 
     def __getitem__(self, key: str) -> object:
         return self._since[key] if key in self._since else self.loaded[key]
@@ -154,9 +161,16 @@ class Records(Generic[E_contra]):
             if key not in self:
                 self._since[key] = value
                 self.has_failures = self.has_failures or key.startswith((FAILED, AGAIN))
-                if key.startswith(INBOX):
-                    insort(self._inbox, key)
+                self._add_entries((key,))
         self._count = max(self._count, skip + len(found))
+
+    def _add_entries(self, keys: Iterable[str]) -> None:
+        """Notes the messages among new records. Signals share the inbox with them. [RUN-SIGNAL]"""
+        for key in keys:
+            if key.startswith(INBOX) and holds_signals(self, key):
+                self.has_signals = True
+            elif key.startswith(INBOX):
+                insort(self._inbox, key)
 
     def entries(self, after: str | None, upto: str | None = None) -> list[str]:
         """Returns the keys of the inbox after `after`, and up to `upto`, in order."""

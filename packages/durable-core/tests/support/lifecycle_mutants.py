@@ -24,3 +24,38 @@ def _(_real, _function):
 @breaks("RUN-STEP-BUDGET", "durable_core._claim:Claim.top_up", "a step gets what is left of the budget")
 async def _(_real, _claim, _checkpointer):
     return None
+
+
+@breaks("RUN-SIGNAL", "durable_core._early_answers:EarlyAnswers.carry_over", "Again treats signals as messages")
+async def _(_real, _early, seen):
+    return seen
+
+
+@breaks("RUN-SIGNAL", "durable_core._send_signal:_deliver", "a signal starts a workflow")
+async def _(_real, client, _durable, workflow, message, once):
+    return await client.deliver(workflow, message, once=once)
+
+
+@breaks("RUN-EARLY", "durable_core._early_answers:log_discarded", "Again discards an answer in silence")
+def _(_real, _workflow, _answers):
+    return None
+
+
+@breaks("RUN-CANCEL-FAILED", "durable_core._pass:ActivePass._dead_ends", "a body that fails at a call does not clean up")
+def _(_real, _pass, _task):
+    return ()
+
+
+@breaks("RUN-CANCEL-FAILED", "durable_core._child:revive_failed", "a failed child stays failed")
+async def _(_real, _durable, _workflow):
+    return False
+
+
+@breaks("RUN-ANY-QUEUE", "durable_core.client:_is_bound_to_queue", "only the caller's queue counts")
+def _(_real, _store):
+    return False
+
+
+@breaks("RUN-TOLD", "durable_core.client:_exists", "a reader waits for a deleted workflow")
+async def _(_real, _durable, _workflow):
+    return True

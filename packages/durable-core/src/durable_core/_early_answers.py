@@ -1,0 +1,121 @@
+"""What a pass does with answers and signals that came before the body asked for them."""
+
+from collections.abc import Iterable
+from typing import Generic
+
+from durable_core import keys
+from durable_core._failure_report import log
+from durable_core._records import Records
+from durable_core.contract import E_contra
+from durable_core.errors import NotParsed
+from durable_core.parsing import Parser, parsed
+from durable_core.signalling import Signal, carrier, holds_signals, signals_in, unread_signals
+
+
+class EarlyAnswers(Generic[E_contra]):
+    """Knows which answers the body has read, delivers signals, and carries the unread ones across `Again`. [RUN-SIGNAL]"""
+
+    def __init__(self, records: Records[E_contra]) -> None:
+        self._records = records
+        self._workflow = records.claim.holder.workflow
+        self._asked: dict[str, bool] = {}  # by key: whether it had an answer when the body asked
+        self.read: set[str] = set()  # the keys whose answers the body has got
+
+    def note_question(self, key: str) -> None:
+        """Notes that the body asks for an answer."""
+        if type(key) is str:  # another one is refused later
+            self._asked[key] = key in self._records
+
+    def signal_for(self, key: str, returns: Parser[object]) -> Signal | None:
+        """Returns the oldest signal that the wait can read, if there is one.
+
+        Raises: `NotParsed` if there are only others. Nothing is recorded then, so that a corrected signal counts.
+        """
+        refused: NotParsed | None = None
+        for signal in signals_in(self._records) if self._records.has_signals else ():
+            if signal.key == key:
+                try:
+                    parsed(self._workflow, key, returns, signal.value)
+                except NotParsed as error:
+                    refused = error
+                else:
+                    return signal
+        if refused is not None:
+            raise NotParsed(self._workflow, key, refused.stored, f"{refused.reason}. It came as a signal: send a corrected one")
+        return None
+
+    def skip_signals(self, seen: str | None) -> str | None:
+        """Returns how far the inbox is read, counting the signals that directly follow the last message that was read."""
+        if seen is None or not self._records.has_signals:
+            return seen
+        for entry in sorted(key for key in self._records if key.startswith(keys.INBOX) and key > seen):
+            if not holds_signals(self._records, entry):
+                break
+            seen = entry
+        return seen
+
+    async def carry_over(self, seen: str | None) -> str | None:
+        """Makes the coming restart keep exactly the unread signals. Returns up to which entry it removes the inbox."""
+        records = self._records
+        while records.has_signals:
+            unread = unread_signals(records, self.read)
+            if unread == signals_in(records) and all(signal.entry > (seen or "") for signal in unread):
+                break
+            entries = sorted(key for key in records if key.startswith(keys.INBOX))
+            removed = self.skip_signals(seen or "") or ""
+            if not unread and not any(entry > removed and holds_signals(records, entry) for entry in entries):
+                return removed
+            # Recorded and not appended, so that a stale worker is fenced and no unknown signal lies before the carrier.
+            next_entry = keys.inbox_key(keys.inbox_number(max(entries[-1], removed)) + 1)
+            if (await records.record(next_entry, carrier(unread, records.life))).first:
+                return removed
+            await records.refresh()
+        return seen
+
+    async def record_positions(self, calls: Iterable[str]) -> None:
+        """Records, for each answer that came early, which later records precede its wait. A fork needs that. [RUN-EARLY]
+
+        `calls` are the names of the body's calls, in the order in which it made them.
+        """
+        records = self._records
+        answers = {key for key, was_there in self._asked.items() if was_there and keys.ASKED + key not in records}
+        if not answers:
+            return
+        ranks = {name: rank for rank, name in enumerate(calls)}
+        ranks |= {f"{keys.ENDED}{child}": ranks[name] for name, child in records.children().items() if name in ranks}
+        # This pass does not know where the store has an answer that came meanwhile: perhaps before all that the pass wrote.
+        newer = [key for key in records if key not in records.loaded]
+        ordered = [*records.loaded, *sorted(newer, key=lambda key: key not in answers)]
+        later: dict[str, int] = {}
+        lowest = len(ranks)
+        for key in reversed(ordered):
+            rank = ranks.get(key, -1)
+            if rank < 0:
+                rank = ranks.get(keys.call_of(key), len(ranks))
+            elif key in answers and lowest < rank:
+                await records.record(keys.ASKED + key, [other for other in reversed(later) if later[other] < rank])
+            later[key] = rank
+            lowest = min(lowest, rank)
+
+    async def discarded(self, calls: Iterable[str]) -> list[str]:
+        """Returns the keys of the answers that the body has not read. Unlike a result of a step, an answer has no token."""
+        records = self._records
+        used = {keys.INPUT, *self.read, *(name for name in calls if name not in self._asked)}
+        names = [key for key in records if key not in used and not keys.is_reserved(key)]
+        if not names:
+            return []
+        history = await records.claim.insist(None, lambda: records.checkpointer.history(self._workflow))
+        return [name for name in names if name in history and history[name].token is None]
+
+    def log_unread_signals(self) -> None:
+        """Logs the signals that a workflow which has ended never asked for."""
+        if self._records.has_signals and (unread := unread_signals(self._records, self.read)):
+            names = ", ".join(sorted({repr(signal.key) for signal in unread}))
+            log.warning("%s: ended, and never read the signal %s", self._workflow, names)
+
+
+def log_discarded(workflow: str, answers: list[str]) -> None:
+    """Logs the answers that a restart has removed unread. [RUN-EARLY]"""
+    if answers:
+        said = "%s: Again discarded the unread answer %s. To keep an answer for a later iteration, send it with signal()"
+        log.warning(said, workflow, ", ".join(map(repr, answers)))

@@ -1,0 +1,108 @@
+"""How signals are stored, for the engine and for tools that read or copy a history. [RUN-SIGNAL]
+
+A signal is an entry of the inbox that names the wait that it answers. The inbox is the one place that every store keeps across a
+restart, atomically, and writes to only while the workflow lives. When the workflow asks, the pass records the value under the key
+of the wait, as if it were an answer.
+
+A restart removes a prefix of the inbox. Where that would not leave exactly the unread signals, the pass first adds a *carrier*:
+an entry that holds those, and that replaces all signals before it in every later life.
+"""
+
+from collections.abc import Container, Iterator, Sequence
+from typing import Protocol
+
+from durable_core._plain_form import is_dict, is_list
+from durable_core.codec import is_same_value
+from durable_core.contract import Value
+from durable_core.errors import NotParsed
+from durable_core.keys import INBOX, LIFE, UNTIL
+
+__all__ = ["History", "Signal", "carrier", "holds_signals", "is_signal", "signals_in", "unread_signals"]
+
+_SIGNAL = "durable:signal"
+_CARRIER = "durable:signals"
+
+
+class History(Protocol):
+    """The records of a workflow, in their order."""
+
+    def __iter__(self) -> Iterator[str]: ...
+
+    def __contains__(self, key: str, /) -> bool: ...
+
+    def __getitem__(self, key: str, /) -> object: ...
+
+
+class Signal(Value):
+    """A value for the wait under `key`. `has_id` says that its sender gave `once`; `entry` is where the inbox holds it."""
+
+    key: str
+    value: object
+    has_id: bool
+    entry: str = ""
+
+    def as_message(self) -> dict[str, object]:
+        """Returns what the inbox holds."""
+        return {_SIGNAL: self.key, "value": self.value, "has_id": self.has_id}
+
+
+def carrier(signals: Sequence[Signal], life: object) -> dict[str, object]:
+    """Returns the entry that replaces all signals before it with these, in every life but the one that writes it."""
+    return {_CARRIER: [signal.as_message() for signal in signals], "life": life}
+
+
+def is_signal(message: object) -> bool:
+    """Says whether a value of the inbox is a signal or a carrier, and so no message for `receive`."""
+    return is_dict(message) and (_SIGNAL in message or _CARRIER in message)
+
+
+def holds_signals(records: History, entry: str) -> bool:
+    """Says whether an entry of the inbox is a signal or a carrier."""
+    try:
+        return is_signal(records[entry])
+    except NotParsed:  # whoever reads it as a message gets this error
+        return False
+
+
+def signals_in(records: History) -> list[Signal]:
+    """Returns the signals of the current life, oldest first, read or not."""
+    entries = sorted(key for key in records if key.startswith(INBOX) and holds_signals(records, key))
+    life = records[LIFE] if entries and LIFE in records else None
+    signals: list[Signal] = []
+    for entry in entries:
+        stored = records[entry]
+        if is_dict(stored) and is_list(carried := stored.get(_CARRIER)):
+            if stored.get("life") != life:
+                signals = [signal for message in carried for signal in _parse(message, entry)]
+        else:
+            signals += _parse(stored, entry)
+    return signals
+
+
+def _parse(message: object, entry: str) -> list[Signal]:
+    match message:
+        case {"durable:signal": str(key), "value": object() as value, "has_id": bool(has_id)}:
+            return [Signal(key, value, has_id, entry)]
+        case _:
+            return []
+
+
+def unread_signals(records: History, read: Container[str]) -> list[Signal]:
+    """Returns the signals that are still to be delivered, given the keys whose answers the workflow has read."""
+    signals = signals_in(records)
+    positions = {key: position for position, key in enumerate(records)} if signals else {}
+    delivered: dict[str, int] = {}  # by key: the number of the signal that became the answer
+    for number, signal in enumerate(signals):
+        came_in_time = signal.key in read and positions[signal.entry] < positions[signal.key]
+        if came_in_time and is_same_value(signal.value, records[signal.key]):
+            delivered.setdefault(signal.key, number)
+
+    def is_unread(number: int, signal: Signal) -> bool:
+        if signal.key in delivered:  # those before it were of a wrong type, and those after it without an id are repeats
+            return signal.has_id and number > delivered[signal.key]
+        if signal.has_id or signal.key not in read:
+            return True
+        lost_to_timeout = UNTIL + signal.key in records and positions[signal.entry] < positions[signal.key]
+        return lost_to_timeout
+
+    return [signal for number, signal in enumerate(signals) if is_unread(number, signal)]

@@ -1,0 +1,197 @@
+"""A cancellation does not depend on a body that works."""
+
+import asyncio
+from datetime import timedelta
+
+import pytest
+
+from durable_conformance.testing import ManualClock, MemoryDurable
+from durable_core import Cancelled, Failed, GiveUp, Retry, Run, StepFailed, Worker, cancel, result, send, start
+from durable_split import SplitDurable
+
+DAY = timedelta(days=1)
+CANCELLED = Failed("enough", cancelled=True)
+
+
+class Shop:
+    def __init__(self, is_split):
+        self.clock, self.done = ManualClock(), []
+        self.store = MemoryDurable(clock=self.clock)
+        if is_split:
+            self.store = SplitDurable(self.store.checkpointer, self.store.scheduler, monotonic=self.clock.monotonic)
+
+    async def do(self, what: str) -> str:
+        self.done.append(what)
+        return what
+
+    async def work(self, bodies, rounds=1):
+        for _ in range(rounds):
+            await Worker(self.store, retry=Retry(attempts=8)).settle(bodies)
+            self.clock.advance(timedelta(hours=1))
+
+    def order(self, trouble):
+        async def body(run: Run):
+            await run.step("charge", self.do, "charge")
+            try:
+                await trouble(run)
+            except* Cancelled:
+                await run.step("refund", self.do, "refund")
+                raise
+
+        return body
+
+
+@pytest.fixture(params=["memory", "split"])
+def shop(request):
+    return Shop(request.param == "split")
+
+
+async def decline() -> None:
+    raise GiveUp("declined")
+
+
+async def crash() -> None:
+    raise OSError("down")
+
+
+async def gives_up(run):
+    await run.step("ship", decline)
+
+
+async def records_a_failure(run):
+    await run.step("ship", crash, failures=(OSError,))
+
+
+async def runs_out_of_attempts(run):
+    await run.step("ship", crash, retry=Retry(attempts=1))
+
+
+async def reads_a_wrong_result(run):
+    await run.step("ship", asyncio.sleep, 0, "text", returns=int)
+
+
+async def reads_a_wrong_message(run):
+    await run.receive("quantity", int, after=None)
+
+
+async def fails_in_two_branches(run):
+    await run.each("ship", crash_on, range(2), failures=(OSError,))
+
+
+async def crash_on(_number: int) -> None:
+    await crash()
+
+
+@pytest.mark.parametrize("rounds", [1, 10])
+@pytest.mark.parametrize(
+    "trouble",
+    [gives_up, records_a_failure, runs_out_of_attempts, reads_a_wrong_result, reads_a_wrong_message, fails_in_two_branches],
+)
+async def test_a_body_is_told_at_the_call_that_made_it_fail(shop, trouble, rounds):
+    """RUN-CANCEL-FAILED: whether it has failed or is still retried, it cleans up at once."""
+    await start(shop.store, "order/1")
+    await send(shop.store, "order/1", "two")
+    await shop.work(shop.order(trouble), rounds)
+    await cancel(shop.store, "order/1", "enough")
+    await shop.work(shop.order(trouble))
+    assert (await result(shop.store, "order/1"), shop.done) == (CANCELLED, ["charge", "refund"])
+
+
+async def test_an_unread_record_delays_the_cleanup_only_for_some_attempts(shop):
+    """RUN-CANCEL-FAILED: no other version of the body came that reads it."""
+    body = shop.order(reads_a_wrong_message)
+    await start(shop.store, "order/1")
+    await send(shop.store, "order/1", "two")
+    await shop.store.arrive("order/1", "paid", True)
+    await shop.work(body)
+    await cancel(shop.store, "order/1", "enough")
+    await shop.work(body, 5)
+    assert (await result(shop.store, "order/1"), shop.done) == (CANCELLED, ["charge", "refund"])
+
+
+@pytest.mark.parametrize("error", [GiveUp("no"), KeyError("no")])
+async def test_a_body_that_fails_by_itself_ends_without_cleanup(shop, error, caplog):
+    """RUN-CANCEL-FAILED: and what it has compensated is not compensated again."""
+
+    async def compensates(run):
+        try:
+            await records_a_failure(run)
+        except StepFailed:
+            await run.step("take back", shop.do, "take back")
+            raise error from None
+
+    await start(shop.store, "order/1")
+    await shop.work(shop.order(compensates), 10)
+    await cancel(shop.store, "order/1", "enough")
+    await shop.work(shop.order(compensates))
+    assert (await result(shop.store, "order/1"), shop.done) == (CANCELLED, ["charge", "take back"])
+    assert "order/1: ends as cancelled without cleanup" in caplog.text
+
+
+async def test_a_cleanup_that_fails_stays_visible(shop):
+    """RUN-CANCEL-FAILED: a refund that was declined needs an operator."""
+
+    async def order(run: Run):
+        try:
+            await run.awaiting("shipped", bool)
+        except Cancelled:
+            await run.step("refund", decline)
+            raise
+
+    await start(shop.store, "order/1")
+    await cancel(shop.store, "order/1", "enough")
+    await shop.work(order)
+    assert await result(shop.store, "order/1") == Failed("declined")
+
+
+@pytest.mark.parametrize("moment", ["step", "acknowledgement"])
+async def test_a_cancellation_that_races_with_the_failure_counts(shop, monkeypatch, moment):
+    """RUN-CANCEL-FAILED: `cancel` finds nothing to revive yet."""
+    fail = shop.store.fail
+
+    async def failing(*arguments, **options):
+        await cancel(shop.store, "order/1", "enough")
+        await fail(*arguments, **options)
+
+    async def ship() -> None:
+        if moment == "step":
+            await cancel(shop.store, "order/1", "enough")
+        await decline()
+
+    monkeypatch.setattr(shop.store, "fail", failing)
+    await start(shop.store, "order/1")
+    await shop.work(shop.order(lambda run: run.step("ship", ship)))
+    assert (await result(shop.store, "order/1"), shop.done) == (CANCELLED, ["charge", "refund"])
+
+
+@pytest.mark.parametrize("top", ["none", "fails too", "carries on"])
+async def test_a_cancellation_reaches_the_children_of_a_failed_workflow(shop, top):
+    """RUN-CANCEL-FAILED: also from that workflow's parent."""
+
+    async def hotel(run: Run):
+        await run.sleep("until rooms are released", DAY)
+        await run.step("book", shop.do, "book")
+
+    async def trip(run: Run):
+        async with asyncio.TaskGroup() as group:
+            group.create_task(run.child("hotel", "hotel/1", returns=object))
+            await run.sleep("ask the airline", timedelta(minutes=1))
+            raise GiveUp("no flight")
+
+    async def holiday(run: Run):
+        try:
+            await run.child("trip", "trip/1", returns=object)
+        except StepFailed:
+            if top == "fails too":
+                raise
+            await run.awaiting("another idea", str)
+
+    bodies = {"hotel": hotel, "trip": trip, "holiday": holiday}
+    first = "trip/1" if top == "none" else "holiday/1"
+    await start(shop.store, first)
+    await shop.work(bodies, 2)
+    assert "no flight" in (await result(shop.store, "trip/1")).reason
+    await cancel(shop.store, first, "enough")
+    await shop.work(bodies)
+    assert [await result(shop.store, one) for one in (first, "trip/1", "hotel/1")] == [CANCELLED] * 3
+    assert shop.done == []

@@ -1,0 +1,284 @@
+"""Signals are kept until the workflow reads them, answer one wait each, and start nothing."""
+
+from datetime import timedelta
+
+import pytest
+
+from durable_conformance.testing import ManualClock, MemoryDurable
+from durable_core import (
+    Again,
+    Failed,
+    Finished,
+    GiveUp,
+    NotAsked,
+    NotEncodable,
+    Recorded,
+    Run,
+    Worker,
+    delete,
+    result,
+    revive,
+    send,
+    signal,
+    start,
+    status,
+)
+from durable_split import SplitDurable
+
+DAY = timedelta(days=1)
+
+
+class World:
+    """A store whose clock moves by hand, with one workflow: `w`."""
+
+    def __init__(self, is_split):
+        self.clock = ManualClock()
+        self.memory = self.store = MemoryDurable(clock=self.clock)
+        if is_split:
+            self.store = SplitDurable(self.memory.checkpointer, self.memory.scheduler, monotonic=self.clock.monotonic)
+
+    async def work(self, body, days=0):
+        for _ in range(days + 1):
+            await Worker(self.store).settle(body)
+            self.clock.advance(DAY)
+        return await result(self.store, "w")
+
+    def before(self, monkeypatch, owner, method, interruption):
+        """Lets something happen just before the next call of a method."""
+        real = getattr(owner, method)
+
+        async def interrupted(*arguments, **options):
+            monkeypatch.setattr(owner, method, real)
+            await interruption()
+            return await real(*arguments, **options)
+
+        monkeypatch.setattr(owner, method, interrupted)
+
+
+@pytest.fixture(params=["memory", "split"])
+def world(request):
+    return World(request.param == "split")
+
+
+async def monthly(run: Run):
+    """Asks under the same key in each life."""
+    paid = await run.input(list[int])
+    paid.append(await run.awaiting("paid", int))
+    await run.sleep("a month", DAY)
+    return paid if len(paid) == 3 else Again(paid)
+
+
+async def late(run: Run):
+    """Asks in its third life only."""
+    life = await run.input(int)
+    await run.sleep("a month", DAY)
+    return await run.awaiting("paid", int) if life == 3 else Again(life + 1)
+
+
+async def test_an_early_signal_is_kept_across_again(world, caplog):
+    """RUN-SIGNAL: a repeat changes nothing, and another value is not the first."""
+    await start(world.store, "w", 1)
+    for _ in range(2):
+        assert await signal(world.store, "w", "paid", 7) == Recorded(7, True)
+        await world.work(late)
+    assert await signal(world.store, "w", "paid", 8) == Recorded(7, False)
+    assert await world.work(late, days=2) == Finished(7)
+    assert await signal(world.store, "w", "paid", 7) == Recorded(7, True)
+    assert not caplog.text
+
+
+@pytest.mark.parametrize("has_unread_message", [False, True])
+async def test_each_id_answers_one_life(world, has_unread_message):
+    """RUN-SIGNAL: in order, however often it is repeated, and also behind a message that keeps the inbox from shrinking."""
+    await start(world.store, "w", [])
+    if has_unread_message:
+        await send(world.store, "w", "hello")
+    for amount in (10, 20, 10):
+        assert (await signal(world.store, "w", "paid", amount, once=f"event {amount}")).first
+    await world.work(monthly)
+    await signal(world.store, "w", "paid", 10, once="event 10")
+    assert await world.work(monthly, days=3) is None
+    await signal(world.store, "w", "paid", 20, once="event 30")
+    assert await world.work(monthly, days=1) == Finished([10, 20, 20])
+    assert ("hello" in (await world.store.checkpointer.load("w")).values()) is has_unread_message
+
+
+async def test_a_signal_that_was_read_does_not_answer_the_next_life(world):
+    """RUN-SIGNAL: nor does its repeat, and nothing of it stays."""
+    await start(world.store, "w", [])
+    await signal(world.store, "w", "paid", 1)
+    await world.work(monthly)
+    await signal(world.store, "w", "paid", 1)
+    await world.work(monthly, days=3)
+    assert list(await world.store.checkpointer.load("w")) == ["input", "life:"]
+
+
+async def test_signals_and_messages_do_not_disturb_each_other(world, caplog):
+    """RUN-SIGNAL: `receive` sees no signal, and `Again` keeps one that lies before a message that was read."""
+
+    async def chat(run: Run):
+        heard = await run.input(list[str])
+        heard += [entry.value for entry in await run.receive("next", str, after=None, limit=1)]
+        return Again(heard) if len(heard) < 3 else [*heard, await run.awaiting("paid", int)]
+
+    await start(world.store, "w", [])
+    await send(world.store, "w", "a")
+    await signal(world.store, "w", "paid", 1)
+    await send(world.store, "w", "b")
+    await send(world.store, "w", "c")
+    await signal(world.store, "w", "typo", 2)
+    assert await world.work(chat) == Finished(["a", "b", "c", 1])
+    assert caplog.messages == ["w: ended, and never read the signal 'typo'"]
+
+
+@pytest.mark.parametrize("moment", ["carrier", "restart", "crash"])
+async def test_a_signal_that_races_with_again_is_kept(world, monkeypatch, moment):
+    """RUN-SIGNAL: it comes after the worker's last look, before or after the carrier is written, and the worker may die there."""
+    await start(world.store, "w", [])
+    for amount in (1, 2):
+        await signal(world.store, "w", "paid", amount, once=str(amount))
+    await world.work(monthly)
+
+    async def webhook():
+        await signal(world.store, "w", "paid", 3, once="3")
+        if moment == "crash":
+            await world.store.checkpointer.release(holders[0])
+
+    holders, begin = [], world.store.begin
+
+    async def noting(*arguments, **options):
+        turns = await begin(*arguments, **options)
+        holders.extend(turn.holder for turn in turns)
+        return turns
+
+    monkeypatch.setattr(world.store, "begin", noting)
+    world.before(
+        monkeypatch,
+        world.store.checkpointer if moment == "carrier" else world.store,
+        "record" if moment == "carrier" else "restart",
+        webhook,
+    )
+    assert await world.work(monthly, days=4) == Finished([1, 2, 3])
+
+
+async def test_a_signal_starts_no_workflow(world):
+    """RUN-SIGNAL: not an unknown one, and not one that has finished and was swept."""
+
+    async def order(run: Run):
+        return await run.awaiting("paid", bool)
+
+    await start(world.store, "w")
+    await signal(world.store, "w", "paid", True)
+    assert await world.work(order) == Finished(True)
+    with pytest.raises(NotAsked, match="'shipped': its state is finished"):
+        await signal(world.store, "w", "shipped", True)
+    assert await world.memory.sweep(world.clock.now()) == 1
+    with pytest.raises(NotAsked, match="there is no workflow 'w'"):
+        await signal(world.store, "w", "paid", True)
+    assert await world.memory.workflows() == []
+
+
+@pytest.mark.parametrize("meanwhile", ["nothing", "revived", "deleted"])
+async def test_a_failed_workflow_keeps_a_signal(world, monkeypatch, meanwhile):
+    """RUN-SIGNAL: also if it is revived at that moment; if it is deleted, nothing stays."""
+
+    async def broken(run: Run):
+        raise GiveUp("a bug")
+
+    async def fixed(run: Run):
+        return await run.awaiting("paid", bool)
+
+    async def operator():
+        if meanwhile == "revived":
+            await revive(world.store, "w")
+            await world.work(fixed)
+        elif meanwhile == "deleted":
+            await delete(world.store, "w")
+
+    await start(world.store, "w")
+    assert await world.work(broken) == Failed("a bug")
+    world.before(monkeypatch, world.store.checkpointer, "append", operator)
+    if meanwhile == "deleted":
+        with pytest.raises(NotAsked, match="there is no workflow"):
+            await signal(world.store, "w", "paid", True)
+        assert await world.memory.workflows() == []
+    else:
+        await signal(world.store, "w", "paid", True)
+        assert await revive(world.store, "w") is (meanwhile == "nothing")
+        assert await world.work(fixed) == Finished(True)
+
+
+async def test_a_mistyped_signal_can_be_corrected():
+    """RUN-SIGNAL: it is refused if the workflow waits already, and else shown as the reason of a retry."""
+    world = World(is_split=False)
+    await start(world.store, "w", [])
+    await signal(world.store, "w", "paid", "ten")
+    await world.work(monthly)
+    assert "send a corrected one" in (await status(world.store, "w")).reason
+    await signal(world.store, "w", "paid", 10)
+    await world.work(monthly, days=1)
+    with pytest.raises(NotAsked, match="has to be of type int"):
+        await signal(world.store, "w", "paid", "twenty", once="event")
+    assert (await world.store.checkpointer.load("w"))["input"] == [10]
+
+
+async def test_a_signal_wins_against_a_timeout_that_is_not_recorded_yet(world):
+    """RUN-SIGNAL: also one that comes during the pass. After the default it is too late."""
+
+    async def pay() -> None:
+        await signal(world.store, "w", "paid", True)
+
+    async def order(run: Run):
+        await run.step("pay", pay)
+        world.clock.advance(timedelta(seconds=1))
+        return [await run.awaiting(key, bool, timeout=timedelta(microseconds=1), default=False) for key in ("paid", "packed")]
+
+    await start(world.store, "w")
+    assert await world.work(order, days=2) == Finished([True, False])
+    assert await signal(world.store, "w", "packed", True) == Recorded(False, False)
+
+
+async def test_a_message_cannot_pose_as_a_signal(world):
+    """RUN-SIGNAL: `send` often carries what a user typed."""
+    await start(world.store, "w")
+    with pytest.raises(NotEncodable, match="kept for signals"):
+        await send(world.store, "w", {"durable:signal": "approved", "value": True, "has_id": False})
+
+
+@pytest.mark.parametrize("during_the_last_step", [False, True])
+async def test_again_says_which_answer_it_discards(world, caplog, during_the_last_step):
+    """RUN-EARLY: the answer of `arrive` does not reach the next life, and no renamed step is blamed."""
+
+    async def webhook() -> None:
+        await world.store.arrive("w", "paid", 1)
+
+    async def subscription(run: Run):
+        if await run.input(int) == 2:
+            return await run.awaiting("paid", int)
+        if during_the_last_step:
+            await run.step("remind", webhook)
+        return Again(2)
+
+    await start(world.store, "w", 1)
+    if not during_the_last_step:
+        await webhook()
+    assert await world.work(subscription) is None
+    (line,) = caplog.messages
+    assert line.startswith("w: Again discarded the unread answer 'paid'.")
+
+
+@pytest.mark.parametrize("is_early", [False, True])
+async def test_only_an_early_answer_costs_a_record(world, is_early):
+    """RUN-EARLY: it names the later records that precede the wait."""
+
+    async def order(run: Run):
+        await run.now("ordered")
+        await run.awaiting("paid", bool)
+        await run.now("shipped")
+
+    await start(world.store, "w")
+    if not is_early:
+        await world.work(order)
+    await world.store.arrive("w", "paid", True)
+    await world.work(order)
+    assert (await world.store.checkpointer.load("w")).get("life:asked:paid") == (["clock:ordered"] if is_early else None)
