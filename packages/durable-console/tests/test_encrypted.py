@@ -27,6 +27,7 @@ from durable_console.telemetry import Telemetry
 from durable_core import Failed, Finished, result, start, status
 
 REASON = f"LookupError: no such account: {SECRET}"
+OTHER_APPS = ["vault:Encrypting", "vault:store", "vault:lifespan"]
 WRITES = [
     ("answer", "choice/1", "account", "none"),
     ("send", "choice/1", "12"),
@@ -170,7 +171,7 @@ def test_a_record_that_was_written_past_the_codec_does_not_block_a_cancellation(
     assert durable(url, "cancel", "choice/1", "--yes", "--app", "vault:codec").exit_code == 0
 
 
-@pytest.mark.parametrize("app", ["vault:codec", "vault:Encrypting", "vault:store", "vault:lifespan"])
+@pytest.mark.parametrize("app", ["vault:codec", *(pytest.param(app, marks=pytest.mark.slow) for app in OTHER_APPS)])
 def test_with_the_application_a_command_reads_and_writes(url, app):
     environment = {"DURABLE_APP": app, "VAULT_URL": url}
     assert REASON in durable(url, "show", "payout/1", **environment).output
@@ -207,3 +208,8 @@ def test_a_wrong_app_is_one_sentence(url, arguments, words):
     refused = durable(url, "list", *arguments, VAULT_URL=url)
     assert (refused.exit_code, len(refused.output.splitlines())) == (1, 1)
     assert words in refused.output
+
+
+def test_a_typed_address_is_not_ignored_for_the_store_of_the_application(url):
+    for arguments in (("--store", "sqlite:///other.db", "list"), ("list", "--store", "sqlite:///other.db")):
+        assert "leave out --store" in durable(url, *arguments, "--app", "vault:store", VAULT_URL=url).output

@@ -121,7 +121,8 @@ async def _store(url: str | None, app: str | None, options: Mapping[str, object]
     if not isinstance(loaded, AbstractAsyncContextManager) and not _lists(loaded):
         raise Trouble(f"--app {app} is a {type(loaded).__name__}: name a codec, a store, or a function that returns one")
     # DURABLE_URL may be set for other commands, but what was typed for this one must not be ignored.
-    if options or (url and url != os.environ.get("DURABLE_URL")):
+    url_before_command = click.get_current_context().find_root().params.get("url")
+    if options or url_before_command or (url and url != os.environ.get("DURABLE_URL")):
         raise Trouble(f"--app {app} is a store with its own address and options: leave out --store, --queue and --option")
     if isinstance(loaded, AbstractAsyncContextManager):
         return cast("AbstractAsyncContextManager[object]", loaded)  # what it gives is checked
