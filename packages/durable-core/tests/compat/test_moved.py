@@ -114,3 +114,11 @@ async def test_the_test_helpers_give_the_first_release_s_results():
     assert type(await testing.one_pass(MemoryDurable(), "w", lambda run: run.input(int))) is Blocked
     with pytest.raises(Swallowed):
         await testing.one_pass(MemoryDurable(), "w", hides)
+
+
+async def test_resume_can_be_called_after_its_module_was_imported(monkeypatch):
+    monkeypatch.setitem(vars(durable_core), "resume", durable_core.resume)  # the import replaces it
+    assert imported("resume").resume is durable_core.execution.resume
+    checkpointer = MemoryDurable().checkpointer
+    holder = await checkpointer.claim("w", timedelta(minutes=1), timedelta(minutes=1))
+    assert await durable_core.resume(checkpointer, holder, lambda run: run.input(int)) == Blocked(("input",), ())

@@ -3,6 +3,7 @@
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from datetime import timedelta
+from types import MappingProxyType
 from typing import cast
 
 from durable_conformance import testing
@@ -36,7 +37,7 @@ async def one_pass(
 
 async def crash_everywhere(
     body: Callable[[Run[MemoryEffect]], Awaitable[T]],
-    answers: Mapping[str, object] | None = None,
+    answers: Mapping[str, object] = MappingProxyType({}),
     /,
     *,
     value: object = None,
@@ -46,7 +47,7 @@ async def crash_everywhere(
 ) -> testing.Survived[T]:
     """Calls `durable_conformance.testing.crash_everywhere`. The value is as it is stored, and the keys are those of format 1."""
     survived = await testing.crash_everywhere(
-        body, answers or {}, value=value, workflow=workflow, codec=codec or JsonCodec(), ignore=ignore
+        body, answers, value=value, workflow=workflow, codec=codec or JsonCodec(), ignore=ignore
     )
     return replace(survived, keys=tuple(_plain_name(key) for key in survived.keys if not key.startswith(keys.LIFE)))
 

@@ -1,7 +1,7 @@
 """The parsers of the first release that types have replaced."""
 
 from collections.abc import Callable
-from typing import Generic, TypeVar, cast
+from typing import TypeVar, cast
 
 from durable_core.errors import NotParsed, shortened
 from durable_core.parsing import Parser, check_parser, parsed
@@ -9,25 +9,18 @@ from durable_core.parsing import Parser, check_parser, parsed
 T = TypeVar("T")
 
 
-class FormerParser(Generic[T]):
-    """A parser that only programs of the first release have. As the third argument of a step it is never meant for the effect."""
-
-    def __init__(self, read: Callable[[object], T]) -> None:
-        self._read = read
-
-    def __call__(self, value: object, /) -> T:
-        """Returns what the parser makes of a stored value."""
-        return self._read(value)
+def is_former_parser(given: object) -> bool:
+    """Says whether it is one of these parsers. Only programs of the first release have them, and never as an argument."""
+    return getattr(given, "__module__", None) == __name__
 
 
-@FormerParser
 def nothing(value: object) -> None:
     """Takes `None` and nothing else."""
     if value is not None:
         raise ValueError(f"{shortened(value)} is not None")
 
 
-def list_of(parse: Parser[T]) -> FormerParser[list[T]]:
+def list_of(parse: Parser[T]) -> Callable[[object], list[T]]:
     """Takes a list, and each item as the parser takes it."""
     check_parser(parse)
 
@@ -35,10 +28,10 @@ def list_of(parse: Parser[T]) -> FormerParser[list[T]]:
         items = cast("list[object]", _read(list, value))
         return [_read(parse, item, f"at [{index}]: ") for index, item in enumerate(items)]
 
-    return FormerParser(read)
+    return read
 
 
-def dict_of(parse: Parser[T]) -> FormerParser[dict[str, T]]:
+def dict_of(parse: Parser[T]) -> Callable[[object], dict[str, T]]:
     """Takes a dict with keys of type str, and each value as the parser takes it."""
     check_parser(parse)
 
@@ -46,7 +39,7 @@ def dict_of(parse: Parser[T]) -> FormerParser[dict[str, T]]:
         items = cast("dict[object, object]", _read(dict, value))
         return {_read(str, name): _read(parse, item, f"at [{name!r}]: ") for name, item in items.items()}
 
-    return FormerParser(read)
+    return read
 
 
 def _read(parse: Parser[T], value: object, where: str = "") -> T:

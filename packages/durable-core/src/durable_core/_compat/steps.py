@@ -7,7 +7,7 @@ from functools import lru_cache
 from types import FunctionType
 from typing import TypeVar, cast
 
-from durable_core._compat.parsers import FormerParser
+from durable_core._compat.parsers import is_former_parser
 from durable_core._failure_report import log
 from durable_core.deprecation import warn
 from durable_core.errors import Misconfigured
@@ -22,7 +22,7 @@ _logged: set[str] = set()
 
 def take_parser(effect: object, args: Arguments) -> tuple[Parser[object] | None, Arguments]:
     """Returns the parser of a step without `returns`, if its first argument is one, and the arguments of the effect."""
-    if not isinstance(args[0], FormerParser) and not _is_meant_as_parser(effect, args):
+    if not is_former_parser(args[0]) and not _is_meant_as_parser(effect, args):
         return None, args
     warn("a parser as the third argument of run.step", "the return annotation of the function, or returns=")
     return cast("Parser[object]", args[0]), cast("Arguments", args[1:])

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass
 from graphlib import CycleError, TopologicalSorter
 from typing import Generic, TypeAlias, TypeVarTuple, cast
 
@@ -15,11 +14,12 @@ from durable_flow import graph as current
 Inputs = TypeVarTuple("Inputs")
 
 
-@dataclass(eq=False)
 class Source(Generic[T_co]):
     """An input of a graph. It is handed on as it is, and not recorded."""
 
-    name: str
+    def __init__(self, name: str, /) -> None:
+        keys.check_name(name, "the name of a source")
+        self.name = name
 
 
 class Node(Generic[T_co]):
@@ -31,7 +31,9 @@ class Node(Generic[T_co]):
         keys.check_name(name, "the name of a node")
         if keys.is_reserved(name) or name == keys.INPUT:
             raise ValueError(f"the name of node {name!r} is reserved")
-        self.name, self.function, self.depends = name, function, depends
+        self.name = name
+        self.function = function
+        self.depends = depends
         self.after = tuple(other if isinstance(other, str) else other.name for other in after)
         self.leads = (*depends, *(other for other in after if not isinstance(other, str)))
 
