@@ -9,7 +9,7 @@ from datetime import timedelta
 from uuid import uuid4
 
 import durable_core
-from durable_core import Durable, Finished, Run, Worker, result, start
+from durable_core import Durable, Finished, Run, Worker, result, signal, start
 
 
 async def expense(run: Run) -> str:
@@ -36,11 +36,11 @@ async def main(url: str = "sqlite:///examples.db") -> None:
         await start(durable, train, "the train")
         await start(durable, dinner, "the dinner")
 
-        await durable.arrive(train, "approved", True)  # from any process; before the workflow asks is early enough
+        await signal(durable, train, "approved", True)  # from any process; before the workflow asks is early enough
         print(await outcome(durable, train))
         print(await outcome(durable, dinner))
 
-        late = await durable.arrive(dinner, "approved", True)
+        late = await signal(durable, dinner, "approved", True)
         print(f"an answer after the deadline: counted {late.first}, what counts is {late.value}")
         worker.drain()
 

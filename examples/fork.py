@@ -8,7 +8,7 @@ import sys
 from uuid import uuid4
 
 import durable_core
-from durable_core import Durable, Run, Worker, result, start
+from durable_core import Durable, Run, Worker, result, signal, start
 from durable_flow.fork import fork
 
 
@@ -32,7 +32,7 @@ async def answer(durable: Durable, workflow: str, tone: str) -> None:
     """Let the workflow run up to its question, answer it, and print how it ends."""
     worker = Worker(durable)
     await worker.settle({"article": article})
-    await durable.arrive(workflow, "tone", tone)
+    await signal(durable, workflow, "tone", tone)
     await worker.settle({"article": article})
     print(await result(durable, workflow, str))
 

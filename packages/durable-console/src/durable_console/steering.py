@@ -11,8 +11,8 @@ from durable_console import look, words
 from durable_console.command import Trouble, known, with_store
 from durable_console.encoded import check_codec
 from durable_console.reviving import run_again
+from durable_core import NotParsed, cancel, keys
 from durable_core import answer as give_answer
-from durable_core import cancel, keys
 from durable_core import delete as forget
 from durable_flow.fork import fork
 
@@ -76,6 +76,13 @@ async def wake(store: look.Store, workflow: str) -> None:
     click.echo("it runs as soon as a worker is free")
 
 
+async def _was_told(store: look.Store, workflow: str) -> bool:
+    try:
+        return keys.CANCELLED in await store.checkpointer.load(workflow)
+    except NotParsed:  # a damaged record must not block a cancellation
+        return False
+
+
 @click.command("cancel")
 @click.argument("workflow")
 @click.option("--reason", default="", help="What its body and others are told.")
@@ -85,14 +92,24 @@ async def cancel_(store: look.Store, workflow: str, reason: str, yes: bool) -> N
     """Ask a workflow to end.
 
     Its body is told, cleans up after itself, and ends. So do the workflows that it has started.
-    This cannot be taken back.
+    A failed workflow runs again for that. This cannot be taken back.
     """
     await check_codec(store, workflow)
+    one = await known(store, workflow)
     if not yes:
-        await known(store, workflow)
         _ask(f"Cancel {words.spelled(workflow)}? It will clean up and end.")
+    was_told = one.state in look.FAILING and await _was_told(store, workflow)
     await cancel(store, workflow, reason)
-    click.echo("it will be cancelled as soon as a worker is free")
+    if one.state == "finished":  # `cancel` takes a repeat
+        raise Trouble(f"{workflow} has ended already")
+    if was_told:
+        click.echo("it was cancelled before, and its cleanup failed: that is retried as soon as a worker is free")
+    elif one.state == "failed":
+        click.echo("it had failed: it runs again, and will be cancelled as soon as a worker is free")
+    elif one.state == "running":
+        click.echo("it is running: it will be cancelled at a later step or wait, unless it finishes first")
+    else:
+        click.echo("it will be cancelled as soon as a worker is free")
 
 
 @click.command()

@@ -9,6 +9,7 @@ from datetime import datetime, timedelta
 from itertools import pairwise
 from typing import Literal, TypeAlias
 
+from durable_console.signals import signals_as_answers
 from durable_core import keys
 from durable_core.contract import Failure, Listed, Wait, Written
 
@@ -106,6 +107,7 @@ class Story:
 
 def story(one: Listed, history: Mapping[str, Written], failure: Failure | None, now: datetime) -> Story:
     """Reads the story of a workflow out of its records."""
+    history = signals_as_answers(history)
     rows = [row for key, written in history.items() if (row := _row(key, written, history, now)) is not None]
     messages = tuple(written for key, written in history.items() if key.startswith(keys.INBOX))
     tries = [attempt.due for row in rows for attempt in row.attempts]
