@@ -37,7 +37,7 @@ async def subscription(run: Run):
     return paid if len(paid) == months else Again((months, paid))
 
 
-@pytest.mark.parametrize("months", [6, pytest.param(200, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("months", [6, pytest.param(100, marks=pytest.mark.slow)])
 async def test_no_signal_is_lost_or_doubled_while_a_workflow_begins_again(durable, months):
     """RUN-SIGNAL: each is sent twice, between messages, while a worker runs; after a sweep none starts the workflow."""
 

@@ -1,5 +1,6 @@
 """Signals are kept until the workflow reads them, answer one wait each, and start nothing."""
 
+import random
 from datetime import timedelta
 
 import pytest
@@ -135,6 +136,7 @@ async def test_signals_and_messages_do_not_disturb_each_other(world, caplog):
 async def test_a_signal_that_races_with_again_is_kept(world, monkeypatch, moment):
     """RUN-SIGNAL: it comes after the worker's last look, before or after the carrier is written, and the worker may die there."""
     await start(world.store, "w", [])
+    await send(world.store, "w", "unread, so that the spent signal stays behind it")
     for amount in (1, 2):
         await signal(world.store, "w", "paid", amount, once=str(amount))
     await world.work(monthly)
@@ -282,3 +284,39 @@ async def test_only_an_early_answer_costs_a_record(world, is_early):
     await world.store.arrive("w", "paid", True)
     await world.work(order)
     assert (await world.store.checkpointer.load("w")).get("life:asked:paid") == (["clock:ordered"] if is_early else None)
+
+
+@pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(2, 150))])
+async def test_signals_are_queues_whatever_the_body_reads(world, monkeypatch, seed):
+    """RUN-SIGNAL: each life reads a random key and perhaps a message, and restarts fail at random."""
+    chance = random.Random(seed)
+    plan = [(chance.choice("ab"), chance.random() < 0.4) for _ in range(12)]
+
+    async def body(run: Run):
+        got = await run.input(list[str])
+        key, reads_inbox = plan[len(got)]
+        if reads_inbox:
+            await run.pending("news", int, after=None, limit=1)
+        got.append(await run.awaiting(key, str))
+        return got if len(got) == len(plan) else Again(got)
+
+    restart = world.store.restart
+
+    async def unreliable(turn, value, *, after):
+        if chance.random() < 0.3:
+            return await world.store.hand_back(turn, timedelta(0))
+        return await restart(turn, value, after=after)
+
+    monkeypatch.setattr(world.store, "restart", unreliable)
+    await start(world.store, "w", [])
+    expected = [f"{key} {number}" for number, (key, _) in enumerate(plan)]
+    unsent = {key: [value for value in expected if value[0] == key] for key in "ab"}
+    while keys := [key for key, values in unsent.items() if values]:
+        if chance.random() < 0.3:
+            await world.work(body)
+        if chance.random() < 0.4:
+            await send(world.store, "w", 1)
+        key = chance.choice(keys)
+        value = unsent[key].pop(0)
+        await signal(world.store, "w", key, value, once=value)
+    assert await world.work(body) == Finished(expected)

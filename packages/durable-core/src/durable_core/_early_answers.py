@@ -1,6 +1,6 @@
 """What a pass does with answers and signals that came before the body asked for them."""
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import Generic
 
 from durable_core import keys
@@ -9,7 +9,7 @@ from durable_core._records import Records
 from durable_core.contract import E_contra
 from durable_core.errors import NotParsed
 from durable_core.parsing import Parser, parsed
-from durable_core.signalling import Signal, carrier, holds_signals, signals_in, unread_signals
+from durable_core.signalling import Signal, carrier, holds_signals, signals_at, signals_in, unread_signals
 
 
 class EarlyAnswers(Generic[E_contra]):
@@ -44,38 +44,45 @@ class EarlyAnswers(Generic[E_contra]):
             raise NotParsed(self._workflow, key, refused.stored, f"{refused.reason}. It came as a signal: send a corrected one")
         return None
 
-    def skip_signals(self, seen: str | None) -> str | None:
-        """Returns how far the inbox is read, counting the signals that directly follow the last message that was read."""
+    def skip_signals(self, seen: str | None, *, until: Collection[Signal] = ()) -> str | None:
+        """Returns how far the inbox is read, counting the signals that directly follow, up to the first of those in `until`."""
         if seen is None or not self._records.has_signals:
             return seen
-        for entry in sorted(key for key in self._records if key.startswith(keys.INBOX) and key > seen):
-            if not holds_signals(self._records, entry):
+        stops = {signal.entry for signal in until}
+        for entry in self._entries_after(seen):
+            if entry in stops or not holds_signals(self._records, entry):
                 break
             seen = entry
         return seen
+
+    def _entries_after(self, seen: str) -> list[str]:
+        return sorted(key for key in self._records if key.startswith(keys.INBOX) and key > seen)
 
     async def carry_over(self, seen: str | None) -> str | None:
         """Makes the coming restart keep exactly the unread signals. Returns up to which entry it removes the inbox."""
         records = self._records
         while records.has_signals:
             unread = unread_signals(records, self.read)
-            if unread == signals_in(records) and all(signal.entry > (seen or "") for signal in unread):
-                break
-            entries = sorted(key for key in records if key.startswith(keys.INBOX))
-            removed = self.skip_signals(seen or "") or ""
-            if not unread and not any(entry > removed and holds_signals(records, entry) for entry in entries):
+            removed = self.skip_signals(seen or "", until=unread) or ""
+            remaining = self._entries_after(removed)
+            staying = {signal.origin for entry in remaining for signal in signals_at(records, entry)}
+            kept = [signal for signal in unread if signal.origin not in staying]
+            unwanted = staying - {signal.origin for signal in unread}
+            spent = [signal for signal in signals_in(records) if signal.origin in unwanted]
+            if not kept and not spent:
                 return removed
-            # Recorded and not appended, so that a stale worker is fenced and no unknown signal lies before the carrier.
-            next_entry = keys.inbox_key(keys.inbox_number(max(entries[-1], removed)) + 1)
-            if (await records.record(next_entry, carrier(unread, records.life))).first:
+            # Recorded and not appended, so that a stale worker is fenced.
+            next_entry = keys.inbox_key(keys.inbox_number(max((removed, *remaining))) + 1)
+            if (await records.record(next_entry, carrier(kept, spent, records.life))).first:
                 return removed
-            await records.refresh()
+            await records.refresh()  # a message has taken that key
         return seen
 
-    async def record_positions(self, calls: Iterable[str]) -> None:
+    async def record_positions(self, calls: Iterable[str], *, has_failed: bool) -> None:
         """Records, for each answer that came early, which later records precede its wait. A fork needs that. [RUN-EARLY]
 
-        `calls` are the names of the body's calls, in the order in which it made them.
+        `calls` are the names of the body's calls, in the order in which it made them. An answer that a failed pass could not
+        read always gets the record, so that a fork can tell that a worker has looked.
         """
         records = self._records
         answers = {key for key, was_there in self._asked.items() if was_there and keys.ASKED + key not in records}
@@ -92,7 +99,7 @@ class EarlyAnswers(Generic[E_contra]):
             rank = ranks.get(key, -1)
             if rank < 0:
                 rank = ranks.get(keys.call_of(key), len(ranks))
-            elif key in answers and lowest < rank:
+            elif key in answers and (lowest < rank or (has_failed and key not in self.read)):
                 await records.record(keys.ASKED + key, [other for other in reversed(later) if later[other] < rank])
             later[key] = rank
             lowest = min(lowest, rank)

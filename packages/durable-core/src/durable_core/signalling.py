@@ -5,7 +5,7 @@ restart, atomically, and writes to only while the workflow lives. When the workf
 of the wait, as if it were an answer.
 
 A restart removes a prefix of the inbox. Where that would not leave exactly the unread signals, the pass first adds a *carrier*:
-an entry that holds those, and that replaces all signals before it in every later life.
+an entry that holds the unread signals of that prefix, and withdraws the spent ones behind it.
 """
 
 from collections.abc import Container, Iterator, Sequence
@@ -17,7 +17,7 @@ from durable_core.contract import Value
 from durable_core.errors import NotParsed
 from durable_core.keys import INBOX, LIFE, UNTIL
 
-__all__ = ["History", "Signal", "carrier", "holds_signals", "is_signal", "signals_in", "unread_signals"]
+__all__ = ["History", "Signal", "carrier", "holds_signals", "is_signal", "signals_at", "signals_in", "unread_signals"]
 
 _SIGNAL = "durable:signal"
 _CARRIER = "durable:signals"
@@ -34,11 +34,15 @@ class History(Protocol):
 
 
 class Signal(Value):
-    """A value for the wait under `key`. `has_id` says that its sender gave `once`; `entry` is where the inbox holds it."""
+    """A value for the wait under `key`. `has_id` says that its sender gave `once`.
+
+    `origin` is the key under which it entered the inbox, and `entry` the one that holds it: the same, or that of a carrier.
+    """
 
     key: str
     value: object
     has_id: bool
+    origin: str = ""
     entry: str = ""
 
     def as_message(self) -> dict[str, object]:
@@ -46,9 +50,10 @@ class Signal(Value):
         return {_SIGNAL: self.key, "value": self.value, "has_id": self.has_id}
 
 
-def carrier(signals: Sequence[Signal], life: object) -> dict[str, object]:
-    """Returns the entry that replaces all signals before it with these, in every life but the one that writes it."""
-    return {_CARRIER: [signal.as_message() for signal in signals], "life": life}
+def carrier(kept: Sequence[Signal], spent: Sequence[Signal] = (), life: object = None) -> dict[str, object]:
+    """Returns an entry that holds some signals, and withdraws others once the life that writes it has ended."""
+    messages = [{**signal.as_message(), "origin": signal.origin} for signal in kept]
+    return {_CARRIER: messages, "spent": [signal.origin for signal in spent], "life": life}
 
 
 def is_signal(message: object) -> bool:
@@ -64,27 +69,31 @@ def holds_signals(records: History, entry: str) -> bool:
         return False
 
 
+def signals_at(records: History, entry: str) -> list[Signal]:
+    """Returns the signals that one entry of the inbox holds."""
+    stored = records[entry] if holds_signals(records, entry) else None
+    carried = stored.get(_CARRIER) if is_dict(stored) else None
+    signals: list[Signal] = []
+    for message in carried if is_list(carried) else (stored,):
+        if is_dict(message) and isinstance(key := message.get(_SIGNAL), str):
+            origin = str(message.get("origin", entry))
+            signals.append(Signal(key, message.get("value"), bool(message.get("has_id")), origin, entry))
+    return signals
+
+
 def signals_in(records: History) -> list[Signal]:
     """Returns the signals of the current life, oldest first, read or not."""
     entries = sorted(key for key in records if key.startswith(INBOX) and holds_signals(records, key))
     life = records[LIFE] if entries and LIFE in records else None
-    signals: list[Signal] = []
+    signals: dict[str, Signal] = {}
     for entry in entries:
+        for signal in signals_at(records, entry):
+            signals.setdefault(signal.origin, signal)
         stored = records[entry]
-        if is_dict(stored) and is_list(carried := stored.get(_CARRIER)):
-            if stored.get("life") != life:
-                signals = [signal for message in carried for signal in _parse(message, entry)]
-        else:
-            signals += _parse(stored, entry)
-    return signals
-
-
-def _parse(message: object, entry: str) -> list[Signal]:
-    match message:
-        case {"durable:signal": str(key), "value": object() as value, "has_id": bool(has_id)}:
-            return [Signal(key, value, has_id, entry)]
-        case _:
-            return []
+        if is_dict(stored) and is_list(spent := stored.get("spent")) and stored.get("life") != life:
+            for origin in spent:
+                signals.pop(str(origin), None)
+    return [signals[origin] for origin in sorted(signals)]
 
 
 def unread_signals(records: History, read: Container[str]) -> list[Signal]:
