@@ -8,7 +8,7 @@ from datetime import timedelta
 from redis.exceptions import NoPermissionError, ResponseError
 
 from durable_core.contract import Description, Word
-from durable_core.errors import Misconfigured, SchemaMismatch
+from durable_core.errors import Misconfigured
 from durable_redis._coding import parts, text
 from durable_redis._server import Server
 from durable_redis.schema import VERSION, Layout
@@ -27,21 +27,12 @@ async def prepare(server: Server, layout: Layout, *, retention: bool = False, ev
             f"the server's maxmemory-policy is {policy}: under pressure it would drop records, claims and wakeups. Set it to "
             "noeviction, or open the store with evictions=True if you accept that workflows are forgotten"
         )
-    wanted, kind = f"partitions {layout.partitions}", "stream" if layout.stream else "set"
+    written = f"partitions {layout.partitions}, version {VERSION}"
+    kind = "stream" if layout.stream else "set"
     for keys in layout.written:
-        written = f"{wanted}, version {VERSION}"
         stored, found_kind = parts(await server.run("prepare", keys, written, layout.queue, kind, keys[0] + b":probe"))
-        found, _, oldest = text(stored).partition(", version ")
-        if int(oldest or 1) > VERSION:
-            raise SchemaMismatch(
-                f"namespace {layout.namespace!r} needs a durable-redis that knows version {oldest} of its format, and this one "
-                f"knows {VERSION}: upgrade it"
-            )
-        if found != wanted:
-            raise Misconfigured(
-                f"namespace {layout.namespace!r} was laid out with {found}, and this store was opened with {wanted}: it "
-                "would not find its workflows. Open it with the first number, or take another namespace"
-            )
+        layout.check_version(text(stored))
+        layout.check_partitions(text(stored))
         if text(found_kind) != kind:
             raise Misconfigured(
                 f"queue {layout.queue!r} of namespace {layout.namespace!r} was made as a {text(found_kind)}, and this is a "

@@ -12,7 +12,7 @@ from durable_core.keys import storable
 from durable_redis._coding import micros_at, moment, number, parts, text
 from durable_redis._connection import Reply
 
-_APART = 4_000_000_000_000_000
+APART = 4_000_000_000_000_000
 Kind: TypeAlias = Literal["value", "message", "time", "child"]
 
 
@@ -56,7 +56,7 @@ def _at(score: Reply) -> datetime | None:
 
 def _moved(score: Reply) -> datetime | None:
     """Returns the time in a score, without the offset `APART` that some scores have: see `lua/include/clock.lua`."""
-    at = 0 if score is None else int(float(text(score))) % _APART
+    at = 0 if score is None else int(float(text(score))) % APART
     return moment(at) if at else None
 
 

@@ -44,15 +44,7 @@ def open(
 
     Raises: `Misconfigured` for another URL.
     """
-    try:
-        scheme = urlsplit(url).scheme
-    except ValueError:  # its text may repeat the password
-        raise Misconfigured("the URL cannot be read: percent-encode the password in it, such as %5B for [") from None
-    made = _MAKERS.get(scheme)
-    if made is None:
-        raise Misconfigured(f"{scheme}:// is none of {', '.join(sorted(_MAKERS))}")
-    check_url(url)
-    client, also = made(url)
+    client, also = client_of(url)
     kind: type[RedisScheduler] = RedisStreamScheduler if stream else RedisScheduler
     durable = RedisDurable(
         client,
@@ -69,6 +61,19 @@ def open(
     )
     durable.owns(client, *also)
     return durable
+
+
+def client_of(url: str) -> tuple[Client, Sequence[Closable]]:
+    """Returns a client for a URL, and what else has to be closed with it. Raises: `Misconfigured`."""
+    try:
+        scheme = urlsplit(url).scheme
+    except ValueError:  # its text may repeat the password
+        raise Misconfigured("the URL cannot be read: percent-encode the password in it, such as %5B for [") from None
+    made = _MAKERS.get(scheme)
+    if made is None:
+        raise Misconfigured(f"{scheme}:// is none of {', '.join(sorted(_MAKERS))}")
+    check_url(url)
+    return made(url)
 
 
 def _one(url: str) -> tuple[Client, Sequence[Closable]]:

@@ -19,14 +19,18 @@ class Script(NamedTuple):
 
 @cache
 def script(name: str, *, old: bool = False) -> Script:
-    """Returns the script of an operation. `old` is for servers below 7.0, which refuse a first line that begins with `#!`."""
+    """Returns the script of an operation. `old` is for servers below 7.0, which refuse a first line that begins with `#!`.
+
+    A name that begins with `_compat/` is that of a file in the `lua` folder of that package.
+    """
     lines = list[str]()
-    for line in _read(f"{name}.lua")[old:]:
-        lines += _read(f"include/{line.removeprefix(_INCLUDE)}.lua") if line.startswith(_INCLUDE) else [line]
+    for line in _read("lua", name)[old:]:
+        lines += _read("lua/include", line.removeprefix(_INCLUDE)) if line.startswith(_INCLUDE) else [line]
     text = "\n".join(lines).encode()
     sha = hashlib.sha1(text, usedforsecurity=False).hexdigest().encode()
     return Script(text, sha)
 
 
-def _read(path: str) -> list[str]:
-    return files("durable_redis").joinpath("lua", path).read_text(encoding="utf-8").splitlines()
+def _read(folder: str, name: str) -> list[str]:
+    package, slash, stem = name.rpartition("/")
+    return files("durable_redis").joinpath(f"{package}{slash}{folder}/{stem}.lua").read_text(encoding="utf-8").splitlines()

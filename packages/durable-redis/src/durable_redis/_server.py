@@ -6,11 +6,13 @@ import asyncio
 import os
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from contextlib import suppress
+from itertools import count, islice
 from typing import TypeAlias, TypeVar, cast
 
 from redis.asyncio import Redis
 from redis.asyncio.cluster import ClusterNode, RedisCluster
 from redis.asyncio.connection import AbstractConnection
+from redis.crc import key_slot
 from redis.exceptions import (
     AskError,
     AuthenticationError,
@@ -39,6 +41,7 @@ PATIENCE = 10.0  # seconds for which a call is repeated: a restart, a failover, 
 _FIRST_PAUSE, _LONGEST_PAUSE = 0.01, 0.5  # seconds between two tries
 _LARGE = 64 * 1024  # bytes of a command that others should not have to wait for
 _TIDYING = 5.0  # seconds that closing waits for what is being put back
+_SCANNED = 1_000  # keys that one SCAN looks at
 _SMALL_WRITE = b"redis.call('SET', KEYS[1], '')"
 
 # Calls that look for work: their callers repeat them, and look elsewhere meanwhile.
@@ -90,6 +93,8 @@ class Server:
         self._tidying: set[asyncio.Task[None]] = set()
         self._idle_listeners = list(range(_MOST_LISTENERS))
         self._is_old = self._is_closed = False
+        self._check: Callable[[], Coroutine[object, object, None]] | None = None
+        self._checking: asyncio.Task[None] | None = None
 
     def __repr__(self) -> str:
         return f"<Server: {len(self._connections)} connections>"
@@ -97,13 +102,87 @@ class Server:
     async def run(self, name: str, keys: Keys, *arguments: Argument) -> Reply:
         """Runs the script of an operation. A repetition gives the same answer. [ANY-REPEAT]"""
         self._home.check()
+        if self._check is not None:
+            await self.check()
         purpose = "lasting" if self._is_lasting and name in _LASTING else "long" if name in _LONG else "short"
         return await self._ask(purpose, keys[0], (len(keys), *keys, *arguments), name)
 
     async def read(self, command: str, key: bytes, *arguments: Argument) -> Reply:
         """Sends a command that only reads."""
         self._home.check()
+        if self._check is not None:
+            await self.check()
         return await self._ask("long", key, (command, key, *arguments))
+
+    def check_first(self, check: Callable[[], Coroutine[object, object, None]]) -> None:
+        """Makes `run` and `read` wait until a check has succeeded. The check uses `run_unchecked`, `send` and `scan`."""
+        self._check = check
+
+    async def check(self) -> None:
+        """Waits for the check, if one is left. All callers share it, and it goes on when they are cancelled."""
+        self._home.check()
+        if self._check is None:
+            return
+        if self._checking is None:
+            self._checking = asyncio.create_task(self._check(), name="durable-redis format check")
+            self._checking.add_done_callback(self._checked)
+        checking = self._checking
+        was_closed = self._is_closed
+        await asyncio.wait((checking,))
+        if checking.cancelled() or (self._is_closed and not was_closed):
+            raise RedisConnectionError("the store was closed before the call")
+        checking.result()
+
+    def _checked(self, checking: asyncio.Task[None]) -> None:
+        self._checking = None
+        if not checking.cancelled() and checking.exception() is None:
+            self._check = None
+
+    async def run_unchecked(self, name: str, keys: Keys, *arguments: Argument) -> Reply:
+        """Runs a script without waiting for the check."""
+        return await self._ask("short", keys[0], (len(keys), *keys, *arguments), name)
+
+    async def send(self, command: str, key: bytes, *arguments: Argument) -> Reply:
+        """Sends a command that may be repeated, without waiting for the check."""
+        return await self._ask("short", key, (command, key, *arguments))
+
+    async def scan(
+        self, pattern: str, pages: int | None = None, on_page: Callable[[int], None] | None = None
+    ) -> tuple[set[bytes], bool]:
+        """Returns the matching keys in at most so many pages of each server, and whether there can be no others.
+
+        `on_page` is told how many were found so far.
+        """
+        found = set[bytes]()
+        is_complete = True
+        for key in await self._key_of_each_node():
+            cursor = b"0"
+            for _ in islice(count(), pages):
+                reply = await self._ask("short", key, ("SCAN", cursor, "MATCH", pattern, "COUNT", _SCANNED))
+                cursor, keys = cast("tuple[bytes, list[bytes]]", reply)  # as SCAN answers
+                found.update(keys)
+                if on_page is not None:
+                    on_page(len(found))
+                if cursor == b"0":
+                    break
+            is_complete = is_complete and cursor == b"0"
+        return found, is_complete
+
+    async def _key_of_each_node(self) -> list[bytes]:
+        """Returns a key for each primary that has slots. Calls for that key find the primary's successor too."""
+        if not isinstance(self.client, RedisCluster):
+            return [b""]
+        _ = await self.client.initialize()
+        slots = self.client.nodes_manager.slots_cache
+        wanted = {nodes[0].name for nodes in slots.values()}
+        keys = dict[str, bytes]()
+        for number in count():
+            key = b"%d" % number
+            if nodes := slots.get(key_slot(key)):
+                keys.setdefault(nodes[0].name, key)
+            if keys.keys() == wanted:
+                break
+        return list(keys.values())
 
     async def listen(self, stream: bytes, after: int, seconds: float) -> None:
         """Returns when a stream has an entry after a number, when time is up, or sooner. Each caller has its own connection."""
@@ -204,7 +283,7 @@ class Server:
     async def _node(self, key: bytes) -> ClusterNode:
         assert isinstance(self.client, RedisCluster)
         _ = await self.client.initialize()
-        node = self.client.get_node_from_key(key.decode()) if key else self.client.get_primaries()[0]
+        node = self.client.get_node_from_key(key.decode(errors="ignore")) if key else self.client.get_primaries()[0]
         assert node is not None
         return node
 
@@ -252,6 +331,9 @@ class Server:
             self._home.check()
         except Misconfigured:
             return  # its event loop is gone, with all connections, or the store belongs to the parent process
+        if self._checking is not None:  # a migration releases its lock
+            self._checking.cancel()
+            await asyncio.wait((self._checking,))
         if self._tidying:
             _, late = await asyncio.wait(self._tidying, timeout=_TIDYING)
             for task in late:
@@ -294,6 +376,17 @@ def _check_client(client: object) -> None:
         raise Misconfigured(f"a store takes a redis.asyncio.Redis or RedisCluster, and not {type(client).__name__}")
     if isinstance(client, RedisCluster) and (client.read_from_replicas or client.load_balancing_strategy):
         raise Misconfigured("this RedisCluster reads from replicas, which lag behind: give the store a client that does not")
+
+
+async def together(calls: Sequence[Coroutine[object, object, T]]) -> list[T]:
+    """Awaits calls at the same time, and returns their results. The first error ends the others, and is raised as it is."""
+    try:
+        async with asyncio.TaskGroup() as group:
+            tasks = [group.create_task(call) for call in calls]
+    except ExceptionGroup as errors:
+        first = errors.exceptions[0]
+        raise first from first.__cause__
+    return [task.result() for task in tasks]
 
 
 def nonce() -> str:

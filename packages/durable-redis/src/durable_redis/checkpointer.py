@@ -33,6 +33,7 @@ from durable_redis._coding import RedisCodec, RedisCoding, micros, moment, numbe
 from durable_redis._connection import Argument, Reply
 from durable_redis._deprecated import accepts_workflow_first, partitions_of
 from durable_redis._describe import describe, prepare
+from durable_redis._format import FormatCheck, with_readable_format
 from durable_redis._server import LISTENING, Client, Server, nonce
 from durable_redis.effect import LuaEffect
 from durable_redis.schema import OF_WORKFLOW, Layout
@@ -64,6 +65,8 @@ class RedisCheckpointer:
     def _set_up(self, server: Server, layout: Layout, coding: RedisCoding, *, has_queue: bool) -> None:
         self._server, self._layout, self._coding = server, layout, coding
         self._count = None if has_queue else OF_WORKFLOW  # keys of a script that may touch the queue
+        self._format = FormatCheck(server, layout, coding, is_split=not has_queue)
+        server.check_first(self._format.run)
 
     def __repr__(self) -> str:
         return f"RedisCheckpointer({self._layout!r})"
@@ -109,7 +112,10 @@ class RedisCheckpointer:
     async def _list(self, workflow: str, skip: int = 0) -> Reply:
         check_workflow(workflow)
         check_skip(skip)
-        return await self._server.read("LRANGE", self._layout.names(workflow)[1], skip, -1)
+        if self._format.may_hide_workflows:
+            await self._format.check_workflow(workflow)
+        listed = await self._server.read("LRANGE", self._layout.names(workflow)[1], skip, -1)
+        return listed if self._coding.is_json else with_readable_format(self._coding, workflow, listed)
 
     async def record(self, holder: Pass, key: str, value: object, /, *, took: timedelta | None = None) -> Recorded:
         """Records as the holder. Raises: `Fenced`, `NotEncodable`. [CKP-RECORD-ONCE] [CKP-RECORD-FENCED] [CKP-RECORD-DURABLE]"""
@@ -123,11 +129,15 @@ class RedisCheckpointer:
         return self._coding.recorded(workflow, key, mine, reply)
 
     async def _write(self, name: str, workflow: str, *arguments: Argument) -> Reply:
+        if self._format.may_hide_workflows:
+            await self._format.check_workflow(workflow)
         return await self._server.run(name, self._layout.of(workflow, OF_WORKFLOW), workflow, *arguments)
 
     async def _hold(self, name: str, workflow: str, *arguments: Argument) -> Reply:
         """Runs a script that may let go of a workflow for which this queue waits. [DUR-BEGIN]"""
         check_workflow(workflow)
+        if self._format.may_hide_workflows:
+            await self._format.check_workflow(workflow)
         return await self._server.run(name, self._layout.of(workflow, self._count), workflow, *arguments)
 
     async def transact(self, holder: Pass, key: str, effect_: LuaEffect, /) -> object:

@@ -121,7 +121,10 @@ class RedisDurable(Opened, RedisCatalog):
         return f"RedisDurable({self._layout!r})"
 
     async def prepare(self) -> None:
-        """Connects, refuses a server that cannot keep the contract, and another layout. Raises: `Misconfigured`."""
+        """Connects, refuses a server that cannot keep the contract and another layout, and migrates data of format 1.
+
+        Raises: `Misconfigured`, `SchemaMismatch`.
+        """
         await prepare(self._server, self._layout, retention=self._retention is not None, evictions=self._evictions)
 
     async def aclose(self) -> None:

@@ -9,10 +9,11 @@ from durable_core.contract import Delivery, Description, Scheduler
 from durable_core.deprecation import FormerSchedulerMethods
 from durable_core.keys import check_ahead, check_count, check_duration, check_moment, check_wait, check_workflow, storable
 from durable_redis._bell import Bell, Partitions
-from durable_redis._coding import micros, micros_at, moment, number, parts, text
+from durable_redis._coding import RedisCoding, micros, micros_at, moment, number, parts, text
 from durable_redis._connection import Argument, Reply
 from durable_redis._deprecated import partitions_of
 from durable_redis._describe import describe, prepare
+from durable_redis._format import FormatCheck
 from durable_redis._server import Client, Server, nonce
 from durable_redis.schema import Layout
 
@@ -39,7 +40,9 @@ class RedisScheduler(FormerSchedulerMethods):
         lease: timedelta = LEASE,
     ) -> None:
         layout = Layout(client, namespace, partitions_of(self, client, partitions), queue, stream=self.has_stream)
-        self._set_up(Server(client), layout, lease)
+        server = Server(client)
+        server.check_first(FormatCheck(server, layout, RedisCoding(None)).run)
+        self._set_up(server, layout, lease)
 
     @classmethod
     def within(cls, server: Server, layout: Layout, lease: timedelta) -> RedisScheduler:

@@ -8,16 +8,24 @@ from collections.abc import Sequence
 from redis.asyncio.cluster import RedisCluster
 from redis.crc import key_slot
 
-from durable_core.errors import Misconfigured
+from durable_core.errors import Misconfigured, SchemaMismatch
 from durable_core.keys import check_name, check_queue, check_workflow
 from durable_redis._connection import Keys
 from durable_redis._server import Client
 
 # The format version of all keys. A namespace keeps the oldest version that can work with it. A release raises that number only
-# when older ones would do harm, so that two releases can work side by side during a deploy.
+# when older ones would do harm, so that two releases can work side by side during a deploy. Format 1 wrote no version down, so
+# version 1 is format 2.
 VERSION = 1
+MIGRATING = " and is being migrated"  # in a layout, after the number of partitions, so that the released versions refuse it
 MAX_PARTITIONS = 1_024
 OF_WORKFLOW = 8  # how many keys a script takes if it does not use the queue
+
+
+def tags_of(name: str, partitions: int) -> list[str]:
+    """Returns the tag of a namespace and, where it has several partitions, then the tag of each."""
+    numbers = range(partitions) if partitions > 1 else ()
+    return [f"{{{name}}}", *(f"{{{name}:{number}}}" for number in numbers)]
 
 
 class Layout:
@@ -49,11 +57,9 @@ class Layout:
         self.stream: bool = stream
         # Colons are escaped, so that the namespace "a:1" differs from partition 1 of the namespace "a".
         name = namespace.replace("%", "%25").replace(":", "%3A")
-        numbers = range(self.partitions)
-        self._tags = [f"{{{name}}}"] if self.partitions == 1 else [f"{{{name}:{number}}}" for number in numbers]
-        self.written: list[tuple[bytes, bytes]] = [
-            (f"{tag}:layout".encode(), f"{tag}:queues".encode()) for tag in dict.fromkeys([f"{{{name}}}", *self._tags])
-        ]
+        self.tags: list[str] = tags_of(name, self.partitions)
+        self._tags = self.tags[-self.partitions :]
+        self.written: list[tuple[bytes, bytes]] = [(f"{tag}:layout".encode(), f"{tag}:queues".encode()) for tag in self.tags]
         self._shared = [self._shared_keys(tag) for tag in self._tags]
 
     def __repr__(self) -> str:
@@ -62,6 +68,25 @@ class Layout:
     def _shared_keys(self, tag: str) -> tuple[bytes, ...]:
         names = [f"{tag}:{part}" for part in "iufm"] + [f"{tag}:q:{self.queue}:{part}" for part in "zdxnbyw" + "s" * self.stream]
         return tuple(name.encode() for name in names)
+
+    def check_version(self, stored: str) -> None:
+        """Refuses the stored layout of a later format. Raises: `SchemaMismatch`."""
+        oldest = stored.partition(", version ")[2]
+        if int(oldest or 1) > VERSION:
+            raise SchemaMismatch(
+                f"namespace {self.namespace!r} needs a durable-redis that knows version {oldest} of its format, and this one "
+                f"knows {VERSION}: upgrade it"
+            )
+
+    def check_partitions(self, stored: str) -> None:
+        """Refuses a stored layout with another number of partitions. Raises: `Misconfigured`."""
+        found = stored.partition(", version ")[0].removesuffix(MIGRATING)
+        wanted = f"partitions {self.partitions}"
+        if found != wanted:
+            raise Misconfigured(
+                f"namespace {self.namespace!r} was laid out with {found}, and this store was opened with {wanted}: it "
+                "would not find its workflows. Open it with the first number, or take another namespace"
+            )
 
     def partition_of(self, workflow: str) -> int:
         """Returns the partition of a workflow."""

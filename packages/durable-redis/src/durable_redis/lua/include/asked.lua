@@ -1,6 +1,10 @@
--- Says whether the last pass waits for a value under a key. [DUR-ARRIVE-ASKED]
+-- Says whether the last pass waits for a value under a key. A pass of format 1 did not say, so it may wait for any. [DUR-ARRIVE-ASKED]
 local function is_awaited(key)
-  for awaited in string.gmatch(redis.call('HGET', C, 'p') or '', '%zvalue %d* [^ ]* (%Z*)') do
+  local left = redis.call('HGET', C, 'p') or ''
+  if string.find(left, '^%d+%z%?') then
+    return true
+  end
+  for awaited in string.gmatch(left, '%zvalue %d* [^ ]* (%Z*)') do
     if awaited == key then
       return true
     end

@@ -1,7 +1,7 @@
 -- The claim C of a workflow is a hash: t the last token, l when the claim lapses ('0' after its release), u the end of its budget, a its window,
 -- n the nonce of the call that was granted, g when that was, o the worker. [CKP-CLAIM-LAPSE]
 -- p is what the last pass left: the time, 'f' and its failure or '-', and what it waits for, with NUL between them; b is the traceback.
--- [DUR-PAUSE-SAID]
+-- After a pass of format 1 it is the time and '?'. [DUR-PAUSE-SAID]
 -- z is the set Z of the queue where it paused last or, before it ever did, where it first ran. [DUR-ARRIVE-QUEUE]
 -- e is set if the workflow had no records when the claim was granted. w is set if somebody wanted it meanwhile: then the field 'w:' plus the key of a
 -- queue's set holds the time until which the wakeup in that queue was put off.
