@@ -18,6 +18,7 @@ from durable_core.keys import AGAIN, CHILD, ENDED, FAILED, FORMAT, INBOX, LIFE
 from durable_core.signalling import holds_signals
 
 if TYPE_CHECKING:
+    from durable_core._compat.histories import FormerNames
     from durable_core.events import Observer
 
 
@@ -49,6 +50,11 @@ class Records(Generic[E_contra]):
         self.stream: Stream[E_contra] = Stream(checkpointer, claim.holder)
         self._looked, self._old = claim.monotonic(), claim.alive.total_seconds() / 20
         self.is_new: bool = False  # whether this pass recorded something
+        self._former_names: FormerNames | None = None
+        if FORMAT in loaded:
+            from durable_core._compat import histories
+
+            self._former_names = histories.FormerNames(claim.holder.workflow, self._of_format_1)
 
     def __contains__(self, key: str) -> bool:
         return key in self._since or key in self.loaded
@@ -68,8 +74,14 @@ class Records(Generic[E_contra]):
 
         A migration cannot rename these records: only the call shows that they are not the results of steps.
         """
+        if self._former_names is not None and type(name) is str:
+            self._former_names.reserve(prefix + name)
         if self._of_format_1 and type(name) is str and name in self._of_format_1 and prefix + name not in self:
             self._since[prefix + name] = self.loaded[name]
+
+    def allows_reserved(self, name: str) -> bool:
+        """Returns whether a call may have a reserved name, as in a workflow that began in data format 1. [RUN-OLD-KEYS]"""
+        return self._former_names is not None and self._former_names.allow(name)
 
     @property
     def life(self) -> object:
@@ -103,7 +115,9 @@ class Records(Generic[E_contra]):
 
     def children(self) -> dict[str, object]:
         """Returns the ids of the workflows that were started, by the names of the calls that did so."""
-        return {key[len(CHILD) :]: self[key] for key in (*self.loaded, *self._since) if key.startswith(CHILD)}
+        steps = self._of_format_1 if FORMAT in self.loaded else ()  # format 1 had no children, and did not reserve the prefix
+        started = (key for key in (*self.loaded, *self._since) if key.startswith(CHILD) and key not in steps)
+        return {key[len(CHILD) :]: self[key] for key in started}
 
     def failure_of(self, key: str) -> str | None:
         """Returns the key of the record that says that the step has failed for good, or `None`."""

@@ -54,9 +54,18 @@ async def answer(client: Client, workflow: str, key: str, value: object, /) -> R
 
     Raises: `NotAsked`, which says what the workflow waits for; `NotEncodable`; `Misconfigured` where the store cannot know.
     """
-    if isinstance(client, Catalog):
-        check_answer(await status(client, workflow), key, value)
-    return first_by_value(client, value, await current_store(client).arrive(workflow, key, value, asked=True))
+    client = current_store(client)
+    listed = await status(client, workflow) if isinstance(client, Catalog) else None
+    check_answer(listed, key, value)
+    try:
+        recorded = await client.arrive(workflow, key, value, asked=True)
+    except NotAsked:
+        from durable_core._compat.histories import has_unknown_waits
+
+        if not await has_unknown_waits(client, listed):
+            raise
+        recorded = await client.arrive(workflow, key, value)
+    return first_by_value(client, value, recorded)
 
 
 async def signal(client: Client, workflow: str, key: str, value: object, /, *, once: str | None = None) -> Recorded:

@@ -83,6 +83,8 @@ class Coding(Generic[Encoded]):
         try:
             return self.codec.decode(encoded)
         except Exception as refused:
+            if key == "life:format":  # `keys.FORMAT`: a migration writes it as JSON, without knowing the codec
+                return 1
             raise NotParsed(workflow, key, shortened(encoded), f"{type(refused).__name__}: {refused}") from refused
 
     def decode_all(self, workflow: str, records: Mapping[str, Encoded]) -> dict[str, object]:

@@ -48,7 +48,9 @@ def copied_before(source: str, records: Mapping[str, object], before: str) -> di
     """Returns what a fork copies, in order."""
     names = list(records)[: _cut(source, records, before)]
     taken = {key: records[key] for key in names}
-    copied = {key: value for key, value in taken.items() if _is_copied(key, taken)}
+    copied = {key: value for key, value in taken.items() if key == keys.FORMAT or _is_copied(key, taken)}
+    if keys.FORMAT in records:  # it ends the records of format 1, also where the cut is among them
+        copied.setdefault(keys.FORMAT, 1)
     for key, value in copied.items():
         if isinstance(value, Torn):
             raise EffectTorn(source, key, value.reason)
