@@ -49,7 +49,7 @@ __all__ += ["Contended", "OutcomeUnknown", "StepFailed", "Suspended", "Swallowed
 __all__ += ["Catalog", "Checkpointer", "Client", "Durable", "Scheduler", "Store"]
 
 _ENGINE = {"Again": "run", "Run": "run", "in_thread": "_thread", "Retry": "_backoff", "Worker": "worker", "serve": "worker"}
-_ENGINE |= dict.fromkeys(("Blocked", "Completed", "Outcome", "Sleeping", "resume"), "execution")
+_ENGINE.update(dict.fromkeys(("Blocked", "Completed", "Outcome", "Sleeping", "resume"), "execution"))
 
 _DEPRECATED = ("dict_of", "fork", "list_of", "moment", "nothing")
 __path__.append(os.path.join(os.path.dirname(__file__), "_compat", "modules"))  # deprecated modules, such as `memory`

@@ -75,6 +75,10 @@ async def apply(function: Callable[[object], str], value: object = 1) -> str:
     return f"applied {function(value)}"
 
 
+async def second(first: str, second: str = "") -> str:
+    return second
+
+
 def consumes_a_function(function):
     @functools.wraps(function)
     async def wrapper(convert, *arguments):
@@ -84,15 +88,15 @@ def consumes_a_function(function):
 
 
 async def test_a_call_that_is_valid_keeps_its_meaning(caplog, monkeypatch):
-    monkeypatch.setattr("durable_core._compat.steps._logged", set())
+    monkeypatch.setattr("durable_core._compat.steps._looked_at", set())
     assert await stepped(apply, repr, "a") == "applied 'a'"
     assert await stepped(consumes_a_function(greet), str.upper, "Ada") == "HELLO ADA"
     assert await stepped(apply, str) == "applied 1"
-    assert await stepped(apply, str, 2, returns=str) == "applied 2"
+    assert await stepped(apply, str, 2) == "applied 2"
     assert caplog.messages == []
-    assert await stepped(apply, str, 2) == "applied 2"  # it fits both forms
+    assert await stepped(second, str, "Ada") == "Ada"  # it fits both forms, and nothing says that `first` is a callable
     [said] = caplog.messages
-    assert "passes <class 'str'> to apply as an argument" in said
+    assert "passes <class 'str'> to second as an argument" in said
 
 
 async def test_a_call_that_fits_neither_form_gets_the_current_error():

@@ -30,4 +30,4 @@ def first_cases() -> frozenset[str]:
 
     The case that reads the signatures of a store's class is left out: it would see those of the adapter.
     """
-    return frozenset(files(__package__).joinpath("first_cases.txt").read_text().split())
+    return frozenset(files("durable_conformance._compat").joinpath("first_cases.txt").read_text().split())

@@ -1,6 +1,7 @@
 """`run.step(key, effect, parser, *args)`: tells the first release's form of a step from a function that is an argument."""
 
 import inspect
+import re
 import sys
 from collections.abc import Callable
 from functools import lru_cache
@@ -16,8 +17,8 @@ from durable_core.parsing import Parser, check_parser, function_of, returned_by
 Arguments = TypeVar("Arguments", bound=tuple[object, ...])
 
 _ANY_NUMBER = range(sys.maxsize)
-_CLASSES = (str, int, float, bool, list, dict, type(None))  # the only classes that the first release took as parsers
-_logged: set[str] = set()
+_TAKES_CALLABLE = re.compile(r"\b(Callable|Parser|[tT]ype)\b")  # an annotation may be text that cannot be evaluated
+_looked_at: set[str] = set()
 
 
 def take_parser(effect: object, args: Arguments) -> tuple[Parser[object] | None, Arguments]:
@@ -35,8 +36,7 @@ def _is_meant_as_parser(effect: object, args: tuple[object, ...]) -> bool:
         return False
     if len(args) not in counts or not _is_accepted(returned_by, effect):
         return True
-    if any(args[0] is kind for kind in _CLASSES):
-        _log_ambiguity(effect, args[0])
+    _log_ambiguity(effect, args[0])
     return False
 
 
@@ -69,9 +69,13 @@ def _counts_in(signature: inspect.Signature) -> range:
 
 
 def _log_ambiguity(effect: object, argument: object) -> None:
+    """Logs, once for each function, an argument that fits both forms, unless the function says that it takes a callable there."""
     function = function_of(effect)
     name = str(getattr(function, "__qualname__", type(function).__qualname__))
-    if name not in _logged:
-        _logged.add(name)
+    if name in _looked_at:
+        return
+    _looked_at.add(name)
+    first = next(iter(inspect.signature(cast("Callable[..., object]", effect)).parameters.values()), None)
+    if first is not None and not _TAKES_CALLABLE.search(str(first.annotation)):
         said = "a step passes %r to %s as an argument. If that is meant as the parser of the result, write returns= instead"
         log.warning(said, argument, name)
