@@ -367,9 +367,6 @@ seen: list[str] = []
         (chance_that_orders, "its record 2 was"),
         (an_unrecorded_except, "'charged'"),
         (an_unrecorded_except_and_a_wait, "'charged'"),
-        (a_race_of_two_steps, "'slow'"),
-        (a_race_that_keeps_the_loser, "'slow'"),
-        (a_race_with_an_answer, "'cancelled'"),
         (a_step_on_every_other_pass, "seen"),
     ],
     ids=lambda value: getattr(value, "__name__", ""),
@@ -380,6 +377,14 @@ async def test_it_finds_what_no_type_checker_can_see(body: Body, said: str) -> N
         await crash_everywhere(body, {"cancelled": "yes"})
     assert said in str(found.value)
     assert "workflow/1" in str(found.value)
+
+
+@pytest.mark.parametrize("body", [a_race_of_two_steps, a_race_that_keeps_the_loser, a_race_with_an_answer])
+async def test_a_race_between_calls_of_the_run_is_no_fault(body):
+    """RUN-SETTLE, RUN-ORDER: its winner is recorded."""
+    survived = await crash_everywhere(body, {"cancelled": "yes"})
+    assert survived.value in ("quick", "quoted")
+    assert not any(key.startswith("life:") for key in survived.keys)
 
 
 async def test_it_finds_a_direct_call_of_a_mock() -> None:

@@ -1,6 +1,7 @@
 """How a pass ends: with nothing at work, and with nothing written afterwards."""
 
 import asyncio
+import weakref
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from datetime import timedelta
@@ -287,14 +288,15 @@ async def test_closed_afterwards_every_call_ends_its_task_quietly(probe: Probe, 
 
 async def test_closed_after_a_suspension_too(probe: Probe) -> None:
     """RUN-CLOSED: an orphan of a pass that suspended writes nothing while the next pass runs."""
-    over, effect = asyncio.Event(), Effect("orphan")
+    events, effect = weakref.WeakSet[asyncio.Event](), Effect("orphan")
 
     async def body(run: Run) -> str:
+        events.add(over := asyncio.Event())  # the body's own: the pass would wait for a shared one
         probe.leave(late(run, lambda run: run.step("x", effect, returns=str), over))
         return await run.awaiting("a", str)
 
     assert await probe.advance(body) == Waiting(("a",), ())
-    over.set()
+    events.pop().set()
     await asyncio.wait(probe.kept)
     assert effect.runs == 0
     assert await probe.keys() == []

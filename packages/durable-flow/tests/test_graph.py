@@ -130,7 +130,7 @@ async def test_graph_gives_the_next_node_what_the_function_says(probe: Probe) ->
 
     for _ in range(2):
         assert await probe.advance(body) == Completed("Decimal('2')")
-    assert await probe.inner.load("w") == {"a": [3], "b": [1], "distance": "2"}
+    assert (await probe.inner.load("w")).items() >= {"a": [3], "b": [1], "distance": "2"}.items()
 
 
 async def test_graph_beside_a_wait_is_done_before_the_pass_suspends(probe: Probe) -> None:

@@ -22,6 +22,8 @@ ENGINE = (
     "durable_core.errors",
     "durable_core.parsing",
     "durable_core._calls",
+    "durable_core._order",
+    "durable_core.replaying",
 )
 
 _BEGIN = re.compile(r"^\[((?:CKP|SCH|DUR|CAT|STR|PLC|CDC|ANY|RUN)-[A-Z]+(?:-[A-Z]+)*)\]\s*(.*)$")

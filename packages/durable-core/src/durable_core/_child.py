@@ -9,7 +9,7 @@ from durable_core.codec import first_by_value
 from durable_core.contract import Durable, E_contra, Failed, Finished, Reviver
 from durable_core.deprecation import current_store
 from durable_core.errors import Misconfigured, NotAsked
-from durable_core.keys import BEGAN, CANCEL, CANCELLED, ENDED, INBOX, INPUT, OUTCOME, PARENT
+from durable_core.keys import BEGAN, CANCEL, CANCELLED, ENDED, INBOX, INPUT, ORDER, OUTCOME, PARENT
 from durable_core.sealing import Sealer
 
 
@@ -47,7 +47,7 @@ def parent_of(records: Mapping[str, object]) -> str | None:
 
 def last_began(records: Mapping[str, object]) -> object:
     """Returns the last `began:` record, or `None` if there is none or a pass has recorded something else since."""
-    own = (key for key in reversed(list(records)) if not key.startswith((INBOX, CANCEL, ENDED)))  # others write these
+    own = (key for key in reversed(list(records)) if not key.startswith((INBOX, CANCEL, ENDED, ORDER)))  # none is progress
     return records[last] if (last := next(own, "")).startswith(BEGAN) else None
 
 

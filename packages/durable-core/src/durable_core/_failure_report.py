@@ -196,6 +196,13 @@ def log_hidden(workflow: str, keys: tuple[str, ...]) -> None:
         log.warning("%s. What it returned is ignored, and the workflow waits", str(Swallowed(workflow, keys)))
 
 
+def log_timer(workflow: str, key: str) -> None:
+    """Logs, once for each function and call, that something outside the run has cancelled a call. [RUN-ORDER-TIMER]"""
+    if _is_first("timer", workflow.partition("/")[0], key):
+        advice = "which every later pass has to repeat: prefer `timeout=` at the call, or a race against `run.sleep`"
+        log.warning("%s: %r was cancelled by a timer of asyncio or by something else outside the run, %s", workflow, key, advice)
+
+
 def _is_first(*said: object) -> bool:
     if said in _shown:
         return False

@@ -15,7 +15,17 @@ from durable_core._records import Records, last_attempt
 from durable_core._stream import current
 from durable_core.contract import Durable, E_contra, Failed, Finished, T, Wait
 from durable_core.current import running
-from durable_core.errors import Cancelled, DurableError, Fenced, Interruption, Misconfigured, NotParsed, StepFailed, Suspended
+from durable_core.errors import (
+    Cancelled,
+    DurableError,
+    Fenced,
+    GiveUp,
+    Interruption,
+    Misconfigured,
+    NotParsed,
+    StepFailed,
+    Suspended,
+)
 from durable_core.keys import CANCEL, CANCELLED, INPUT, OUTCOME
 from durable_core.run import Again, Run
 
@@ -25,12 +35,14 @@ BUDGET = timedelta(minutes=15)
 class ActivePass(Generic[E_contra]):
     """A pass under way: its calls, its records, and the run of its body. `ActiveTurn` runs it for a worker."""
 
-    def __init__(self, records: Records[E_contra], durable: Durable[E_contra] | None = None) -> None:
+    def __init__(
+        self, records: Records[E_contra], durable: Durable[E_contra] | None = None, run_type: type[Run[E_contra]] = Run
+    ) -> None:
         claim = records.claim
         self._workflow = claim.holder.workflow
         self.records = records
         self.calls = Calls(claim.holder, claim.now, claim.alive.total_seconds())
-        self.run = Run(self.calls, records, durable)
+        self.run = run_type(self.calls, records, durable)
         self.hidden: tuple[str, ...] = ()  # the keys that the pass waits for, if the body returned all the same
         self.waits_for_other_code = True  # whether a cancellation is left to a version of the body that reads more records
 
@@ -52,8 +64,8 @@ class ActivePass(Generic[E_contra]):
         [RUN-SUSPEND-BASE] `Fenced` and `Suspended` are `BaseException`s: `except Exception` does not absorb them. Those of
             another workflow, which an effect or a body may meet, are an ordinary failure.
         [RUN-SUSPEND-NOTED] From the moment the pass suspends its waits are final, whatever the body does with what they raise:
-            `gather`, `wait` and `except BaseException` may hide it. If the body then returns, its result is ignored, and the next
-            pass calls it again. If it returns after the workflow was lost, `Fenced` is raised.
+            `gather`, `wait` and `except BaseException` may hide it. If the body then returns, or raises an error of its own, that
+            is ignored, and the next pass calls it again. If it returns after the workflow was lost, `Fenced` is raised.
 
         Raises: `Fenced`, `NotEncodable` for the body's value, and whatever the body raises.
         """
@@ -70,6 +82,7 @@ class ActivePass(Generic[E_contra]):
                 await until_done(calls.close(), calls.cancel)
             dead_ends = self._dead_ends(task)
             calls.suspended = calls.suspended or dead_ends
+            await self.run.save_order()
             if calls.suspended and not calls.lost:
                 await self.run.end_suspended()
             if self.records.stream.entries:
@@ -79,6 +92,8 @@ class ActivePass(Generic[E_contra]):
             if not task.cancelled():
                 task.exception()  # whoever cancelled the pass is told of the cancellation, and the loop need not complain
             del task  # avoids a reference cycle: task, exception, this frame
+            if (writer := self.run.order.log.stop_saving()) is not None and not writer.done():
+                await until_done(writer, calls.cancel)
 
     @property
     def may_be_outdated(self) -> bool:
@@ -122,9 +137,14 @@ class ActivePass(Generic[E_contra]):
         try:
             if calls.lost is not None:
                 raise Fenced(*calls.lost.args)
+            if calls.aborted is not None:
+                raise calls.aborted
             has_returned = _has_returned(task)
             if not has_returned and not task.cancelled():
                 error = self._failure(task.exception())
+            if calls.suspended and error is not None and all(map(_follows_hidden_suspension, leaves(error))):
+                self.hidden = tuple(sorted(wait.key for wait in calls.suspended))
+                return calls.suspended
             if calls.suspended and (error is None or isinstance(error, Cancelled)):
                 self.hidden = tuple(sorted({wait.key for wait in calls.suspended})) if has_returned else ()
                 return calls.suspended
@@ -159,6 +179,16 @@ class ActivePass(Generic[E_contra]):
             if error is not None and error.split(Cancelled)[1] is None:
                 return next(leaves(error))  # a `TaskGroup` has wrapped `Cancelled` in an exception group
         return None if isinstance(error, Suspended) else error
+
+
+def _follows_hidden_suspension(error: BaseException) -> bool:
+    """Says whether the body itself raised this after it took a suspension for a result, as `asyncio.wait` invites it to.
+
+    Not so what a call raised, nor what went wrong while a suspension was passing through. [RUN-SUSPEND-NOTED]
+    """
+    is_own = isinstance(error, GiveUp) or (isinstance(error, Exception) and not isinstance(error, DurableError))
+    context = () if error.__context__ is None else leaves(error.__context__)
+    return is_own and step_of(error) is None and not any(isinstance(one, Suspended) for one in context)
 
 
 def _has_returned(task: asyncio.Task[T]) -> bool:

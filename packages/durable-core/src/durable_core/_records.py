@@ -14,7 +14,7 @@ from durable_core._claim import Claim
 from durable_core._stream import Stream, as_stored
 from durable_core.codec import first_by_value
 from durable_core.contract import Checkpointer, E_contra, Recorded, Wait
-from durable_core.keys import AGAIN, CHILD, ENDED, FAILED, FORMAT, INBOX, LIFE
+from durable_core.keys import AGAIN, CHILD, CLOCK, ENDED, FAILED, FORMAT, INBOX, LIFE, READ
 from durable_core.signalling import holds_signals
 
 if TYPE_CHECKING:
@@ -122,6 +122,24 @@ class Records(Generic[E_contra]):
     def failure_of(self, key: str) -> str | None:
         """Returns the key of the record that says that the step has failed for good, or `None`."""
         return FAILED + key if FAILED + key in self else given_up(self, key)
+
+    def result_of(self, key: str) -> str | None:
+        """Returns the key of the record that ends a call other than a sleep, or `None` if there is none."""
+        if self.has_failures and (failure := self.failure_of(key)) is not None:
+            return failure
+        since, loaded = self._since, self.loaded
+        for record in (key, CLOCK + key, READ + key):
+            if record in since or record in loaded:
+                return record
+        end = self.end_of_child(key)
+        return end if end is not None and end in self else None
+
+    async def note(self, key: str, value: object) -> None:
+        """Records something for the engine alone. It is no progress of the workflow, and observers do not hear of it."""
+        sent = self.claim.monotonic()
+        recorded = await self.claim.insist(key, partial(self.checkpointer.record, self.claim.holder, key, value))
+        self.claim.wrote(sent)
+        self._since[key] = recorded.value
 
     async def record(self, key: str, value: object, took: timedelta | None = None) -> Recorded:
         """Records a value."""

@@ -8,7 +8,7 @@
             Suspended                       DuplicateStep  ReservedKey  NotEncodable  NotParsed
                 AwaitingValue               StepFailed  OutcomeUnknown  EffectTorn  GiveUp  Swallowed
                 AwaitingMessage             Misconfigured  SchemaMismatch  Unread  NotAsked
-                AwaitingTime
+                AwaitingTime                Nondeterministic
 
 `Ended` is imported from `durable_core.run`, because it alone needs asyncio.
 """
@@ -252,6 +252,21 @@ class EffectTorn(_AtKey, DurableError):
     reason: str
 
     _text = "the effect {key!r} of workflow {workflow!r} is torn: {reason}: find out what it did, then mend or discard"
+
+
+class Nondeterministic(_AtKey, DurableError):
+    """A pass cannot repeat what a timer of asyncio, or something else outside the run, decided in an earlier one.
+
+    The pass ends before it begins anything on the other path. [RUN-ORDER-TIMER]
+    """
+
+    reason: str
+
+    _text = (
+        "workflow {workflow!r} cannot take the same path as before at {key!r}: {reason}. Let only calls of the run decide: "
+        "write `timeout=` at the call, or race it against `run.sleep`. For this workflow, restore the code that it ran with, "
+        "fork it before that call, or cancel it"
+    )
 
 
 class GiveUp(_WithAttributes, DurableError):

@@ -432,3 +432,73 @@ async def _(_real: object, _claim: object, _key: object, ask: Effect) -> object:
 @breaks("RUN-OLD-KEYS", "durable_core._records:Records.adopt", "a sleep of a migrated history starts again")
 def _(real, *arguments):
     return None
+
+
+ORDER = "durable_core._order:Order"
+
+
+@breaks("RUN-ORDER", "durable_core._order_log:OrderLog._load", "a later pass ignores the recorded order")
+def _(real, log):
+    return None
+
+
+@breaks("RUN-ORDER", f"{ORDER}.save", "an effect begins before the order is recorded")
+async def _(real, order):
+    return None
+
+
+@breaks("RUN-ORDER", f"{ORDER}.finish_cancelled", "a cancelled call ends whenever it likes")
+async def _(real, order, ticket):
+    return None
+
+
+@breaks("RUN-ORDER-ALONE", f"{ORDER}.open", "every call is recorded in the order")
+def _(real, *arguments, **options):
+    if (ticket := real(*arguments, **options)) is not None:
+        ticket.overlaps = True
+    return ticket
+
+
+@breaks("RUN-ORDER-LOSER", f"{ORDER}.may_begin", "the loser of a race begins on every pass")
+def _(real, order, ticket):
+    return True
+
+
+@breaks("RUN-ORDER-CHANGED", f"{ORDER}.unblock", "a removed step is waited for")
+def _(real, *arguments, **options):
+    return False
+
+
+@breaks("RUN-ORDER-OLD", f"{ORDER}._returns_inline", "an old history replays in the order of the store")
+def _(real, order, key):
+    return False
+
+
+@breaks("RUN-ORDER-TIMER", f"{ORDER}.fire_timer", "a timeout that fired does not fire again")
+def _(real, *arguments, **options):
+    return False
+
+
+@breaks("RUN-ORDER-TIMER", f"{ORDER}._notice_movement", "a timer that moves the body goes unnoticed")
+def _(real, order):
+    return None
+
+
+@breaks("RUN-SUSPEND-SHARED", "durable_core._sharing:shared_among", "every lock counts as the body's own")
+def _(real, *arguments):
+    return set()
+
+
+@breaks("RUN-SUSPEND-SHARED", "durable_core._sharing:_roots", "a queue that a step was given counts as shared")
+def _(real, branches):
+    return (root for root in real(branches) if not isinstance(root, dict))
+
+
+@breaks("RUN-PATCHED", "durable_core._versions:unreached_calls", "every workflow takes the new path")
+async def _(real, *arguments):
+    return []
+
+
+@breaks("RUN-REPLAY", "durable_core.replaying:_differences_from", "another result is no problem")
+def _(real, *arguments):
+    return []

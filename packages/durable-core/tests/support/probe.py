@@ -14,6 +14,7 @@ from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryCheckpointer, MemoryDurable, MemoryEffect
 from durable_conformance.passes import Outcome, resume
 from durable_core.contract import Checkpointer, Description, Entry, Pass, Recorded, Written
+from durable_core.keys import ORDER
 from durable_core.run import Run
 
 T = TypeVar("T")
@@ -176,8 +177,8 @@ class Probe:
         return await self.take()
 
     async def keys(self) -> list[str]:
-        """Give the recorded keys, in order."""
-        return list(await self.inner.load(self.workflow))
+        """Give the recorded keys, in order, without those of the order of parallel calls."""
+        return [key for key in await self.inner.load(self.workflow) if not key.startswith(ORDER)]
 
     async def supply_now(self, key: str, value: object) -> Recorded:
         """Supply a value."""

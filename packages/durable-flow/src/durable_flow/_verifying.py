@@ -10,6 +10,7 @@ from durable_core.codec import first_by_value
 from durable_core.contract import Checkpointer, E, Pass, Recorded
 from durable_core.deprecation import current_store
 from durable_core.errors import Contended, NotEncodable, shortened
+from durable_core.keys import ORDER
 
 _COMPARED_AS_TEXT = (float, complex, datetime, time, Decimal)  # `==` overlooks the sign of zero, an offset, trailing zeros
 
@@ -26,6 +27,8 @@ class VerifyingCheckpointer(Generic[E]):
 
     async def record(self, holder: Pass, key: str, value: object, /, *, took: timedelta | None = None) -> Recorded:
         """As `Checkpointer.record`. Raises: `NotEncodable` and `Contended`, which name the node."""
+        if key.startswith(ORDER):  # the value of a graph does not depend on which of two nodes ends first
+            return Recorded(value, True)
         if key not in self.nodes:
             return await self._checkpointer.record(holder, key, value, took=took)
         try:

@@ -1,0 +1,235 @@
+"""The recorded order of a workflow's parallel calls: its format in the store, and the position of one pass in it.
+
+The order is a list of events. The records `life:order:1`, `life:order:2` and so on each hold some changes to that list:
+
+    {"order": ["quote", {"event": "cancelled", "call": "timer"}], "waiting": ["approval"]}
+
+A name alone appends the return of that call. `{"event": ..., "call": ...}` appends any event, or inserts it if it has an `at`.
+`{"skip": 3}` removes the event at that index. `waiting` names calls that were open, so that a later pass can tell them from
+calls that a new version of the code has added.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import Generic, Literal, NamedTuple, TypeAlias, cast
+
+from durable_core import keys
+from durable_core._records import Records
+from durable_core.contract import E_contra
+from durable_core.errors import NotParsed, shortened
+
+Kind: TypeAlias = Literal["returned", "cancelled", "began", "interrupted"]
+
+
+class Event(NamedTuple):
+    """Something that happened between a call and the body.
+
+    Two kinds are the engine's to time: the call `returned` (or raised), or it was `cancelled` and raised `CancelledError`. With
+    the other two the body moved because of something outside the run, such as a timer of asyncio: the call `began`, or it was
+    `interrupted` by a request to cancel it.
+    """
+
+    kind: Kind
+    key: str
+
+
+@dataclass(slots=True)
+class Entry:
+    """An event in the order.
+
+    `is_inline` says that the body did not wait for it, see `Order`. `timer` is the asyncio timeout that interrupted the call,
+    counted from the outermost one. `change` is the number of the change with which this pass added it.
+    """
+
+    event: Event
+    is_inline: bool = False
+    timer: int | None = None
+    change: int = 0
+
+
+class OrderLog(Generic[E_contra]):
+    """The order as earlier passes recorded it, and what this pass adds. `unnoted` gives open calls that no record names yet."""
+
+    def __init__(self, records: Records[E_contra]) -> None:
+        self._records = records
+        self._entries: list[Entry] = []
+        self._position = 0
+        self._pending: dict[Event, int] = {}  # how often each event is still to come
+        self._notes = 0  # how many records there are
+        self._unsent: list[object] = []
+        self._changes = self._required = self._saved = 0
+        self._writer: asyncio.Task[None] | None = None
+        self._context = contextvars.copy_context()  # the writer is no branch of the body
+        self.unnoted: dict[str, None] = {}
+        self.known: set[str] = set()
+        self.skipped: list[str] = []
+        if f"{keys.ORDER}1" in records:
+            self._load()
+
+    @property
+    def exists(self) -> bool:
+        """Whether the history has an order."""
+        return self._notes > 0
+
+    @property
+    def head(self) -> Entry | None:
+        """What has to happen next."""
+        return self._entries[self._position] if self._position < len(self._entries) else None
+
+    @property
+    def is_replaying(self) -> bool:
+        """Whether something that an earlier pass recorded is still to happen."""
+        return (head := self.head) is not None and not head.change
+
+    def expects(self, event: Event) -> bool:
+        """Says whether an event is still to come."""
+        return event in self._pending
+
+    # Changes
+
+    def advance(self) -> None:
+        """Notes that the head has happened."""
+        entry = self._entries[self._position]
+        self._position += 1
+        self._forget(entry.event)
+        self._required = max(self._required, entry.change)
+
+    def book(self, event: Event) -> None:
+        """Gives an event that is about to happen the last place."""
+        self._add(Entry(event), len(self._entries))
+
+    def put_first(self, event: Event) -> None:
+        """Makes an event the next one to happen."""
+        self._add(Entry(event), self._position)
+
+    def insert(self, entry: Entry) -> None:
+        """Notes that something happens now, ahead of all that is still to come."""
+        self._add(entry, self._position)
+        self.advance()
+
+    def skip(self, event: Event) -> None:
+        """Removes the next occurrence of an event, because it will not happen."""
+        index = self._position
+        while self._entries[index].event != event:
+            index += 1
+        self._forget(event)
+        self._remove(index)
+
+    def retract(self, event: Event) -> None:
+        """Removes the last occurrence of an event that has happened, because a later pass is not to repeat it."""
+        for index in reversed(range(self._position)):
+            if self._entries[index].event == event:
+                self._position -= 1
+                return self._remove(index)
+
+    def require_open_calls(self) -> None:
+        """Makes the next `save` record the calls that are open, if no record names them yet."""
+        if self.unnoted:
+            self._changes += 1
+            self._required = self._changes
+
+    def _add(self, entry: Entry, index: int) -> None:
+        self._changes += 1
+        entry.change = self._changes
+        self._unsent.append(_written(entry, None if index == len(self._entries) else index))
+        self._entries.insert(index, entry)
+        self._pending[entry.event] = self._pending.get(entry.event, 0) + 1
+        self.known.add(entry.event.key)
+        if entry.event.kind in ("returned", "cancelled"):
+            self.unnoted.pop(entry.event.key, None)
+
+    def _remove(self, index: int) -> None:
+        del self._entries[index]
+        self._unsent.append({"skip": index})
+        self._changes += 1
+        self._required = self._changes
+
+    def _forget(self, event: Event) -> None:
+        if (left := self._pending.pop(event) - 1) > 0:
+            self._pending[event] = left
+
+    # The store
+
+    @property
+    def is_unsaved(self) -> bool:
+        """Whether something has happened that is not recorded yet."""
+        return self._saved < self._required
+
+    async def save(self) -> None:
+        """Returns once all that has happened is recorded. Branches that ask at the same time share one write."""
+        required = self._required
+        while self._saved < required:
+            await asyncio.shield(self.begin_saving())
+
+    def begin_saving(self) -> asyncio.Task[None]:
+        """Starts to record the changes, unless that is under way. One that has failed stays: nothing may follow a gap."""
+        writer = self._writer
+        if writer is None or (writer.done() and not writer.cancelled() and writer.exception() is None):
+            writer = self._writer = asyncio.Task(self._write(), context=self._context)
+        return writer
+
+    def stop_saving(self) -> asyncio.Task[None] | None:
+        """Cancels the write that is under way, and returns its task."""
+        writer, self._writer = self._writer, None
+        if writer is not None:
+            writer.cancel()
+            writer.add_done_callback(lambda ended: ended.cancelled() or ended.exception())
+        return writer
+
+    async def _write(self) -> None:
+        while self._saved < self._changes:
+            changes = self._changes
+            note: dict[str, object] = {"order": self._unsent}
+            self._unsent = []
+            if self.unnoted:
+                note["waiting"] = list(self.unnoted)
+                self.known.update(self.unnoted)
+                self.unnoted.clear()
+            await self._records.note(f"{keys.ORDER}{self._notes + 1}", note)
+            self._notes += 1
+            self._saved = changes
+
+    def _load(self) -> None:
+        while (key := f"{keys.ORDER}{self._notes + 1}") in self._records:
+            self._notes += 1
+            stored = self._records[key]
+            try:
+                note = cast("Mapping[str, Iterable[object]]", stored)  # as `_write` made it, or this fails
+                for change in note["order"]:
+                    self._apply(change)
+                self.known.update(map(str, note.get("waiting", ())))
+            except (LookupError, TypeError, AttributeError):
+                workflow = self._records.claim.holder.workflow
+                raise NotParsed(workflow, key, shortened(stored), "it is no record of the order of calls") from None
+        self._pending = dict(Counter(entry.event for entry in self._entries))
+
+    def _apply(self, change: object) -> None:
+        index = len(self._entries)
+        match change:
+            case str(key):
+                entry = Entry(Event("returned", key))
+            case {"skip": int(skipped)}:
+                del self._entries[skipped]
+                return
+            case {"event": "returned" | "cancelled" | "began" | "interrupted" as kind, "call": str(key)}:
+                rest = cast("Mapping[str, int]", change)
+                entry = Entry(Event(kind, key), bool(rest.get("inline")), rest.get("timer"))
+                index = rest.get("at", index)
+            case _:
+                raise TypeError
+        self._entries.insert(index, entry)
+        self.known.add(entry.event.key)
+
+
+def _written(entry: Entry, index: int | None) -> object:
+    """Returns the stored form of an entry that is inserted at an index, or appended."""
+    details = {"inline": entry.is_inline or None, "timer": entry.timer, "at": index}
+    given = {name: value for name, value in details.items() if value is not None}
+    if entry.event.kind == "returned" and not given:
+        return entry.event.key
+    return {"event": entry.event.kind, "call": entry.event.key, **given}

@@ -1,0 +1,72 @@
+"""Which branches of a body something outside it can still wake. [RUN-SUSPEND-OUTSIDE] [RUN-SUSPEND-SHARED]"""
+
+import asyncio
+from collections.abc import Collection
+from dataclasses import dataclass
+
+from durable_core._branches import Task, blocked_at, entered_by, waits_outside
+from durable_core._sharing import shared_among
+from durable_core._timers import timers_in
+
+_SLOT = 1.0  # seconds to wait for a slot of a shared semaphore of which the pass itself holds another
+
+
+@dataclass(frozen=True, slots=True)
+class Outside:
+    """`tasks` are the branches to wait for.
+
+    `at_shared` are branches at a primitive that other workflows may release. `timed` are those in an `asyncio.wait` whose timeout
+    is too long to wait for.
+    """
+
+    tasks: Collection[Task] = ()
+    at_shared: Collection[Task] = ()
+    timed: Collection[Task] = ()
+
+
+class Waiters:
+    """Looks at the branches of one pass, and remembers which primitives it has found to be shared.
+
+    `patience` is how many seconds the pass waits for a branch.
+    """
+
+    def __init__(self, patience: float) -> None:
+        self._patience = patience
+        self._shared: set[int] = set()
+        self._since: float | None = None
+        self._deadlines: dict[Task, float] = {}
+
+    def outside(self, branches: Collection[Task], known: Collection[Task], since: float) -> Outside:
+        """Returns the branches that wait outside. `known` are all tasks of the pass, which has been idle `since` then."""
+        if since != self._since:
+            self._since = since
+            self._deadlines = {task: timer.when for task in branches for timer in timers_in(task) if not timer.cancels}
+        now = asyncio.get_running_loop().time()
+        tasks = [task for task in branches if waits_outside(task, known)]
+        timed: list[Task] = []
+        for task, deadline in self._deadlines.items():  # only the first of each: a loop that polls has no last one
+            if deadline > since + self._patience / 2:
+                timed.append(task)
+            elif any(timer.when == deadline for timer in timers_in(task)):
+                tasks.append(task)
+        at_shared = self._at_shared(branches, known)
+        tasks += [task for task, holds_a_slot in at_shared.items() if not holds_a_slot or now - since < _SLOT]
+        return Outside(tasks, at_shared, timed)
+
+    def forget(self) -> None:
+        """Lets go of the tasks, whose frames refer to the pass."""
+        self._deadlines = {}
+
+    def _at_shared(self, branches: Collection[Task], known: Collection[Task]) -> dict[Task, bool]:
+        """Returns the branches that wait at a shared primitive, and whether another branch holds a slot of it."""
+        blocked = {task: primitive for task in branches if (primitive := blocked_at(task)) is not None}
+        if not blocked:
+            return {}
+        if unknown := {primitive.id for primitive in blocked.values()} - self._shared:
+            self._shared |= shared_among(unknown, known)
+        held = {one for task in known for one in entered_by(task) if task not in blocked or blocked[task].id != one}
+        return {
+            task: primitive.id in held
+            for task, primitive in blocked.items()
+            if primitive.id in self._shared and not (primitive.kind == "Lock" and primitive.id in held)
+        }

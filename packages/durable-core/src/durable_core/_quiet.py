@@ -1,0 +1,65 @@
+"""Whether a pass is quiet: none of its tasks or callbacks is about to run. asyncio has no public way to ask."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from collections import deque
+from typing import Protocol
+
+from durable_core._branches import scope
+from durable_core._stream import current
+
+_BLIND_TURNS = 40  # how long to wait on an event loop that does not show what it is about to run, such as uvloop
+_MOST_TURNS = 200  # a task that spins on `sleep(0)` must not hold up the others for ever
+_FEW_CALLBACKS = 16  # to look through more takes longer than to count references
+
+
+class Marked(Protocol):
+    """Has the mark of a pass, see `scope`. Nothing else may keep a reference to that."""
+
+    mark: object
+
+
+class Quiet:
+    """Looks at the event loop's queue of callbacks. Those of the pass are known by `stream` in their context."""
+
+    def __init__(self, marked: Marked, stream: object) -> None:
+        self._marked, self._stream = marked, stream
+        self._loop = asyncio.get_running_loop()
+        self._ready: deque[asyncio.Handle] | None = getattr(self._loop, "_ready", None)
+        self._last_foreign: asyncio.Handle | None = None
+
+    def now(self) -> bool:
+        """Says whether nothing else of the pass will run once the calling task waits. If unsure, it says no."""
+        ready = self._ready
+        if ready is None:
+            return self._is_only_branch()
+        if not ready or ready[-1] is self._last_foreign:  # nothing was added since the last look
+            return True
+        return (len(ready) > _FEW_CALLBACKS and self._is_only_branch()) or self._has_no_callback(ready)
+
+    def after(self, turns: int) -> bool:
+        """Says whether the pass is quiet, to a callback that has waited for so many turns of the event loop."""
+        if self._ready is None:
+            return turns >= _BLIND_TURNS
+        return turns >= _MOST_TURNS or self._has_no_callback(self._ready)
+
+    def _has_no_callback(self, ready: deque[asyncio.Handle]) -> bool:
+        handle = None
+        try:
+            for handle in ready:
+                if handle._context.get(current) is self._stream:  # type: ignore[attr-defined] # pyright: ignore
+                    return False
+        except RuntimeError:  # a thread has added to it
+            return False
+        self._last_foreign = handle
+        return True
+
+    def _is_only_branch(self) -> bool:
+        """Says whether the calling task is the only branch of the body: any other one refers to the mark."""
+        token = scope.set(None)
+        try:
+            return sys.getrefcount(self._marked.mark) <= 3  # its owner, the token and the argument
+        finally:
+            scope.reset(token)

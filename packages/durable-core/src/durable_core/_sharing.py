@@ -1,0 +1,74 @@
+"""Whether a lock, semaphore, queue or event belongs to one pass, or may be used by other workflows too. [RUN-SUSPEND-SHARED]
+
+Nothing tells the engine who has made an object. So this does what the garbage collector does: it counts the references among the
+objects that the branches can reach. An object with more references than that is also held from elsewhere, and so is all that it
+leads to. Any reference that is missed makes an object count as shared, which only costs time.
+"""
+
+import asyncio
+import gc
+import sys
+from collections import Counter, deque
+from collections.abc import Collection, Iterator
+from contextvars import Context
+from types import CodeType, FrameType, FunctionType, ModuleType
+
+from durable_core._branches import Task, context_of, running_in
+from durable_core.current import running
+
+_MOST_OBJECTS = 50_000
+_NOT_FOLLOWED = (type, ModuleType, CodeType, asyncio.AbstractEventLoop)
+_NEVER_HELD = (asyncio.Future, Context, FrameType)  # the event loop holds these, and lends nothing out of them
+
+
+def shared_among(candidates: Collection[int], branches: Collection[Task]) -> set[int]:
+    """Returns which of some objects, given by their ids, something outside the branches refers to."""
+    roots = {id(root): root for root in _roots(branches)}
+    objects, edges = _reachable(roots)
+    references = Counter(target for targets in edges.values() for target in targets)
+    own = 2  # the dict of objects, and the argument of `getrefcount`
+    held = [one for one in objects if sys.getrefcount(objects[one]) > references[one] + own]
+    shared = {one for one in held if not issubclass(type(objects[one]), _NEVER_HELD)}
+    unvisited = list(shared)
+    while unvisited:
+        for target in edges.get(unvisited.pop(), ()):
+            if target not in shared and target not in roots:
+                shared.add(target)
+                unvisited.append(target)
+    return {one for one in candidates if one in shared or one not in objects}
+
+
+def _roots(branches: Collection[Task]) -> Iterator[object]:
+    """Returns what belongs to the pass for certain. Its run is among that, because it keeps the arguments of steps."""
+    for task in branches:
+        yield task
+        yield from running_in(task)
+        reference = context_of(task).get(running)
+        if (run := None if reference is None else reference()) is not None:
+            yield vars(run)
+
+
+def _reachable(roots: dict[int, object]) -> tuple[dict[int, object], dict[int, list[int]]]:
+    """Returns the objects that the roots lead to, the nearest first, and what each of them and each root refers to."""
+    objects: dict[int, object] = {}
+    edges: dict[int, list[int]] = {}
+    unvisited = deque(roots.values())
+    while unvisited and len(objects) < _MOST_OBJECTS:
+        holder = unvisited.popleft()
+        targets = edges[id(holder)] = []
+        for held in gc.get_referents(holder):
+            if gc.is_tracked(held) and _is_followed(holder, held):
+                targets.append(id(held))
+                if id(held) not in objects and id(held) not in roots:
+                    objects[id(held)] = held
+                    unvisited.append(held)
+    return objects, edges
+
+
+def _is_followed(holder: object, held: object) -> bool:
+    kind = type(held)  # `isinstance` would ask a proxy for its `__class__`
+    if type(holder) is FunctionType and (held is holder.__globals__ or held is holder.__builtins__):
+        return False
+    if issubclass(kind, asyncio.Task):
+        return asyncio.Task.done(held)  # type: ignore[arg-type] # pyright: ignore # a branch is a root already
+    return not issubclass(kind, _NOT_FOLLOWED) and not str(kind.__module__).startswith("durable_core.")

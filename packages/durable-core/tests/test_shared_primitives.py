@@ -1,0 +1,113 @@
+"""A branch that waits at a lock, semaphore, queue or event which other workflows use too."""
+
+import asyncio
+import functools
+from datetime import timedelta
+from types import SimpleNamespace
+
+import pytest
+
+from durable_conformance.passes import Sleeping, Waiting
+from probe import Effect
+
+
+async def taken(lock):
+    await lock.acquire()
+    return lock
+
+
+# How to make one that blocks, how to wait at it, and how another workflow frees it.
+KINDS = {
+    "lock": (lambda: taken(asyncio.Lock()), asyncio.Lock.acquire, asyncio.Lock.release),
+    "semaphore": (lambda: taken(asyncio.Semaphore(1)), asyncio.Semaphore.acquire, asyncio.Semaphore.release),
+    "queue": (lambda: asyncio.sleep(0, asyncio.Queue()), asyncio.Queue.get, lambda queue: queue.put_nowait(1)),
+    "event": (lambda: asyncio.sleep(0, asyncio.Event()), asyncio.Event.wait, asyncio.Event.set),
+}
+
+
+def asking(wait, mail):
+    async def ask(run):
+        await wait()
+        await run.step("mail", mail, returns=str)
+
+    async def body(run):
+        async with asyncio.TaskGroup() as group:
+            group.create_task(ask(run))
+            group.create_task(run.awaiting("approved", bool))
+
+    return body
+
+
+@pytest.mark.parametrize("kind", KINDS)
+async def test_a_branch_at_a_shared_primitive_is_waited_for(probe, kind):
+    """RUN-SUSPEND-SHARED: however the body comes by it."""
+    make, wait, free = KINDS[kind]
+    services, mail = SimpleNamespace(primitive=await make()), Effect("sent")
+    get = functools.cache(lambda: services)
+    asyncio.get_running_loop().call_later(0.02, lambda: free(services.primitive))
+    assert await probe.advance(asking(lambda: wait(get().primitive), mail)) == Waiting(("approved",), ())
+    assert mail.runs == 1
+
+
+async def test_a_pass_that_gives_up_waiting_says_so_and_comes_back(probe, caplog):
+    """RUN-SUSPEND-SHARED: nothing else would wake the workflow."""
+    event, mail, window = asyncio.Event(), Effect("sent"), timedelta(seconds=0.05)
+    outcome = await probe.advance(asking(event.wait, mail), alive=window)
+    assert isinstance(outcome, Sleeping)
+    assert outcome.due == probe.clock.now() + window
+    assert "test_shared_primitives.py" in caplog.text
+    event.set()
+    await probe.advance(asking(event.wait, mail))
+    assert mail.runs == 1
+
+
+async def test_a_shared_lock_that_another_branch_holds_is_not_waited_for(probe, caplog):
+    """RUN-SUSPEND-SHARED: only that branch can release it."""
+    lock = asyncio.Lock()
+
+    async def locked(run, key):
+        async with lock:
+            await run.awaiting(key, str)
+
+    async def body(run):
+        await asyncio.gather(locked(run, "a"), locked(run, "b"))
+
+    async with asyncio.timeout(30):
+        assert await probe.advance(body) == Waiting(("a",), ())
+    assert not caplog.records
+
+
+async def test_a_queue_that_a_step_was_given_is_still_the_bodys_own(probe, caplog):
+    """RUN-SUSPEND-SHARED: the run keeps the arguments of its steps."""
+
+    async def fill(holder) -> None:
+        holder.queue.put_nowait(1)
+
+    async def body(run):
+        holder = SimpleNamespace(queue=asyncio.Queue())
+
+        async def drain():
+            while True:
+                await holder.queue.get()
+
+        async with asyncio.TaskGroup() as group:
+            group.create_task(drain())
+            await run.step("fill", fill, holder)
+            await run.awaiting("a", str)
+
+    async with asyncio.timeout(30):
+        assert await probe.advance(body) == Waiting(("a",), ())
+    assert not caplog.records
+
+
+async def test_a_branch_that_a_returning_body_leaves_at_a_shared_primitive_is_logged(probe, caplog):
+    """RUN-SUSPEND-SHARED: its step never runs."""
+    event = asyncio.Event()
+
+    async def body(run):
+        probe.leave(event.wait())
+        await run.step("a", Effect(1), returns=int)
+
+    await probe.advance(body)
+    assert "leaves a branch behind" in caplog.text
+    event.set()
