@@ -48,13 +48,18 @@ def _is_accepted(check: Callable[[object], object], given: object) -> bool:
     return True
 
 
-def _counts(effect: object) -> range:
-    """Returns how many positional arguments an effect takes. A decorator that takes any number passes them on."""
+def _signature_of(effect: object) -> inspect.Signature:
+    """Returns the signature of an effect. A decorator that takes any number of arguments passes them on."""
     try:
-        own = _counts_in(inspect.signature(cast("Callable[..., object]", effect), follow_wrapped=False))
-        return own if own != _ANY_NUMBER else _counts_in(inspect.signature(cast("Callable[..., object]", effect)))
+        own = inspect.signature(cast("Callable[..., object]", effect), follow_wrapped=False)
+        return own if _counts_in(own) != _ANY_NUMBER else inspect.signature(cast("Callable[..., object]", effect))
     except (TypeError, ValueError):  # it has no signature, or is no function: the step says so
-        return _ANY_NUMBER
+        return inspect.Signature([inspect.Parameter("args", inspect.Parameter.VAR_POSITIONAL)])
+
+
+def _counts(effect: object) -> range:
+    """Returns how many positional arguments an effect takes."""
+    return _counts_in(_signature_of(effect))
 
 
 _counts_of_function = lru_cache(maxsize=1024)(_counts)  # not for a method or a partial, which would be kept with all it holds
@@ -69,13 +74,15 @@ def _counts_in(signature: inspect.Signature) -> range:
 
 
 def _log_ambiguity(effect: object, argument: object) -> None:
-    """Logs, once for each function, an argument that fits both forms, unless the function says that it takes a callable there."""
+    """Logs, once for each function, an argument that fits both forms, if the function does not seem to expect it."""
     function = function_of(effect)
     name = str(getattr(function, "__qualname__", type(function).__qualname__))
     if name in _looked_at:
         return
     _looked_at.add(name)
-    first = next(iter(inspect.signature(cast("Callable[..., object]", effect)).parameters.values()), None)
-    if first is not None and not _TAKES_CALLABLE.search(str(first.annotation)):
+    first = next(iter(_signature_of(effect).parameters.values()))
+    is_annotated = first.annotation is not first.empty
+    is_expected = _TAKES_CALLABLE.search(str(first.annotation)) if is_annotated else not isinstance(argument, type)
+    if not is_expected:
         said = "a step passes %r to %s as an argument. If that is meant as the parser of the result, write returns= instead"
         log.warning(said, argument, name)
