@@ -199,9 +199,9 @@ BEGIN
 
         -- Format 1 has no time for the end of a pass: the nearest is its last heartbeat. It has a reason only for a permanent failure,
         -- and a workflow needs one to be listed as retrying.
-        INSERT INTO @schema@.workflow_claim (workflow, token, held, moved, until, alive, seen, wanted, reason, failed)
+        INSERT INTO @schema@.workflow_claim (workflow, token, held, moved, until, alive, seen, wanted, reason, trace, failed)
         SELECT c.workflow, c.token, c.held, c.seen, c.until, c.alive, c.seen, c.wanted, f.reason,
-            CASE WHEN f.reason IS NOT NULL THEN c.seen END
+            CASE WHEN f.reason IS NOT NULL THEN '' END, CASE WHEN f.reason IS NOT NULL THEN c.seen END
         FROM @schema@.format1_workflow_claim c LEFT JOIN LATERAL (
             SELECT coalesce(q.reason, format('attempt %s failed; data format 1 did not keep the reason', q.attempt - 1)) AS reason
             FROM @schema@.format1_workflow_queue q WHERE q.workflow = c.workflow AND (q.reason IS NOT NULL OR q.attempt > q.lapses + 1)
