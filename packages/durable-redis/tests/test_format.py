@@ -50,3 +50,12 @@ async def test_records_of_format_1_are_found_without_a_layout(client, namespace,
         history = await getattr(store, "checkpointer", store).history("w")
     found = [(name, written.value, written.at.timestamp()) for name, written in history.items()]
     assert found == [("b", 2, 1), ("a", "x", 2), ("life:format", 1, 2)]
+
+
+async def test_a_damaged_record_is_named_and_the_migration_goes_on_after_its_repair(client, namespace):
+    await client.hset(f"{{{namespace}:w}}:r", mapping={"a": "1:1000000:v1", "b": "damaged"})
+    async with aclosing(RedisCheckpointer(client, namespace=namespace)) as checkpointer:
+        with pytest.raises(SchemaMismatch, match="workflow 'w' cannot be migrated: the field 'b'"):
+            await checkpointer.load("w")
+        await client.hdel(f"{{{namespace}:w}}:r", "b")
+        assert await checkpointer.load("w") == {"a": 1, "life:format": 1}

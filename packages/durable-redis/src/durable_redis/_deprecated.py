@@ -36,7 +36,8 @@ def accepts_workflow_first(hash_key: Callable[P, str]) -> Callable[P, str]:
 
     @wraps(hash_key)
     def call(*args: P.args, **kwargs: P.kwargs) -> str:
-        if len(args) != 2 or kwargs.keys() != {"name"}:
+        is_workflow_first = kwargs.keys() == {"name"} and bool(args[1:]) and not args[2:]
+        if not is_workflow_first:
             return hash_key(*args, **kwargs)
         from durable_redis._compat.arguments import workflow_first
 

@@ -6,13 +6,14 @@ In format 1 the records are the fields of one hash: `key -> position:microsecond
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import chain
 from typing import NamedTuple
 
 from redis.asyncio.cluster import RedisCluster
 
-from durable_core.errors import NotEncodable, NotParsed
+from durable_core.errors import NotEncodable, NotParsed, SchemaMismatch
 from durable_core.keys import FORMAT, INBOX, OUTCOME, inbox_number
 from durable_redis._coding import RedisCoding, number
 from durable_redis._compat.inventory import ApplicationKey, OldWorkflow
@@ -21,6 +22,7 @@ from durable_redis._connection import Argument
 from durable_redis._listed import APART
 from durable_redis.schema import OF_WORKFLOW
 
+_STORED = re.compile(rb"(\d+):(\d+):([vbt])(.*)", re.DOTALL)
 _MARKS = {b"v": b" ", b"b": b"b", b"t": b"t"}
 _OLD_SENT, _SENT, _SIZE = b"\0o:", b"\0so", b"\0z"
 _MOST_BYTES = 1_000_000  # of one call, unless a single record is larger
@@ -48,7 +50,7 @@ async def migrate_workflow(session: Session, coding: RedisCoding, old: OldWorkfl
         return  # format 2 wrote it
     records_left = number(await server.send("PTTL", old.records))
     claim_left = number(await server.send("PTTL", old.claim))
-    records = [] if records_left == _GONE else _records(fields)
+    records = [] if records_left == _GONE else _records(old, fields)
     if claim_left == _GONE:
         claim = {}
     if records:
@@ -78,13 +80,20 @@ async def migrate_workflow(session: Session, coding: RedisCoding, old: OldWorkfl
         await server.send("UNLINK", *(key for key in (old.nonces, old.records, old.claim) if key not in keys))
 
 
-def _records(fields: Mapping[bytes, bytes]) -> list[Record]:
+def _records(old: OldWorkflow, fields: Mapping[bytes, bytes]) -> list[Record]:
     """Returns the records in the order in which they were written. Fields that begin with NUL are none."""
     by_position = dict[int, Record]()
     for key, stored in fields.items():
-        if not key.startswith(b"\0"):
-            position, at, marked = stored.split(b":", 2)
-            by_position[int(position)] = Record(key, at, _MARKS[marked[:1]] + marked[1:])
+        if key.startswith(b"\0"):
+            continue
+        match = _STORED.fullmatch(stored)
+        if match is None:
+            raise SchemaMismatch(
+                f"workflow {old.workflow!r} cannot be migrated: the field {key.decode(errors='replace')!r} of "
+                f"{old.records.decode()!r} is no record of format 1. Repair or delete it, and open the store again"
+            )
+        position, at, mark, encoding = match.groups()
+        by_position[int(position)] = Record(key, at, _MARKS[mark] + encoding)
     return [by_position[position] for position in sorted(by_position)]
 
 
@@ -116,7 +125,9 @@ async def _stage(session: Session, workflow: str, records: Sequence[Record], old
     keys = session.layout.of(workflow, 1)
     count = 0
     for part in _in_parts(records):
-        places = chain.from_iterable((record.key, place) for place, record in enumerate(part, count))
+        places = list[Argument]()
+        for place, record in enumerate(part, count):
+            places += record.key, place
         await session.write("stage", keys, workflow, count, len(part), *(record.as_listed() for record in part), *places)
         count += len(part)
 

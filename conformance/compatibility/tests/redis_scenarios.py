@@ -1,6 +1,6 @@
 """What the first release does to Redis in `test_redis_migration.py`. Every release can import this module.
 
-python -m conformance.compatibility.redis_scenarios SCENARIO URL OPTIONS    with the store's options as JSON
+python -m conformance.compatibility.tests.redis_scenarios SCENARIO URL OPTIONS    with the store's options as JSON
 """
 
 import asyncio

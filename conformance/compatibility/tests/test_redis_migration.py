@@ -12,8 +12,8 @@ from contextlib import aclosing, contextmanager
 import pytest
 from redis.asyncio import Redis
 
-from conformance.compatibility.redis_scenarios import HOUR, LONG, MANY, NOW, ODD, check_some, key_of, opened
 from conformance.compatibility.releases import RELEASES, ROOT
+from conformance.compatibility.tests.redis_scenarios import HOUR, LONG, MANY, NOW, ODD, check_some, key_of, opened
 from durable_conformance import servers
 from durable_core.contract import Failed, Pass
 from durable_core.errors import Fenced, Misconfigured, SchemaMismatch
@@ -46,7 +46,7 @@ class Released:
         self.environment = environment
 
     def _command(self, scenario, url, options):
-        return [sys.executable, "-m", "conformance.compatibility.redis_scenarios", scenario, url, json.dumps(options)]
+        return [sys.executable, "-m", "conformance.compatibility.tests.redis_scenarios", scenario, url, json.dumps(options)]
 
     def write(self, scenario, url, **options):
         command = self._command(scenario, url, options)
