@@ -7,7 +7,7 @@ from datetime import timedelta
 import pytest
 
 from durable_conformance.passes import Completed, Sleeping
-from durable_core import GiveUp, NotParsed, keys
+from durable_core import Cancelled, GiveUp, NotParsed, keys
 from probe import Effect, Held
 
 HOUR = timedelta(hours=1)
@@ -91,6 +91,36 @@ async def test_a_race_that_suspends_has_no_loser(probe, error):
     probe.clock.advance(HOUR)
     with pytest.raises(type(error)):
         await probe.advance(body)
+
+
+@pytest.mark.parametrize("returns_at_once", [False, True])
+async def test_a_cancelled_call_does_not_win_its_race(probe, returns_at_once):
+    """RUN-CANCEL-RACE: the body only asks which task is done."""
+    body = racing(done := [])
+    if returns_at_once:
+        body = lambda run: first_of(ship=run.awaiting("paid", bool), release=run.sleep("late", HOUR))  # noqa: E731
+    await probe.advance(body)
+    await probe.supply_now(keys.CANCEL, "no stock")
+    await probe.advance(body)
+    with pytest.raises(Cancelled, match="no stock"):
+        await probe.advance(body)
+    assert done == []
+
+
+async def test_a_body_that_looks_at_the_winner_is_told_once(probe):
+    """RUN-CANCEL-RACE: its cleanup runs."""
+    cleanup = Effect("undone")
+
+    async def body(run):
+        done, _ = await asyncio.wait([asyncio.ensure_future(run.awaiting("paid", bool))])
+        try:
+            return done.pop().result()
+        except Cancelled:
+            return await run.step("cleanup", cleanup, returns=str)
+
+    await probe.supply_now(keys.CANCEL, "no stock")
+    await probe.advance(body)
+    assert await probe.advance(body) == Completed("undone")
 
 
 async def test_a_child_that_ends_late_does_not_change_the_winner(probe):

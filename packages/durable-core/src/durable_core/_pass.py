@@ -129,6 +129,8 @@ class ActivePass(Generic[E_contra]):
             if isinstance(left, GeneratorExit) and scope.get() is not self.calls.mark:
                 raise  # the coroutine is thrown away, and its task does not run it
             raise DurableError(f"the body of workflow {self._workflow!r} raised {type(left).__name__}({left})") from left
+        if (overlooked := self.calls.overlooked.take()) is not None:
+            raise overlooked
         self.calls.returned()
         return value
 

@@ -502,3 +502,13 @@ async def _(real, *arguments):
 @breaks("RUN-REPLAY", "durable_core.replaying:_differences_from", "another result is no problem")
 def _(real, *arguments):
     return []
+
+
+@breaks("RUN-CANCEL-RACE", "durable_core._overlooked:Overlooked.take", "a cancelled call wins its race")
+def _(real, overlooked):
+    return None
+
+
+@breaks("RUN-SUSPEND-NOTED", "durable_core._pass:_follows_hidden_suspension", "a race that suspends fails the workflow")
+def _(real, error):
+    return False
