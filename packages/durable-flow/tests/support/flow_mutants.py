@@ -57,3 +57,13 @@ def _(_real: object, _entrance: object, _call: object, attempt: Callable[[], obj
 @breaks("RUN-FORK", "durable_flow.fork:_is_copied", "everything is copied, the outcome as well")
 def _(_real: object, *_arguments: object) -> bool:
     return True
+
+
+@breaks("RUN-FORK-WAIT", "durable_flow.fork:_preceding", "the fork point of a wait is where its answer was stored")
+def _(_real: object, *_arguments: object) -> list[str]:
+    return []
+
+
+@breaks("RUN-FORK-ORDER", "durable_flow._fork_order:closing_note", "the copied order reaches beyond the fork point")
+def _(_real: object, *_arguments: object) -> dict[str, object]:
+    return {}

@@ -1,0 +1,149 @@
+"""A fork takes the path of its source up to the fork point, and is free after it."""
+
+import asyncio
+from datetime import timedelta
+
+import pytest
+
+from durable_conformance.testing import ManualClock, MemoryDurable
+from durable_core import Finished, Run, Worker, result, revive, send, signal, start
+from durable_core._early_answers import EarlyAnswers
+from durable_flow.fork import copied_before, fork
+
+DAY = timedelta(days=1)
+
+
+class Shop:
+    def __init__(self):
+        self.clock, self.done = ManualClock(), []
+        self.store = MemoryDurable(clock=self.clock)
+
+    async def do(self, what: str) -> str:
+        self.done.append(what)
+        return what
+
+    async def work(self, body, days=0):
+        for _ in range(days + 1):
+            await Worker(self.store).settle(body)
+            self.clock.advance(DAY)
+
+    async def order(self, run: Run):
+        await run.input(str)
+        await run.step("charge", self.do, "charge")
+        await run.sleep("pack", DAY)
+        (note,) = await run.receive("note", str, after=None)
+        await run.step("label", self.do, "label")
+        confirmed = await run.awaiting("confirmed", bool)
+        await run.step("ship", self.do, "ship")
+        return [note.value, confirmed]
+
+
+@pytest.fixture
+def shop():
+    return Shop()
+
+
+@pytest.mark.parametrize("moment", ["before the start", "before the first pass", "during the sleep", "in time"])
+@pytest.mark.parametrize("value", [False, "mistyped"])
+async def test_a_fork_before_a_wait_keeps_what_preceded_it(shop, moment, value):
+    """RUN-FORK-WAIT: whenever the answer came, and whether or not the source got past it."""
+
+    async def webhook(now):
+        if now == moment:
+            await shop.store.arrive("a", "confirmed", value)
+
+    await webhook("before the start")
+    await start(shop.store, "a", "piano")
+    await webhook("before the first pass")
+    await shop.work(shop.order)
+    await webhook("during the sleep")
+    await send(shop.store, "a", "fragile")
+    await shop.work(shop.order, days=1)
+    await webhook("in time")
+    await shop.work(shop.order)
+    shop.done.clear()
+    await fork(shop.store, "a", "b", before="confirmed")
+    await signal(shop.store, "b", "confirmed", True)
+    await shop.work(shop.order)
+    assert (await result(shop.store, "b"), shop.done) == (Finished(["fragile", True]), ["ship"])
+
+
+@pytest.mark.parametrize(("before", "runs_again"), [("confirmed", []), ("label", ["label", "ship"]), ("ship", ["ship"])])
+async def test_a_fork_keeps_a_signal_unless_it_is_for_the_fork_point(shop, before, runs_again):
+    """RUN-FORK-WAIT: read or not."""
+    await start(shop.store, "a", "piano")
+    await signal(shop.store, "a", "confirmed", False)
+    await send(shop.store, "a", "fragile")
+    await shop.work(shop.order, days=1)
+    shop.done.clear()
+    await fork(shop.store, "a", "b", before=before)
+    await shop.work(shop.order)
+    assert (await result(shop.store, "b"), shop.done) == (Finished(["fragile", False]) if runs_again else None, runs_again)
+
+
+async def test_without_a_recorded_position_a_fork_names_the_steps_at_risk(shop, monkeypatch):
+    """RUN-FORK-WAIT: as after a worker of version 0.1. One more pass records it."""
+
+    async def order(run: Run):
+        await run.step("charge", shop.do, "charge")
+        await run.awaiting("confirmed", bool)
+
+    await start(shop.store, "a")
+    await shop.store.arrive("a", "confirmed", "mistyped")
+    with monkeypatch.context() as patch:
+        patch.setattr(EarlyAnswers, "record_positions", lambda *_, **__: asyncio.sleep(0))
+        await shop.work(order, days=20)
+    with pytest.raises(ValueError, match=r"would run \['charge'\] again"):
+        await fork(shop.store, "a", "b", before="confirmed")
+    assert await revive(shop.store, "a")
+    await shop.work(order)
+    await fork(shop.store, "a", "b", before="confirmed")
+    assert "charge" in await shop.store.checkpointer.load("b")
+
+
+@pytest.mark.parametrize(("before", "expected"), [("act", ["timer", "timer"]), ("timer", ["approval", "approval"])])
+async def test_a_fork_keeps_the_winner_of_an_earlier_race(shop, before, expected):
+    """RUN-FORK-ORDER: although the loser's answer is there; a race after the fork point is open again."""
+
+    async def race(run: Run):
+        await run.step("open", shop.do, "open")
+        timer = asyncio.create_task(run.sleep("timer", DAY))
+        approval = asyncio.create_task(run.awaiting("approval", bool))
+        done, _ = await asyncio.wait((timer, approval), return_when=asyncio.FIRST_COMPLETED)
+        winner = "approval" if approval in done else "timer"
+        return [winner, await run.step("act", shop.do, winner)]
+
+    await start(shop.store, "a")
+    await shop.work(race, days=1)
+    await fork(shop.store, "a", "b", before=before)
+    await shop.store.arrive("b", "approval", True)
+    await shop.work(race)
+    assert await result(shop.store, "b") == Finished(expected)
+
+
+def test_the_copied_order_ends_at_the_first_call_that_runs_again():
+    """RUN-FORK-ORDER: a note may be stored before the results that it names."""
+    note = {"order": ["a", "c", {"event": "returned", "call": "b", "at": 1}], "waiting": ["d"]}
+    records = {"a": 1, "life:order:1": note, "c": 3, "b": 2, "life:order:2": {"order": ["d"]}}
+    skips = {"order": [{"skip": 2}, {"skip": 1}]}
+    assert copied_before("w", records, "b") == {"a": 1, "life:order:1": note, "c": 3, "life:order:2": skips}
+
+
+@pytest.mark.parametrize(
+    ("before", "copied"), [("old", ["nap", "life:format"]), ("newest", ["nap", "old", "cancel:hotel", "life:format", "new"])]
+)
+def test_the_mark_of_format_1_follows_the_old_records(before, copied):
+    """RUN-FORK-ORDER: so the sleep under its plain name does not start again, and no new record counts as old."""
+    records = dict.fromkeys(["nap", "old", "cancel:hotel", "life:format", "new", "newest"], 1)
+    assert list(copied_before("w", records, before)) == copied
+
+
+async def test_a_fork_tells_copied_results_from_answers(shop):
+    """RUN-FORK-ORDER: and so does a fork of the fork."""
+    await start(shop.store, "a", "piano")
+    await shop.store.arrive("a", "confirmed", True)
+    await send(shop.store, "a", "fragile")
+    await shop.work(shop.order, days=1)
+    await fork(shop.store, "a", "b", before="ship")
+    await fork(shop.store, "b", "c", before="label")
+    assert [(await shop.store.checkpointer.load(one))["life:fork"] for one in "bc"] == [["confirmed"]] * 2
