@@ -5,7 +5,6 @@ import math
 import time
 from collections.abc import Callable
 from datetime import timedelta
-from typing import Never
 
 _EARLY_PART = 0.2  # of the grace period, in which short workflows may still finish
 _MARGIN = 2  # a step may take so many times as long as the slowest one before it
@@ -56,14 +55,14 @@ class StepGate:
         expected = self._slowest * _MARGIN if within is None else within.total_seconds()
         return self._grace.covers(expected)
 
-    async def stop(self) -> Never:
+    async def stop(self) -> None:
         """Holds a step until the pass is cancelled, which happens as soon as its running steps have ended."""
         loop = asyncio.get_running_loop()
         self._stopped += 1
         if self._timer is None:
             self._timer = loop.call_later(_POLL, self._hand_back_when_idle)
         try:
-            return await asyncio.Future[Never]()
+            await loop.create_future()
         finally:
             self._stopped -= 1
 

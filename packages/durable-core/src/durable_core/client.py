@@ -5,7 +5,7 @@ import time
 from collections.abc import AsyncGenerator, Callable
 from contextlib import AbstractAsyncContextManager, suppress
 from datetime import timedelta
-from typing import TYPE_CHECKING, Protocol, TypeGuard, cast, overload
+from typing import TYPE_CHECKING, Protocol, cast, overload
 
 from durable_core import keys
 from durable_core._answers import check_answer
@@ -222,13 +222,13 @@ async def revive(durable: Durable[E], workflow: str, /) -> bool:
     return False
 
 
-def _is_bound_to_queue(store: object) -> TypeGuard[Catalog]:
+def _is_bound_to_queue(store: object) -> bool:
     """Says whether only the store's catalog can show a failure in another queue."""
     return not isinstance(store, Reviver) and isinstance(store, Catalog)
 
 
 async def _failed_elsewhere(store: object, workflow: str) -> Listed | None:
-    found = await status(store, workflow) if _is_bound_to_queue(store) else None
+    found = await status(cast("Catalog", store), workflow) if _is_bound_to_queue(store) else None
     return found if found is not None and found.state == "failed" and found.other_queue else None
 
 
