@@ -1,5 +1,6 @@
 """Signals are kept until the workflow reads them, answer one wait each, and start nothing."""
 
+import asyncio
 import random
 from datetime import timedelta
 
@@ -320,3 +321,21 @@ async def test_signals_are_queues_whatever_the_body_reads(world, monkeypatch, se
         value = unsent[key].pop(0)
         await signal(world.store, "w", key, value, once=value)
     assert await world.work(body) == Finished(expected)
+
+
+async def test_a_signal_that_loses_a_race_is_kept(world):
+    """RUN-SIGNAL: the timer was due as well, and whichever wins, the body counts the signal once."""
+
+    async def poller(run: Run):
+        lives, pokes = await run.input(tuple[int, int])
+        poke, timer = asyncio.create_task(run.awaiting("poke", int)), asyncio.create_task(run.sleep("timer", DAY))
+        done, pending = await asyncio.wait((poke, timer), return_when=asyncio.FIRST_COMPLETED)  # noqa: TID251
+        for task in pending:
+            task.cancel()
+        pokes += poke.result() if poke in done else 0
+        return pokes if lives == 4 else Again((lives + 1, pokes))
+
+    await start(world.store, "w", (1, 0))
+    await world.work(poller)
+    await signal(world.store, "w", "poke", 1)
+    assert await world.work(poller, days=5) == Finished(1)

@@ -1,6 +1,7 @@
 """A fork takes the path of its source up to the fork point, and is free after it."""
 
 import asyncio
+import random
 from datetime import timedelta
 
 import pytest
@@ -147,3 +148,56 @@ async def test_a_fork_tells_copied_results_from_answers(shop):
     await fork(shop.store, "a", "b", before="ship")
     await fork(shop.store, "b", "c", before="label")
     assert [(await shop.store.checkpointer.load(one))["life:fork"] for one in "bc"] == [["confirmed"]] * 2
+
+
+@pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(2, 150))])
+async def test_a_fork_of_random_races_reaches_its_step_on_the_same_path(shop, seed):
+    """RUN-FORK-ORDER: for every step that follows a race, with all answers there before the fork runs."""
+    chance, paths = random.Random(seed), {}
+    plan = {
+        f"{branch}{number}": [chance.choice(("sleep", "step", "wait")), chance.choice(("sleep", "step")), chance.randrange(30)]
+        for branch in "xy"
+        for number in range(3)
+    }
+
+    async def slow(turns: int) -> None:
+        for _ in range(turns):
+            await asyncio.sleep(0)
+
+    async def act(workflow: str, name: str, path: list[str]) -> None:
+        paths.setdefault((workflow, name), path)
+
+    async def body(run: Run):
+        path = []
+
+        async def call(name, kind, size):
+            if kind == "wait":
+                await run.awaiting(name, bool)
+            else:
+                await (run.sleep(name, DAY * (size % 3)) if kind == "sleep" else run.step(name, slow, size))
+            path.append(name)
+
+        async def branch(prefix):
+            for name in (f"{prefix}{number}" for number in range(3)):
+                one, other, size = plan[name]
+                rivals = [asyncio.create_task(call(f"{name} a", one, size)), asyncio.create_task(call(f"{name} b", other, 14))]
+                await asyncio.wait(rivals, return_when=asyncio.FIRST_COMPLETED)
+                for rival in rivals[: size % 3]:
+                    rival.cancel()
+                await run.step(name, act, run.workflow, name, list(path))
+
+        await asyncio.gather(branch("x"), branch("y"))
+
+    await start(shop.store, "source")
+    for name in chance.sample(list(plan), len(plan)):
+        await shop.work(body, days=1)
+        if plan[name][0] == "wait":
+            await shop.store.arrive("source", f"{name} a", True)
+    assert await result(shop.store, "source") == Finished(None)
+    for name in plan:
+        await fork(shop.store, "source", name, before=name)
+        for waited in (other for other, calls in plan.items() if calls[0] == "wait"):
+            await shop.store.arrive(name, f"{waited} a", True)
+    await shop.work(body, days=7)
+    assert [await result(shop.store, name) for name in plan] == [Finished(None)] * len(plan)
+    assert {name: paths[name, name] for name in plan} == {name: paths["source", name] for name in plan}

@@ -6,6 +6,7 @@ from typing import Generic
 from durable_core import keys
 from durable_core._failure_report import log
 from durable_core._records import Records
+from durable_core._versions import copied_from_pass
 from durable_core.contract import E_contra
 from durable_core.errors import NotParsed
 from durable_core.parsing import Parser, parsed
@@ -107,7 +108,7 @@ class EarlyAnswers(Generic[E_contra]):
     async def discarded(self, calls: Iterable[str]) -> list[str]:
         """Returns the keys of the answers that the body has not read. Unlike a result of a step, an answer has no token."""
         records = self._records
-        used = {keys.INPUT, *self.read, *(name for name in calls if name not in self._asked)}
+        used = {keys.INPUT, *self.read, *copied_from_pass(records), *(name for name in calls if name not in self._asked)}
         names = [key for key in records if key not in used and not keys.is_reserved(key)]
         if not names:
             return []

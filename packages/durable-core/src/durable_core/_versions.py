@@ -20,12 +20,13 @@ async def unreached_calls(records: Records[E_contra], reached: Collection[str]) 
     unreached = [key for key, name in names.items() if not keys.is_reserved(name) and name not in reached]
     if not all(map(keys.is_reserved, unreached)):
         history = await records.claim.insist(None, partial(records.checkpointer.history, records.claim.holder.workflow))
-        written_by_pass = {key for key, written in history.items() if written.token is not None} | _copied_from_pass(records)
+        written_by_pass = {key for key, written in history.items() if written.token is not None} | copied_from_pass(records)
         unreached = [key for key in unreached if keys.is_reserved(key) or key in written_by_pass]
     return list(dict.fromkeys(names[key] for key in unreached))
 
 
-def _copied_from_pass(records: Records[E_contra]) -> set[str]:
+def copied_from_pass(records: Records[E_contra]) -> set[str]:
+    """Returns the keys that a fork has copied, and that no client had written."""
     answers = records.get(keys.FORK)
     if not is_list(answers):
         return set()
