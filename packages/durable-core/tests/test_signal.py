@@ -329,7 +329,7 @@ async def test_a_signal_that_loses_a_race_is_kept(world):
     async def poller(run: Run):
         lives, pokes = await run.input(tuple[int, int])
         poke, timer = asyncio.create_task(run.awaiting("poke", int)), asyncio.create_task(run.sleep("timer", DAY))
-        done, pending = await asyncio.wait((poke, timer), return_when=asyncio.FIRST_COMPLETED)  # noqa: TID251
+        done, pending = await asyncio.wait((poke, timer), return_when=asyncio.FIRST_COMPLETED)
         for task in pending:
             task.cancel()
         pokes += poke.result() if poke in done else 0

@@ -378,8 +378,8 @@ def _(_real: object, _cancellation: object, _key: str) -> bool:
     return False
 
 
-@breaks("RUN-CANCEL", "durable_core._pass:_wrong_answers", "a body that cannot read its answer is never told")
-def _(_real: object, _error: object) -> tuple[()]:
+@breaks("RUN-CANCEL", "durable_core._pass:ActivePass._dead_ends", "a body that cannot read its answer is never told")
+def _(real: Callable[..., object], *arguments: object) -> tuple[()]:
     return ()
 
 
