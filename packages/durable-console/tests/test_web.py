@@ -305,7 +305,7 @@ async def test_who_approves_a_tool_of_an_agent_sees_what_it_is_called_with(
     await Worker(store).settle({"agent": agent})
     asked = (await ask(site, "/workflow?id=agent/1")).text
     assert 'May the agent call <span class="id">&lt;b&gt;refund</span>?' in asked
-    assert re.findall(r'<dt>(\w+)</dt><dd class="id">([^<]+)', asked) == [("amount", "120.00"), ("order", "17"), ("why", long)]
+    assert re.findall(r'<dt>(\w+)</dt><dd class="id">([^<]+)', asked) == [("order", "17"), ("amount", "120.00"), ("why", long)]
     assert re.findall(r'name="value" value="\w+">(\w+)<', asked) == ["Yes", "No"]
     assert "as JSON" not in asked
     assert (await ask(site, "/answer", {"workflow": "agent/1", "key": "pay"} | form)).status == 303

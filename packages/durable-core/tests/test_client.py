@@ -18,6 +18,7 @@ import pytest
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_core import Run, Worker, client, keys, optional
+from durable_core._values.wait_types import split_type
 from durable_core.client import Store
 from durable_core.contract import Client, Failed, Finished, Recorded, Turn, Wait
 from durable_core.errors import GiveUp, Misconfigured, NotAsked, NotEncodable, NotParsed, ReservedKey
@@ -144,7 +145,7 @@ async def test_an_answer_of_another_type_is_refused(
         await Worker(durable).settle(body)
         found = await client.status(durable, f"w/{number}")
         assert found is not None
-        assert [wait.type for wait in found.waiting] == [wanted]
+        assert [split_type(wait.type)[0] for wait in found.waiting] == [wanted]
         if number < len(wrong):
             with pytest.raises(NotAsked, match="and was answered with"):
                 await client.answer(durable, f"w/{number}", "a", value)
@@ -215,7 +216,7 @@ async def test_a_result_is_parsed(durable: MemoryDurable) -> None:
     await durable.finish(await turn_of(durable), "hello")
     assert_type(await client.result(durable, "w", str), Finished[str] | Failed | None)
     assert await client.result(durable, "w", str) == Finished("hello")
-    with pytest.raises(NotParsed, match="the result of workflow 'w' holds 'hello'"):
+    with pytest.raises(NotParsed, match="the result of workflow 'w' holds a value that is not"):
         await client.result(durable, "w", int)
 
 
@@ -267,7 +268,7 @@ async def test_a_result_refuses_what_could_not_be_asked(durable: MemoryDurable) 
     with pytest.raises(ValueError):
         await client.result(durable, "", str)
     with pytest.raises(Misconfigured):
-        await client.result(durable, "w", tuple)
+        await client.result(durable, "w", complex)
     assert await client.result(durable, "w", str, wait=-SECOND) is None
 
 

@@ -329,7 +329,7 @@ def test_any_other_encoding_passes(encoded: object) -> None:
 def test_a_stored_value_that_does_not_decode_is_named() -> None:
     """Case 50: a decode error names workflow and key, and keeps its cause."""
     cause = KeyError("unknown class")
-    with pytest.raises(NotParsed, match="'k' of workflow 'w' holds 'abc'") as refused:
+    with pytest.raises(NotParsed, match="'k' of workflow 'w' holds a value") as refused:
         Coding(Saying(decoded=cause), str).decode("w", "k", "abc")
     assert refused.value.__cause__ is cause
     assert not refused.value.fresh
@@ -338,7 +338,7 @@ def test_a_stored_value_that_does_not_decode_is_named() -> None:
 def test_of_many_stored_values_the_one_that_does_not_decode_is_named() -> None:
     """Case 50: a history names the key as well, keeps the order, and gives no part of itself."""
     assert list(Coding(CODEC, str).decode_all("w", {"b": "1", "a": "[2]"}).items()) == [("b", 1), ("a", [2])]
-    with pytest.raises(NotParsed, match="'k' of workflow 'w' holds '1,2'"):
+    with pytest.raises(NotParsed, match="'k' of workflow 'w' holds a value"):
         Coding(CODEC, str).decode_all("w", {"sound": "1", "k": "1,2", "half": "[3", "other half": "4]"})
 
 

@@ -52,7 +52,7 @@ async def test_a_set_has_no_order_that_lasts(cakes: set[int]) -> None:
         ("bake", bake, {"retry": 5}, "write retry=Retry(attempts=5)"),
         ("bake", bake, {"limit": "oven"}, 'write limit=durable_flow.limit.Limit("name", at_once=5)'),
         ("bake", bake, {"cakes": 4}, "write `run.step('bake', functools.partial(function, cakes=...))`"),
-        ("price", price, {}, "1.5 is of type float, and must be a Decimal, stored as text"),
+        ("price", price, {}, "it is of type float, and must be a Decimal, stored as text"),
         ("input", bake, {}, "it is what the workflow was started with, and `await run.input(...)` gives it"),
     ],
 )

@@ -122,7 +122,11 @@ TYPED: list[tuple[object, Parser[object], str]] = [
     (Page(1, ["a"], Page(2)), Page, '{"after":{"after":null,"lines":[],"number":2},"lines":["a"],"number":1}'),
     (Place(1, 2.5), Place, "[1,2.5]"),
     ({"number": 1, "when": NOON}, Order, '{"number":1,"when":"2026-10-25T12:00:00.000001+02:00"}'),
-    (Doc(title="x", due=NOON), Doc, '{"title":"x","due":"2026-10-25T12:00:00.000001+02:00","price":"1.50"}'),
+    (
+        Doc(title="x", due=NOON, price=Decimal("1.50")),
+        Doc,
+        '{"due":"2026-10-25T12:00:00.000001+02:00","price":"1.50","title":"x"}',
+    ),
     (Strict(dueOn=date(2026, 1, 2)), Strict, '{"dueOn":"2026-01-02"}'),
     (Row(NOON, [ID]), Row, f'{{"at":"2026-10-25T12:00:00.000001+02:00","ids":["{ID}"]}}'),
     ([Page(1), Page(2)], list[Page], '[{"after":null,"lines":[],"number":1},{"after":null,"lines":[],"number":2}]'),
@@ -202,20 +206,20 @@ def test_a_float_takes_a_whole_number() -> None:
 
 
 def test_a_refusal_names_workflow_key_and_what_was_stored() -> None:
-    """RUN-PARSE: everything that one needs to know is in the message and on the error."""
+    """RUN-PARSE: the message names the place and the types, and the value is on the error."""
     with pytest.raises(NotParsed) as refused:
         parsed("shop/1", "total", int, "12", fresh=True)
     error = refused.value
     assert (error.workflow, error.key, error.stored, error.fresh) == ("shop/1", "total", "'12'", True)
-    why = "'12' is of type str, and must be exactly int"
-    assert str(error) == f"'total' of workflow 'shop/1' holds '12', which is not what the body expects: {why}"
+    why = "it is of type str, and must be exactly int"
+    assert str(error) == f"'total' of workflow 'shop/1' holds a value that is not what the body expects: {why}"
 
 
 def test_what_was_stored_is_shown_shortened() -> None:
-    """RUN-PARSE: a value of megabytes does not end up in a log."""
+    """RUN-PARSE: a value of megabytes is not kept on the error."""
     with pytest.raises(NotParsed) as refused:
         parsed("w", "k", int, "x" * 10**6)
-    assert len(str(refused.value)) < 700
+    assert len(refused.value.stored) <= 200
 
 
 READ: list[tuple[object, object, object]] = [
@@ -324,8 +328,8 @@ class Taxed:
 @pytest.mark.parametrize(
     ("parse", "given", "why"),
     [
-        (Taxed, Taxed(5), r"Taxed would change it to \{'total': 20\}"),
-        (list[Approved], [Rejected("a", "dear")], r"list\[.*Approved\] would change it to \[\{'by': 'a'\}\]"),
+        (Taxed, Taxed(5), r"Taxed would change it at \['total'\]"),
+        (list[Approved], [Rejected("a", "dear")], r"list\[.*Approved\] would change it at \[0\]\['reason'\]"),
     ],
 )
 def test_a_value_that_would_come_back_as_another_one_is_refused(parse: Parser[object], given: object, why: str) -> None:
@@ -338,13 +342,13 @@ def test_a_value_that_would_come_back_as_another_one_is_refused(parse: Parser[ob
 
 REFUSED: list[tuple[object, object, str]] = [
     (list[int], "12", "must be exactly list"),
-    (list[int], [1, True], r"at \[1\]: True is of type bool, and must be exactly int"),
-    (list[list[int]], [[1], [2, "3"]], r"at \[1\]\[1\]: '3' is of type str"),
+    (list[int], [1, True], r"at \[1\]: it is of type bool, and must be exactly int"),
+    (list[list[int]], [[1], [2, "3"]], r"at \[1\]\[1\]: it is of type str"),
     (dict[str, int], {"a": {"b": 1}}, r"at \['a'\]"),
     (int | None, "a", "must be exactly int"),
     (Literal["a", 1], True, "is none of 'a', 1"),
     (tuple[int, int], [1], "has 1 items, and must have 2"),
-    (Colour, "blue", "'blue' is not a valid Colour"),
+    (Colour, "blue", "is not a valid Colour"),
     (Doc, {"title": "x"}, "due"),
     (Approved | Rejected, {"by": "a", "reason": 5}, "reason"),  # and not `Approved`
 ]
@@ -426,7 +430,7 @@ def test_an_effect_that_does_not_say_it_gets_the_words_to_write() -> None:
     """RUN-PARSE: the error shows the line that is missing."""
     with pytest.raises(Misconfigured, match=r"without does not say what it returns: write `async def without\(\.\.\.\) -> str:`"):
         returned_by(without)
-    with pytest.raises(Misconfigured, match="'Fraction' is not defined: import it outside `if TYPE_CHECKING`"):
+    with pytest.raises(Misconfigured, match="`hidden` returns Fraction, and Fraction cannot be saved"):
         returned_by(hidden)
 
 
@@ -445,7 +449,7 @@ def test_a_function_gives_what_it_makes_of_the_stored_value() -> None:
 
 def test_an_exception_of_the_parser_becomes_the_refusal_and_its_cause() -> None:
     """RUN-PARSE: a parser's refusal names workflow, key and what was stored."""
-    with pytest.raises(NotParsed, match=r"'quote' of workflow 'w' holds \{'txt': 1\}.*KeyError: 'text'") as refused:
+    with pytest.raises(NotParsed, match=r"'quote' of workflow 'w' holds .*KeyError: 'text'") as refused:
         parsed("w", "quote", as_reply, {"txt": 1})
     assert isinstance(refused.value.__cause__, KeyError)
     assert not refused.value.fresh

@@ -3,16 +3,17 @@
 import dataclasses
 import math
 import re
-import sys
 from datetime import date, datetime, time, timedelta
 from enum import Enum
+from functools import lru_cache
 from types import CoroutineType
-from typing import TYPE_CHECKING, TypeGuard, cast
+from typing import TypeGuard, cast
 
-from durable_core.errors import INSTEAD, NotEncodable, shortened
-
-if TYPE_CHECKING:
-    from pydantic import BaseModel
+from durable_core._values.classes import SCALARS, is_model, is_named_tuple, is_stored_as_text, is_struct
+from durable_core._values.dumps import dump
+from durable_core._values.notes import Noted, NotedDict, NotedList, type_of, with_note, without_own_note
+from durable_core._values.zones import note_zone, zone_name
+from durable_core.errors import INSTEAD, NotEncodable
 
 MAX_DEPTH = 200
 MAX_DIGITS = 4_300  # what Python reads back, unless it is told otherwise
@@ -20,48 +21,66 @@ _HALF_CHARACTER = re.compile("[\ud800-\udfff]")  # lone surrogates, which UTF-8 
 _FIRST_TOO_LONG = 10**MAX_DIGITS
 
 
-def plain(value: object) -> object:
-    """Returns the plain form of a value: a copy. Raises: `NotEncodable`, naming the part that has none."""
+def plain(value: object, converted: list[object] | None = None) -> object:
+    """Returns the plain form of a value: a copy, with its notes. Each part that JSON does not have is added to `converted`.
+
+    Raises: `NotEncodable`, naming the part that has no plain form.
+    """
     try:
-        return _plain(value, MAX_DEPTH)
+        return _plain(value, MAX_DEPTH, [] if converted is None else converted)
     except NotEncodable as refused:
         path = path_of(refused)
         path = path if len(path) <= 200 else f"{path[:100]}...{path[-97:]}"
         raise NotEncodable(f"the value{path} {refused}") from None
 
 
-def _plain(value: object, depth: int) -> object:
-    if type(value) is str and not value.isascii() and _HALF_CHARACTER.search(value):
-        raise NotEncodable(f"is text with a lone surrogate: {shortened(value, 80)}")
-    if type(value) is int and abs(value) >= _FIRST_TOO_LONG:
-        raise NotEncodable(f"is an integer of more than {MAX_DIGITS} digits")
-    if type(value) is float and not math.isfinite(value):
-        raise NotEncodable(f"is {value}, which JSON does not have")
-    if value is None or type(value) in (str, int, float, bool):
+def _plain(value: object, depth: int, converted: list[object]) -> object:
+    if type(value) is str:
+        if not value.isascii() and _HALF_CHARACTER.search(value):
+            raise NotEncodable("is text with a lone surrogate")
+        return value
+    if type(value) is int:
+        if abs(value) >= _FIRST_TOO_LONG:
+            raise NotEncodable(f"is an integer of more than {MAX_DIGITS} digits")
+        return value
+    if type(value) is float:
+        if not math.isfinite(value):
+            raise NotEncodable(f"is {value}, which JSON does not have")
+        return value
+    if value is None or type(value) is bool:
         return value
     if depth == 0:
         raise NotEncodable(f"is nested deeper than {MAX_DEPTH} levels, or contains itself")
+    if isinstance(value, Noted):
+        converted.append(value)
+        return with_note(_plain(without_own_note(value), depth, converted), value.note)
     name: object = None
+    count = len(converted)
     try:
-        if is_dict(value):
+        if type(value) is dict:
             made: dict[str, object] = {}
-            for name, part in value.items():
+            for name, part in cast("dict[object, object]", value).items():
                 if type(name) is not str:
                     raise NotEncodable(f"has a key of type {type(name).__qualname__}, and keys must be str")
                 if not name.isascii():
-                    _plain(name, 0)
-                made[name] = _plain(part, depth - 1)
-            return made
+                    _plain(name, 0, converted)
+                made[name] = _plain(part, depth - 1, converted)
+            return with_note(made, {}) if len(converted) > count and any(map(_is_noted, made.values())) else made
         if is_list(value):
             parts: list[object] = []
             for part in value:
                 name = len(parts)
-                parts.append(_plain(part, depth - 1))
-            return parts
+                parts.append(_plain(part, depth - 1, converted))
+            return with_note(parts, {}) if len(converted) > count and any(map(_is_noted, parts)) else parts
     except NotEncodable as refused:
         came_up_in(name, refused)
         raise
-    return _plain(_form(value), depth)
+    converted.append(value)
+    return _plain(_form(value), depth, converted)
+
+
+def _is_noted(value: object) -> bool:
+    return isinstance(value, Noted)
 
 
 def _form(value: object) -> object:
@@ -70,22 +89,60 @@ def _form(value: object) -> object:
     if isinstance(value, Enum):
         return cast("object", value.value)
     if isinstance(value, datetime) and value.utcoffset() is None:
-        raise NotEncodable(f"is {value!r}, which has no time zone, so its meaning depends on the machine: use datetime.now(UTC)")
-    if isinstance(value, (date, time)):
+        raise NotEncodable("is a datetime that has no time zone, so its meaning depends on the machine: use datetime.now(UTC)")
+    if isinstance(value, (datetime, time)):
+        return note_zone(value, value.isoformat())
+    if isinstance(value, date):
         return value.isoformat()
     if isinstance(value, timedelta):
         return value.total_seconds()
-    if is_model(kind):
-        return cast("BaseModel", value).model_dump(mode="json", by_alias=True)
-    if hasattr(kind, "__struct_fields__"):
-        return cast("object", sys.modules["msgspec"].to_builtins(value))
+    if is_model(kind) or is_struct(kind):
+        return dump(value)
     if dataclasses.is_dataclass(kind):
-        return {name: getattr(value, name) for name in sorted(field.name for field in dataclasses.fields(kind) if field.init)}
+        return {name: getattr(value, name) for name in _stored_fields(kind)}
     if is_stored_as_text(kind):
         return str(value)
+    if (zone := zone_name(value)) is not None:
+        return zone
     name = kind.__qualname__ if kind.__module__ == "builtins" else f"{kind.__module__}.{kind.__qualname__}"
     hint = "is an `await` missing?" if kind is CoroutineType else INSTEAD
     raise NotEncodable(f"is of type {name}, which has no form in JSON: {hint}")
+
+
+@lru_cache(maxsize=1024)
+def _stored_fields(kind: type) -> list[str]:
+    return sorted(field.name for field in dataclasses.fields(kind) if field.init)
+
+
+def is_plain(value: object, depth: int = MAX_DEPTH) -> bool:
+    """Returns whether a value consists of the types of JSON and tuples alone."""
+    kind = type(value)
+    if kind is not dict and kind is not list and kind is not tuple:
+        return kind in SCALARS
+    parts = cast("dict[object, object]", value).values() if kind is dict else cast("list[object]", value)
+    for part in parts:  # noqa: SIM110 a generator takes twice as long, and this runs for every step
+        if type(part) not in SCALARS and not (depth and is_plain(part, depth - 1)):
+            return False
+    return True
+
+
+def is_same_value(one: object, other: object) -> bool:
+    """Returns whether two decoded values are equal, type for type at every level. The order of a dict does not count.
+
+    `1`, `1.0` and `True` are three values, and `0.0` and `-0.0` are two. [CKP-RECORD-FIRST]
+    """
+    if type_of(one) is not type_of(other):
+        return False
+    if is_dict(one) and is_dict(other):
+        return one.keys() == other.keys() and all(is_same_value(part, other[name]) for name, part in one.items())
+    if is_list(one) and is_list(other):
+        return len(one) == len(other) and all(map(is_same_value, one, other))
+    if type_of(one) is float:
+        return repr(one) == repr(other)
+    try:
+        return bool(one == other)
+    except Exception:  # a custom codec may carry arrays, which compare element by element
+        return False
 
 
 def came_up_in(part: object, error: Exception) -> None:
@@ -98,26 +155,11 @@ def path_of(error: Exception) -> str:
     return str(vars(error).get("durable_path", ""))
 
 
-def is_model(kind: type[object]) -> bool:
-    """Says whether it is a pydantic model, without importing pydantic."""
-    return hasattr(kind, "__pydantic_validator__") and hasattr(kind, "model_validate")
-
-
-def is_stored_as_text(kind: type[object]) -> bool:
-    """Says whether it is Decimal or UUID, without importing them."""
-    return (kind.__module__, kind.__name__) in (("decimal", "Decimal"), ("uuid", "UUID"))
-
-
-def is_named_tuple(kind: type[object]) -> bool:
-    """Says whether it is a named tuple, which is stored as a list."""
-    return kind.__bases__ == (tuple,) and isinstance(getattr(kind, "_fields", None), tuple)
-
-
 def is_dict(value: object) -> TypeGuard[dict[object, object]]:
-    """Says whether it is a dict and no subclass."""
-    return type(value) is dict
+    """Says whether it is a dict, and no subclass of the application's."""
+    return type(value) in (dict, NotedDict)
 
 
 def is_list(value: object) -> TypeGuard[list[object] | tuple[object, ...]]:
-    """Lists, tuples and named tuples; any other subclass may mean something else."""
-    return type(value) in (list, tuple) or is_named_tuple(type(value))
+    """Lists, tuples and named tuples; any other subclass of the application's may mean something else."""
+    return type(value) in (list, tuple, NotedList) or is_named_tuple(type(value))

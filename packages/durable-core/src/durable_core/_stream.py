@@ -8,6 +8,9 @@ from operator import itemgetter
 from typing import Generic, Never
 
 from durable_core._branches import scope
+from durable_core._plain_form import is_plain
+from durable_core._values.notes import without_notes
+from durable_core._values.verification import verify
 from durable_core.contract import Checkpointer, E_contra, Pass, Streams
 from durable_core.errors import Fenced, Misconfigured, NotEncodable
 
@@ -33,7 +36,8 @@ class Stream(Generic[E_contra]):
         """Adds a value, which is published soon."""
         streams_of(self._checkpointer)
         # What is kept is a copy: the effect may go on to change what it told.
-        self.entries.append((self.names.get(step, step), as_stored(self._checkpointer, self._holder.workflow, step, value)))
+        copy = without_notes(plain_form_in(self._checkpointer, self._holder.workflow, step, value))  # readers have no parser
+        self.entries.append((self.names.get(step, step), copy))
         if len(self.entries) > _KEPT:
             self.entries.popleft()
         if not self._is_due:
@@ -94,7 +98,18 @@ def streams_of(checkpointer: object) -> Streams:
 
 
 def as_stored(checkpointer: Checkpointer[E_contra], workflow: str, key: str, value: object) -> object:
-    """Returns a value as it would come back from the store. Raises: `NotEncodable`, which names the key."""
+    """Returns a value as it would come back from the store, and checks it as a write does. [RUN-VALUE]
+
+    Raises: `NotEncodable`, which names the key.
+    """
+    stored = plain_form_in(checkpointer, workflow, key, value)
+    if not is_plain(value):
+        verify(workflow, key, value, stored)
+    return stored
+
+
+def plain_form_in(checkpointer: Checkpointer[E_contra], workflow: str, key: str, value: object) -> object:
+    """Returns what the store's codec makes of a value. Raises: `NotEncodable`, which names the key."""
     try:
         return checkpointer.roundtrip(value)
     except NotEncodable as refused:

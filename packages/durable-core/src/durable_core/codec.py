@@ -6,10 +6,14 @@ from contextlib import suppress
 from json.scanner import make_scanner
 from typing import TYPE_CHECKING, Generic, NoReturn, cast
 
-from durable_core._plain_form import is_dict, is_list, plain
+from durable_core._plain_form import is_plain, is_same_value, plain
+from durable_core._values.notes import Noted, read_notes, write_notes
+from durable_core._values.verification import verify
 from durable_core.contract import CheckpointCodec, Encoded, Recorded
 from durable_core.deprecation import former_names
 from durable_core.errors import NotEncodable, NotParsed, shortened
+
+__all__ = ["Coding", "Decoded", "JsonCodec", "first_by_value", "is_same_value"]
 
 
 class JsonCodec:
@@ -20,6 +24,9 @@ class JsonCodec:
     [CDC-PLAIN] A dict keeps its order, and -0.0 its sign. Everything else is refused: other types and subclasses, sets, bytes,
     a datetime without a time zone, NaN and infinities, lone surrogates, keys that are not str, integers of more than 4 300
     digits, nesting deeper than 200 levels. [CDC-ROUND] [CDC-SAME] [CDC-REFUSE]
+
+    The zone of a datetime and the unset fields of a model are noted in spaces and tabs after the JSON text, which other readers
+    ignore. A codec that wraps this one keeps them if it leaves the text as it is. [RUN-VALUE-NOTES]
     """
 
     def __repr__(self) -> str:
@@ -27,7 +34,7 @@ class JsonCodec:
 
     def encode(self, value: object, /) -> str:
         """Returns the JSON text. Raises: `NotEncodable`."""
-        return _encode(plain(value))
+        return _text_of(plain(value))
 
     def decode(self, encoded: str, /) -> object:
         """Returns the value. Raises: `ValueError` for a text that is not JSON."""
@@ -35,7 +42,11 @@ class JsonCodec:
             value, end = _scan(encoded, 0)  # without the search for white space, which takes longer than a small value
         except StopIteration:  # it begins with white space, or is not JSON
             value, end = None, -1
-        return value if end == len(encoded) else _decoder.decode(encoded)
+        if end == len(encoded):
+            return value
+        if end < 0 or encoded[end:].strip(" \t"):
+            return _decoder.decode(encoded)
+        return read_notes(value, encoded[end:])
 
 
 class Coding(Generic[Encoded]):
@@ -49,25 +60,36 @@ class Coding(Generic[Encoded]):
     def encode(self, workflow: str | None, key: str | None, value: object) -> tuple[Encoded, object]:
         """Returns the encoding of a value, and the value as it will come back.
 
-        Raises: `NotEncodable`, also where the encoding does not decode. [CKP-RECORD-REFUSED]
+        Raises: `NotEncodable`, also where the encoding does not decode, and where a model, dataclass or struct would come back as
+        something else. [CKP-RECORD-REFUSED] [RUN-VALUE]
         """
+        converted: list[object] = []
         try:
             if self.is_json:  # the plain form is what decoding would give, and every store can hold its text
-                return cast("Encoded", _encode(value := plain(value))), value
-            encoded = self.codec.encode(value)
-            if isinstance(encoded, str) and b"\0" in encoded.encode():  # `encode` refuses one half of a character
-                raise NotEncodable("the encoded text contains NUL, which not every store can hold")
-            if not isinstance(encoded, self._held):
-                wanted = " or ".join(one.__name__ for one in self._held)
-                raise NotEncodable(f"the codec gave {type(encoded).__name__}, and this store holds {wanted}")
+                decoded = plain(value, converted)
+                encoded = cast("Encoded", _text_of(decoded) if converted else _encode(decoded))
+            else:
+                encoded, decoded = self._encode_with_codec(value)
         except NotEncodable as refused:
             raise NotEncodable(refused.reason, workflow, key) from refused.__cause__
         except Exception as refused:
             raise NotEncodable(f"{type(refused).__name__}: {refused}", workflow, key) from refused
+        is_typed = converted or not (self.is_json or is_plain(value))
+        if is_typed and workflow is not None and key is not None:
+            verify(workflow, key, value, decoded)
+        return encoded, decoded
+
+    def _encode_with_codec(self, value: object) -> tuple[Encoded, object]:
+        encoded = self.codec.encode(value)
+        if isinstance(encoded, str) and b"\0" in encoded.encode():  # `encode` refuses one half of a character
+            raise NotEncodable("the encoded text contains NUL, which not every store can hold")
+        if not isinstance(encoded, self._held):
+            wanted = " or ".join(one.__name__ for one in self._held)
+            raise NotEncodable(f"the codec gave {type(encoded).__name__}, and this store holds {wanted}")
         try:
             return encoded, self.codec.decode(encoded)
         except Exception as refused:
-            raise NotEncodable(f"its encoding cannot be decoded: {type(refused).__name__}: {refused}", workflow, key) from refused
+            raise NotEncodable(f"its encoding cannot be decoded: {type(refused).__name__}: {refused}") from refused
 
     def roundtrip(self, value: object) -> object:
         """Returns a value as it would come back from the store. Raises: `NotEncodable`, without workflow and key.
@@ -104,25 +126,6 @@ class Coding(Generic[Encoded]):
             return Recorded(value, True)
         stored = self.decode(workflow, key, other)
         return Recorded(stored, is_same_value(stored, value))
-
-
-def is_same_value(one: object, other: object) -> bool:
-    """Returns whether two decoded values are equal, type for type at every level. The order of a dict does not count.
-
-    `1`, `1.0` and `True` are three values, and `0.0` and `-0.0` are two. [CKP-RECORD-FIRST]
-    """
-    if type(one) is not type(other):
-        return False
-    if is_dict(one) and is_dict(other):
-        return one.keys() == other.keys() and all(is_same_value(part, other[name]) for name, part in one.items())
-    if is_list(one) and is_list(other):
-        return len(one) == len(other) and all(map(is_same_value, one, other))
-    if type(one) is float:
-        return repr(one) == repr(other)
-    try:
-        return bool(one == other)
-    except Exception:  # a custom codec may carry arrays, which compare element by element
-        return False
 
 
 def first_by_value(store: object, value: object, recorded: Recorded) -> Recorded:
@@ -170,6 +173,10 @@ class Decoded(Mapping[str, object], Generic[Encoded]):
 
     def __contains__(self, key: object) -> bool:
         return key in self._stored
+
+
+def _text_of(stored: object) -> str:
+    return _encode(stored) + write_notes(stored) if isinstance(stored, Noted) else _encode(stored)
 
 
 def _no_constant(name: str) -> NoReturn:

@@ -137,6 +137,7 @@ class NotAsked(_WithAttributes, DurableError):
 
     `key` is `None` for a message, `state` is `None` for an unknown workflow, and `waiting` are the keys of the values that it
     waits for. `wanted` is what the value has to be, as `Wait.type` has it, when it was something else, and `given` is the value.
+    `problem` says which of its fields or formats are wrong.
     """
 
     workflow: str
@@ -145,8 +146,11 @@ class NotAsked(_WithAttributes, DurableError):
     waiting: tuple[str, ...] = ()
     wanted: str = ""
     given: str = ""
+    problem: str = ""
 
     def __str__(self) -> str:
+        if self.problem:
+            return f"the answer to {self.key!r} of workflow {self.workflow!r} is refused: {self.problem}"
         if self.wanted:
             kind = "of type " if self.wanted.replace("|", "").isalpha() else ""
             wanted = kind + self.wanted.replace("|", " or ").replace(r"\u0020", " ")
@@ -212,7 +216,8 @@ class NotEncodable(_WithAttributes, DurableError):
 class NotParsed(_AtKey, DurableError):
     """A stored value was refused by the codec or by the step's parser. [RUN-PARSE]
 
-    `fresh` says whether this pass wrote it; `stored` is a short rendering of it. `advice` says what helps, where that is known.
+    `fresh` says whether this pass wrote it; `stored` is a short rendering of it, which the message leaves out: that goes to the
+    log and the store. `advice` says what helps, where that is known. [RUN-PARSE-QUIET]
     """
 
     stored: str
@@ -222,9 +227,13 @@ class NotParsed(_AtKey, DurableError):
 
     def __str__(self) -> str:
         what = "the result" if self.key == "outcome:" else repr(self.key)
-        said = f"{what} of workflow {self.workflow!r} holds {self.stored}, which is not what the body expects: {self.reason}"
+        held = "None, which" if self.stored == "None" else "a value that"
+        said = f"{what} of workflow {self.workflow!r} holds {held} is not what the body expects: {self.reason}"
         hint = "Has the function no `return`? " if self.stored == "None" and self.key != "input" else ""
         return f"{said}. {hint}{self.advice}".rstrip() if hint or self.advice else said
+
+    def __repr__(self) -> str:
+        return f"{type(self).__name__}({str(self)!r})"
 
 
 class StepFailed(_AtKey, DurableError):

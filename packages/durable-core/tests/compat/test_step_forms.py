@@ -118,10 +118,10 @@ async def test_a_parser_of_the_first_release_is_never_an_argument():
 @pytest.mark.parametrize(
     ("parser", "good", "bad", "said"),
     [
-        (nothing, None, 0, "0 is not None"),
-        (list_of(int), [1], [1, True], r"at \[1\]: True is of type bool"),
+        (nothing, None, 0, "is not None"),
+        (list_of(int), [1], [1, True], r"at \[1\]: it is of type bool"),
         (list_of(int), [], {}, "must be exactly list"),
-        (dict_of(list_of(str)), {"a": ["b"]}, {"a": [1]}, r"at \['a'\]: at \[0\]: 1 is of type int"),
+        (dict_of(list_of(str)), {"a": ["b"]}, {"a": [1]}, r"at \['a'\]: at \[0\]: it is of type int"),
     ],
 )
 async def test_the_parsers_take_and_refuse(parser, good, bad, said):

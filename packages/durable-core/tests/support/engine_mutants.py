@@ -14,6 +14,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import lifecycle_mutants
+import value_mutants
 
 from durable_conformance.passes import Completed, Sleeping, Waiting
 from durable_core._turn import Finish, HandBack
@@ -26,7 +27,7 @@ __all__ = ["MUTANTS"]
 Real = Callable[..., Awaitable[Any]]  # any function of the engine
 Effect = Callable[..., Awaitable[object]]
 
-MUTANTS = Mutants(lifecycle_mutants.MUTANTS)
+MUTANTS = Mutants(lifecycle_mutants.MUTANTS + value_mutants.MUTANTS)
 breaks = MUTANTS.breaks
 
 STEP = "durable_core.run:Run.step"

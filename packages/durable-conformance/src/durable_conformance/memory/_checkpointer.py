@@ -252,7 +252,7 @@ class MemoryCheckpointer:
             raise Unread(workflow)
         if isinstance(answer, reference.Refusal):
             raise Fenced(workflow, 0 if holder is None else holder.token, key)
-        if written is None or written == answer.value:
+        if answer.first or written is None or written == answer.value:
             return Recorded(self.decoded(workflow, key, answer.value), answer.first)
         return self._coding.recorded(workflow, key, self.decoded(workflow, key, written), answer.value)
 

@@ -1,0 +1,16 @@
+"""Typed values on their way into a store and back. `durable_core.parsing` and `durable_core.codec` are the public side.
+
+| module | job |
+| --- | --- |
+| `notes` | what JSON has no place for (time zones, unset fields), kept beside the value |
+| `zones` | notes and restores the zone of a datetime |
+| `annotations` | evaluates and unwraps type annotations |
+| `classes` | one view of pydantic models, dataclasses and msgspec structs |
+| `dumps` | the plain form of what pydantic and msgspec write |
+| `readers`, `models`, `aliases` | build a value of a declared type from its plain form |
+| `comparison`, `verification` | check at the write that a value will come back as it was given |
+| `results` | the same check for the result of a step, whose type is declared |
+| `effects` | finds the type that an effect returns |
+| `shapes`, `wait_types`, `shape_checks` | describe a declared type in a wait, so that a client can check an answer |
+| `redaction` | keeps values out of error messages |
+"""

@@ -1,0 +1,136 @@
+"""Renames the keys of a stored pydantic model to the ones that it validates.
+
+A model is stored under its serialization aliases, and reads its validation aliases. Where the two differ, a field would be
+missing or fall back to its default. Computed fields are stored too, and are no input.
+"""
+
+from collections.abc import Mapping, Sequence
+from functools import lru_cache
+from typing import TYPE_CHECKING, Literal, TypeAlias, cast, get_args, get_origin
+
+from durable_core._plain_form import is_dict, is_list
+from durable_core._values.annotations import class_of, members_of, unwrap, written_annotations
+from durable_core._values.classes import (
+    annotation_of,
+    fields_of,
+    is_model,
+    is_named_tuple,
+    is_root_model,
+    is_typed_dict,
+    part_annotations,
+    pydantic_fields,
+)
+
+if TYPE_CHECKING:
+    from pydantic import BaseModel
+
+KeyPath: TypeAlias = Sequence[str | int]
+
+
+def config_of(kind: type[object]) -> Mapping[str, object]:
+    """Returns the configuration of a pydantic model or dataclass."""
+    return getattr(kind, "model_config", None) or getattr(kind, "__pydantic_config__", {})
+
+
+def input_paths(kind: type[object], name: str) -> list[KeyPath]:
+    """Returns the places in its input where a pydantic class looks for a field, in the order in which it does."""
+    config, alias = config_of(kind), getattr(pydantic_fields(kind).get(name), "validation_alias", None)
+    if alias is None or config.get("validate_by_alias") is False:
+        return [[name]]
+    paths: list[KeyPath] = [[one] if isinstance(one, str) else one.path for one in getattr(alias, "choices", [alias])]
+    return [*paths, [name]] if config.get("populate_by_name") or config.get("validate_by_name") else paths
+
+
+def computed_keys(kind: type[object]) -> set[str]:
+    """Returns the keys under which a model stores its computed fields."""
+    computed = cast("type[BaseModel]", kind).model_computed_fields if is_model(kind) else {}
+    return {info.alias or name for name, info in computed.items()}
+
+
+@lru_cache(maxsize=1024)
+def needs_renaming(kind: type[object]) -> bool:
+    """Returns whether a class, or one inside it, reads other keys than it stores."""
+    return any(_differs(one) for one in _classes_in(kind, []))
+
+
+def _differs(kind: type[object]) -> bool:
+    if computed_keys(kind) and config_of(kind).get("extra") in ("allow", "forbid"):
+        return True
+    fields = fields_of(kind) if pydantic_fields(kind) else None
+    return any([field.key] != input_paths(kind, field.name)[0] for field in fields or ())
+
+
+def _classes_in(annotation: object, seen: list[object]) -> list[type[object]]:
+    if annotation in seen:
+        return []
+    seen.append(annotation)
+    annotation = unwrap(annotation)
+    kind = class_of(annotation)
+    names = [field.name for field in fields_of(kind) or ()]
+    if is_named_tuple(kind) or is_typed_dict(kind):
+        names = list(written_annotations(kind))
+    inner = [*get_args(annotation), *(_annotation_or_object(kind, name) for name in names)]
+    return [kind, *(found for one in inner for found in _classes_in(one, seen))]
+
+
+def _annotation_or_object(kind: type[object], name: str) -> object:
+    try:
+        return annotation_of(kind, name)
+    except NameError:  # pydantic has found it in the frame that defined the class
+        return object
+
+
+def renamed(annotations: Sequence[object], stored: object) -> object:
+    """Returns a stored value of one of these types as pydantic has to be given it."""
+    members = [member for annotation in annotations for member in members_of(annotation)]
+    members += [annotation_of(class_of(member), "root") for member in members if is_root_model(class_of(member))]
+    if is_list(stored):
+        return [renamed(_parts(members, index), item) for index, item in enumerate(stored)]
+    if not is_dict(stored):
+        return stored
+    kinds = [kind for member in members for kind in map(class_of, members_of(member)) if not is_root_model(kind)]
+    closest = min((kind for kind in kinds if fields_of(kind)), key=lambda kind: _distance(kind, stored), default=None)
+    if closest is None or (_distance(closest, stored) and any(issubclass(kind, Mapping) for kind in kinds)):
+        return {key: renamed(_parts(members, key), part) for key, part in stored.items()}
+    return _renamed_fields(closest, stored)
+
+
+def _parts(members: Sequence[object], place: object) -> list[object]:
+    return [part for member in members for part in part_annotations(member, place)]
+
+
+def _distance(kind: type[object], stored: Mapping[object, object]) -> int:
+    """Returns in how many keys and `Literal` tags a stored value differs from what a class would have stored."""
+    fields = [field for field in fields_of(kind) or () if field.is_kept]
+    distance = len(stored.keys() ^ {*(field.key for field in fields), *computed_keys(kind)})
+    for field in fields:
+        annotation = unwrap(_annotation_or_object(kind, field.name))
+        distance += get_origin(annotation) is Literal and stored.get(field.key) not in get_args(annotation)
+    return distance
+
+
+def _renamed_fields(kind: type[object], stored: Mapping[object, object]) -> dict[object, object]:
+    fields = [field for field in fields_of(kind) or () if field.key in stored]
+    stored_keys = {*(field.key for field in fields), *computed_keys(kind)}
+    as_input = {key: part for key, part in stored.items() if key not in stored_keys}
+    given = set(as_input)  # by somebody who wrote the JSON for the model's input: it goes before a stored key
+    for field in fields:
+        path = input_paths(kind, field.name)[0]
+        if path[0] not in given:
+            _put(as_input, path, renamed([_annotation_or_object(kind, field.name)], stored[field.key]))
+    return as_input
+
+
+def _put(container: object, path: KeyPath, value: object) -> object:
+    """Returns a dict or list with a value at the end of an `AliasPath`. What is missing on the way is made."""
+    if not path:
+        return value
+    place, rest = path[0], path[1:]
+    if isinstance(place, str):
+        mapping = container if is_dict(container) else {}
+        mapping[place] = _put(mapping.get(place), rest, value)
+        return mapping
+    items = list(container) if is_list(container) else []
+    items += [None] * ((place + 1 if place >= 0 else -place) - len(items))
+    items[place] = _put(items[place], rest, value)
+    return items

@@ -1,0 +1,113 @@
+"""One view of pydantic models, dataclasses, msgspec structs, named tuples and typed dicts. Neither library is imported."""
+
+import dataclasses
+import sys
+from collections.abc import Mapping
+from functools import lru_cache
+from typing import TYPE_CHECKING, NamedTuple, cast, get_args
+
+from durable_core._values.annotations import class_of, field_annotation, members_of, substitute, type_arguments
+
+if TYPE_CHECKING:
+    from msgspec import Struct
+    from pydantic import BaseModel
+    from pydantic.fields import FieldInfo
+
+SCALARS: frozenset[object] = frozenset({str, int, float, bool, type(None)})
+
+
+class Field(NamedTuple):
+    """A field of a class."""
+
+    name: str
+    key: str | int  # where it is in the plain form
+    is_kept: bool = True  # false if the class says that the field is no part of the value
+
+
+def is_model(kind: type[object]) -> bool:
+    """Returns whether it is a pydantic model."""
+    return hasattr(kind, "__pydantic_validator__") and hasattr(kind, "model_validate")
+
+
+def is_root_model(kind: type[object]) -> bool:
+    """Returns whether it is a pydantic model that is stored as its only field."""
+    return getattr(kind, "__pydantic_root_model__", False)
+
+
+def is_struct(kind: type[object]) -> bool:
+    """Returns whether it is a msgspec struct."""
+    return hasattr(kind, "__struct_fields__")
+
+
+def is_named_tuple(kind: type[object]) -> bool:
+    """Returns whether it is a named tuple, which is stored as a list."""
+    return kind.__bases__[:1] == (tuple,) and isinstance(getattr(kind, "_fields", None), tuple)
+
+
+def is_typed_dict(kind: type[object]) -> bool:
+    """Returns whether it is a `TypedDict`, of `typing` or of `typing_extensions`."""
+    return issubclass(kind, dict) and hasattr(kind, "__required_keys__")
+
+
+def is_stored_as_text(kind: type[object]) -> bool:
+    """Returns whether it is Decimal or UUID, without importing them."""
+    return (kind.__module__, kind.__name__) in (("decimal", "Decimal"), ("uuid", "UUID"))
+
+
+def pydantic_fields(kind: type[object]) -> Mapping[str, "FieldInfo"]:
+    """Returns the fields of a pydantic model or a pydantic dataclass, and none for any other class."""
+    return cast("type[BaseModel]", kind).model_fields if is_model(kind) else getattr(kind, "__pydantic_fields__", {})
+
+
+@lru_cache(maxsize=1024)
+def fields_of(kind: type[object]) -> tuple[Field, ...] | None:
+    """Returns the fields of a model, struct or dataclass, and `None` for any other class."""
+    infos = pydantic_fields(kind)
+    if is_model(kind):
+        return tuple(Field(name, info.serialization_alias or name, not info.exclude) for name, info in infos.items())
+    if is_struct(kind):
+        struct = cast("type[Struct]", kind)
+        config = struct.__struct_config__
+        if config.array_like:
+            return tuple(Field(name, index) for index, name in enumerate(struct.__struct_fields__, config.tag is not None))
+        return tuple(map(Field, struct.__struct_fields__, struct.__struct_encode_fields__))
+    if dataclasses.is_dataclass(kind):
+        return tuple(
+            Field(
+                field.name,
+                getattr(infos.get(field.name), "serialization_alias", None) or field.name,
+                field.init or (field.compare and not field.name.startswith("_")),
+            )
+            for field in dataclasses.fields(kind)
+        )
+    return None
+
+
+def annotation_of(kind: type[object], name: str) -> object:
+    """Returns the annotation of a field. Raises: `NameError`."""
+    return pydantic_fields(kind)[name].annotation if is_model(kind) else field_annotation(kind, name)
+
+
+def part_annotations(annotation: object, place: object) -> list[object]:
+    """Returns what an annotation may declare for one part of a list, tuple, set or dict: its index or key is `place`."""
+    found: list[object] = []
+    for member in members_of(annotation):
+        kind, arguments = class_of(member), get_args(member)
+        if is_named_tuple(kind) or is_typed_dict(kind):
+            names = dict[object, str](enumerate(getattr(kind, "_fields", ())))
+            found.append(substitute(field_annotation(kind, names.get(place, str(place))), type_arguments(member)))
+        elif kind is tuple and arguments and arguments[-1] is not Ellipsis:
+            found += arguments[place : place + 1] if isinstance(place, int) else ()
+        elif arguments and fields_of(kind) is None and kind is not object:
+            found.append(arguments[-1] if issubclass(kind, Mapping) else arguments[0])
+        elif kind is object:
+            found.append(member)  # what is inside `Any` or a type variable is as undeclared as the whole
+    return found
+
+
+def set_field(instance: object, name: str, value: object) -> None:
+    """Sets a field without validation, also in a frozen instance."""
+    if is_struct(type(instance)):
+        sys.modules["msgspec"].structs.force_setattr(instance, name, value)
+    else:
+        object.__setattr__(instance, name, value)

@@ -1,0 +1,199 @@
+"""Compares a value that was given with what a reader builds from its record. [RUN-VALUE]
+
+`==` does not do for that. It overlooks a lost time zone, and it tells apart what is harmless: instances of a class without
+`__eq__`, private attributes, excluded fields, a tuple that comes back as a list.
+"""
+
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from datetime import datetime, time, timezone
+from enum import Enum
+from typing import NamedTuple, TypeVar, cast
+
+from durable_core._plain_form import is_dict, is_list, is_plain, plain
+from durable_core._values.annotations import class_of, members_of
+from durable_core._values.classes import SCALARS, annotation_of, fields_of, part_annotations
+from durable_core._values.dumps import SEQUENCES, SETS
+from durable_core._values.zones import zone_name
+from durable_core.errors import NotEncodable
+
+_ABSENT = object()
+
+
+class Place(NamedTuple):
+    """Where a part is in a value: a field of a class, or an index or key of the container at `outer`."""
+
+    outer: "Place | None"
+    name: object
+    owner: type[object] | None = None
+
+    def __str__(self) -> str:
+        if self.outer is None:
+            return str(self.name)
+        return f"{self.outer}[{self.name!r}]" if self.owner is None else f"{self.outer}.{self.name}"
+
+
+class Changed(Exception):
+    """A part of a value would come back as something else. The message names the part and types, and no value."""
+
+
+class Comparison:
+    """Compares one value, whose type is `declared`, and collects what comes back in a plainer form."""
+
+    def __init__(self, declared: object) -> None:
+        self._declared = declared
+        self.untyped: list[tuple[Place, object]] = []  # parts for which no type is declared
+        self.generic: list[tuple[Place, object]] = []  # parts whose type is a type variable
+        self.zoneless: list[Place] = []
+
+    def compare(self, given: object, read: object, place: Place) -> None:
+        """Raises: `Changed`."""
+        if _origin(type(given)) is _origin(type(read)):
+            self._compare_parts(given, read, place)
+        else:
+            self._compare_other_type(given, read, place)
+
+    def _compare_parts(self, given: object, read: object, place: Place) -> None:
+        kind = type(given)
+        if (fields := fields_of(kind)) is not None and not isinstance(given, Enum):
+            for field in fields:
+                if field.is_kept:
+                    self._compare_part(
+                        getattr(given, field.name, None), getattr(read, field.name, None), place, field.name, type(read)
+                    )
+            if extra := getattr(given, "__pydantic_extra__", None):
+                self.compare(extra, getattr(read, "__pydantic_extra__", None) or {}, Place(place, "model_extra", object))
+        elif isinstance(given, Mapping):
+            self._compare_dicts(cast("Mapping[object, object]", given), cast("Mapping[object, object]", read), place)
+        elif isinstance(given, SEQUENCES + SETS):
+            self._compare_items(cast("Collection[object]", given), cast("Collection[object]", read), place)
+        elif isinstance(given, (datetime, time)):
+            self._compare_moments(given, cast("datetime | time", read), place)
+        elif not _is_equal(given, read):
+            is_secret = hasattr(given, "get_secret_value")
+            what = (
+                f"is a {kind.__name__}, for which pydantic writes asterisks"
+                if is_secret
+                else "would come back with another value"
+            )
+            raise Changed(f"{place} {what}")
+
+    def _compare_part(self, given: object, read: object, outer: Place, name: object, owner: type[object] | None = None) -> None:
+        if not (type(given) is type(read) and type(given) in SCALARS and given == read):
+            self.compare(given, read, Place(outer, name, owner))
+
+    def _compare_dicts(self, given: Mapping[object, object], read: Mapping[object, object], place: Place) -> None:
+        if given.keys() == read.keys():
+            for key, part in given.items():
+                self._compare_part(part, read[key], place, key)
+            if any(isinstance(key, datetime) and _has_rules(key) for key in given):
+                self.zoneless.append(place)
+            return
+        if len(given) != len(read):
+            raise Changed(f"{place} would come back with other keys")
+        for (key, part), (read_key, read_part) in zip(given.items(), read.items(), strict=True):
+            if type(read_key) is not str or type(key) is str:
+                raise Changed(f"{place} would come back with other keys")
+            self.untyped.append((place, key))
+            self._compare_part(part, read_part, place, read_key)
+
+    def _compare_items(self, given: Collection[object], read: Collection[object], place: Place) -> None:
+        if len(given) != len(read):
+            raise Changed(f"{place} would come back with {len(read)} items in place of {len(given)}")
+        if isinstance(given, SETS):
+            equal_item = {item: item for item in read}
+            given, read = sorted(given, key=repr), sorted(read, key=repr)
+            if all(item in equal_item for item in given):
+                read = [equal_item[item] for item in given]
+        for index, (part, read_part) in enumerate(zip(given, read, strict=True)):
+            self._compare_part(part, read_part, place, index)
+
+    def _compare_moments(self, given: datetime | time, read: datetime | time, place: Place) -> None:
+        if given.isoformat() != read.isoformat() and given != read:
+            raise Changed(f"{place} would come back with another value")
+        if _has_rules(given) and (zone_name(given.tzinfo) is None or zone_name(given.tzinfo) != zone_name(read.tzinfo)):
+            self.zoneless.append(place)
+
+    def _compare_other_type(self, given: object, read: object, place: Place) -> None:
+        members = [member for annotation in self._annotations_at(place) for member in members_of(annotation)]
+        declared = {_origin(class_of(member)) for member in members} - {object}
+        is_declared = not declared.isdisjoint(type(given).__mro__)
+        if any(isinstance(member, TypeVar) for member in members):
+            self.generic.append((place, given))
+        elif isinstance(given, (datetime, time)) and isinstance(read, (datetime, time)):
+            self._compare_moments(given, read, place)
+        elif isinstance(given, Mapping) and isinstance(read, Mapping):
+            self._compare_dicts(cast("Mapping[object, object]", given), cast("Mapping[object, object]", read), place)
+        elif isinstance(given, SEQUENCES) and isinstance(read, SEQUENCES) and not is_declared:
+            self._compare_items(cast("Collection[object]", given), cast("Collection[object]", read), place)
+        elif isinstance(given, (str, int, float)) and given == read and not (isinstance(given, Enum) and is_declared):
+            return  # such as an int for a float
+        elif is_declared or hasattr(given, "get_secret_value") or (is_plain(given) and is_plain(read)):
+            raise Changed(f"{place} is of type {type(given).__name__}, and would come back as {type(read).__name__}")
+        elif is_plain(read):
+            self.untyped.append((place, given))
+        elif not _is_stored_alike(given, read):  # it is not of the declared type, as a dict for a dataclass
+            raise Changed(f"{place} is of type {type(given).__name__}, and {type(read).__name__} would change it")
+
+    def _annotations_at(self, place: Place) -> list[object]:
+        """Returns what is declared for a part. It is looked up only for a part that differs, which is rare."""
+        if place.outer is None:
+            return [self._declared]
+        with suppress(NameError):  # only the frame that defined the class knows the name
+            if place.owner is not None:
+                return [annotation_of(place.owner, str(place.name))]
+            return [part for outer in self._annotations_at(place.outer) for part in part_annotations(outer, place.name)]
+        return []
+
+
+def difference_from_record(read: object, stored: object, *, may_add_fields: bool = False) -> str | None:
+    """Returns the path where what was read would be stored differently, or `None` if it would be the same record."""
+    try:
+        return _first_difference(plain(read), stored, may_add_fields)
+    except NotEncodable:  # the store has a codec that holds more than JSON
+        return None
+
+
+def _first_difference(again: object, stored: object, may_add_fields: bool) -> str | None:
+    if again == stored:
+        return None
+    pairs: list[tuple[object, object, object]]
+    if is_dict(again) and is_dict(stored):
+        names = stored if may_add_fields else stored | again
+        pairs = [(name, again.get(name, _ABSENT), stored.get(name, _ABSENT)) for name in names]
+    elif is_list(again) and is_list(stored) and len(again) == len(stored):
+        pairs = list(zip(range(len(again)), again, stored, strict=True))
+    else:
+        return ""
+    for name, part, stored_part in pairs:
+        if (path := _first_difference(part, stored_part, may_add_fields)) is not None:
+            return f"[{name!r}]{path}"
+    return None
+
+
+def _origin(kind: type[object]) -> type[object]:
+    """Returns `Page` for pydantic's `Page[int]`, which is a class of its own."""
+    origin: type[object] | None = getattr(kind, "__pydantic_generic_metadata__", {}).get("origin")
+    return origin or kind
+
+
+def _has_rules(moment: datetime | time) -> bool:
+    """Returns whether its zone is more than a fixed offset."""
+    zone = moment.tzinfo
+    return zone is not None and not isinstance(zone, timezone) and zone.utcoffset(None) is None
+
+
+def _is_equal(given: object, read: object) -> bool:
+    if type(given).__eq__ is object.__eq__ and not isinstance(given, Enum):
+        return True  # such as a lock: nobody can tell
+    try:
+        return bool(given == read) or (given != given and read != read)
+    except Exception:  # an array compares element by element
+        return True
+
+
+def _is_stored_alike(given: object, read: object) -> bool:
+    try:
+        return plain(given) == plain(read)
+    except NotEncodable:  # the store has a codec that holds more than JSON
+        return True

@@ -1,0 +1,85 @@
+"""The plain form of a pydantic model or a msgspec struct: what its library writes, made deterministic, and with notes.
+
+The libraries write a set in the order of its hashes, which differs between processes, and keep neither zones nor unset fields.
+So the object and its dump are walked side by side. Where a custom serializer has changed the structure, the dump stays as it is.
+"""
+
+import json
+import sys
+from collections import deque
+from collections.abc import Collection, Iterable, Mapping
+from datetime import datetime, time
+from typing import TYPE_CHECKING, cast
+
+from durable_core._values.classes import SCALARS, fields_of, is_model, is_root_model
+from durable_core._values.notes import with_note
+from durable_core._values.zones import note_zone
+
+if TYPE_CHECKING:
+    from pydantic import BaseModel
+
+SEQUENCES = (list, tuple, deque)
+SETS = (set, frozenset)
+
+
+def dump(instance: object) -> object:
+    """Returns the plain form of a model or a struct."""
+    if is_model(type(instance)):
+        # Its warnings quote values. What they are about is found when the value is read back.
+        return _complete(instance, cast("BaseModel", instance).model_dump(mode="json", by_alias=True, warnings=False))
+    return _complete(instance, sys.modules["msgspec"].to_builtins(instance))
+
+
+def dict_places(value: Mapping[object, object], stored: Collection[object]) -> Iterable[tuple[object, object]]:
+    """Returns each key of a dict with the key that stands for it in the plain form, where an int or a date has become text."""
+    if all(key in stored for key in value):
+        return zip(value, value, strict=True)
+    return zip(value, stored, strict=True) if len(value) == len(stored) else ()
+
+
+def _complete(value: object, dumped: object) -> object:
+    kind = type(value)
+    if isinstance(value, (datetime, time)):
+        return note_zone(value, dumped)
+    if is_root_model(kind):
+        return _complete(vars(value)["root"], dumped)
+    if type(dumped) is tuple:
+        dumped = list(cast("tuple[object, ...]", dumped))
+    if type(dumped) in (dict, list):
+        parts = cast("dict[object, object]", dumped)  # or a list: both are indexed alike
+        for place, part in _parts(value, parts):
+            if type(part) not in SCALARS:
+                parts[place] = _complete(part, parts[place])
+        dumped = _in_fixed_order(value, dumped)
+    if is_model(kind):
+        given = cast("BaseModel", value).model_fields_set
+        if unset := [field.name for field in fields_of(kind) or () if field.name not in given]:
+            return with_note(dumped, {"unset": unset})
+    return dumped
+
+
+def _parts(value: object, dumped: Collection[object]) -> Iterable[tuple[object, object]]:
+    """Returns the parts of an object, each with its place in the dump."""
+    places = dumped if isinstance(dumped, dict) else range(len(dumped))
+    if (fields := fields_of(type(value))) is not None:
+        return [(field.key, getattr(value, field.name, None)) for field in fields if field.key in places]
+    if isinstance(value, Mapping) and isinstance(dumped, dict):
+        mapping = cast("Mapping[object, object]", value)
+        return [(place, mapping[key]) for key, place in dict_places(mapping, places)]
+    if isinstance(value, SEQUENCES + SETS) and isinstance(dumped, list):
+        items = cast("Collection[object]", value)
+        return enumerate(items) if len(items) == len(places) else ()
+    return ()
+
+
+def _in_fixed_order(value: object, dumped: object) -> object:
+    """Sorts the items of a set and the fields of a class. Dicts keep their order, and so do the extra fields of a model."""
+    if isinstance(value, SETS) and isinstance(dumped, list):
+        return sorted(cast("list[object]", dumped), key=_rank)
+    if isinstance(dumped, dict) and fields_of(type(value)) is not None and not getattr(value, "__pydantic_extra__", None):
+        return dict(sorted(cast("dict[str, object]", dumped).items()))
+    return cast("object", dumped)
+
+
+def _rank(item: object) -> tuple[float, str]:
+    return (item, "") if isinstance(item, (int, float)) else (0, json.dumps(item, ensure_ascii=False, sort_keys=True))

@@ -1,0 +1,81 @@
+"""Finds the type that an effect says it returns."""
+
+from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import suppress
+from functools import partial
+from inspect import unwrap
+from types import FunctionType, MethodType, NoneType
+from typing import cast, get_args, get_origin
+from weakref import ref
+
+from durable_core._values import annotations
+from durable_core._values.readers import form_of
+from durable_core.errors import Misconfigured
+
+# By weak reference: an inner function holds everything that it closes over.
+_return_types: dict[ref[object], Callable[[object], object]] = {}
+
+
+def function_of(effect: object) -> object:
+    """Returns what an effect calls, without `functools.partial` around it."""
+    return function_of(effect.func) if isinstance(effect, partial) else effect
+
+
+def returned_by(effect: object) -> Callable[[object], object]:
+    """Returns the type that an effect's own annotation says it returns.
+
+    Raises: `Misconfigured`, saying what to write, when it says none or when the annotation cannot be read.
+    """
+    function = effect if type(effect) is FunctionType else _annotated_function(effect)
+    if type(function) is not FunctionType:
+        return _read_return_type(function)
+    found = _return_types.get(ref(function))
+    if found is None:
+        found = _return_types[ref(function, _forget)] = _read_return_type(function)
+    return found
+
+
+def _forget(
+    function: ref[object], types: dict[ref[object], Callable[[object], object]] = _return_types
+) -> None:  # globals are gone at exit
+    types.pop(function, None)
+
+
+def _annotated_function(effect: object) -> object:
+    """Returns the function that has the annotation of a partial, a method or a callable object."""
+    function = function_of(effect)
+    if isinstance(function, MethodType):
+        function = function.__func__
+    if isinstance(function, FunctionType):
+        return function
+    call = unwrap(type(function).__call__)
+    if hasattr(function, "__wrapped__"):  # a decorator that is a class, whose `__call__` may pass on whatever it gets
+        with suppress(Misconfigured):
+            if returned_by(call) not in (object, annotations.ANY):
+                return call
+        return _annotated_function(getattr(function, "__wrapped__", None))
+    return call
+
+
+def _read_return_type(decorated: object) -> Callable[[object], object]:
+    function = unwrap(decorated) if callable(decorated) else decorated
+    name = getattr(function, "__qualname__", repr(function))
+    try:
+        hint = annotations.return_annotation(function)
+    except (KeyError, TypeError):
+        raise Misconfigured(
+            f"{name} does not say what it returns: write `async def {name.rpartition('.')[2]}(...) -> str:`, or whatever it "
+            "returns, `-> None` for nothing, or name the type in the step with returns="
+        ) from None
+    except NameError as unknown:
+        raise Misconfigured(
+            f"what {name} returns cannot be read, because {unknown}: import or define it in the module, or name the type in "
+            "the step with returns="
+        ) from None
+    if get_origin(hint) in (Awaitable, Coroutine):  # it is a plain function that returns an awaitable
+        hint = get_args(hint)[-1] or NoneType
+    try:
+        form_of(hint)
+    except Misconfigured as refused:
+        raise Misconfigured(f"`{name}` returns {annotations.name_of(hint)}, and {refused}") from None
+    return cast("Callable[[object], object]", hint)  # it is a parser, as `form_of` took it

@@ -1,0 +1,91 @@
+"""Reads a pydantic model or a msgspec struct: its library validates the plain form, and then the notes are applied."""
+
+import json
+import sys
+from collections.abc import Callable, Collection, Iterable, Mapping, MutableMapping
+from datetime import datetime, time
+from typing import TYPE_CHECKING, cast, get_args
+
+from durable_core._plain_form import plain
+from durable_core._values.aliases import needs_renaming, renamed
+from durable_core._values.annotations import name_of
+from durable_core._values.classes import fields_of, is_model, is_named_tuple, is_root_model, pydantic_fields, set_field
+from durable_core._values.dumps import SEQUENCES, SETS, dict_places
+from durable_core._values.notes import Noted, NotedDict, NotedList, note_of, without_notes
+from durable_core._values.zones import restore_zone
+
+if TYPE_CHECKING:
+    from pydantic import BaseModel
+
+
+def read_model(model: type[object], stored: object) -> object:
+    """Returns the pydantic model for a stored value."""
+    as_input = renamed([model], stored) if needs_renaming(model) else stored
+    # A strict model takes text for a date only when it comes as JSON.
+    return _restore(cast("type[BaseModel]", model).model_validate_json(json.dumps(as_input)), stored)
+
+
+def read_struct(struct: object, stored: object) -> object:
+    """Returns the msgspec struct for a stored value."""
+    return _restore(sys.modules["msgspec"].convert(without_notes(stored), type=struct), stored)
+
+
+def masked_field(model: type[object], outer: tuple[object, ...] = ()) -> str:
+    """Returns the name of a field, perhaps of a model within, that pydantic masks whenever it writes it; or an empty text."""
+    for name, field in pydantic_fields(model).items():
+        for part in (field.annotation, *get_args(field.annotation)):
+            secret = f"{model.__name__}.{name}" if name_of(part) in ("SecretStr", "SecretBytes") else ""
+            if isinstance(part, type) and is_model(part) and part not in (model, *outer):
+                secret = masked_field(part, (model, *outer))
+            if secret:
+                return secret
+    return ""
+
+
+def _restore(read: object, stored: object) -> object:
+    """Returns what a library has just built, with the zones and unset fields that the stored value notes."""
+    if not isinstance(stored, Noted):
+        return read
+    if isinstance(read, datetime):
+        return restore_zone(read, stored)
+    if isinstance(read, time):
+        return restore_zone(read, stored)
+    if fields_of(type(read)) is not None:
+        _restore_fields(read, stored)
+    elif isinstance(read, MutableMapping) and isinstance(stored, NotedDict):
+        mapping = cast("MutableMapping[object, object]", read)
+        for key, place in list(dict_places(mapping, stored)):
+            mapping[key] = _restore(mapping[key], stored[str(place)])
+    elif isinstance(read, SEQUENCES + SETS) and isinstance(stored, NotedList):
+        return _restore_items(cast("Collection[object]", read), stored)
+    return cast("object", read)
+
+
+def _restore_fields(read: object, stored: Noted) -> None:
+    kind = type(read)
+    if is_root_model(kind):
+        return set_field(read, "root", _restore(vars(read)["root"], stored))
+    if is_model(kind):
+        cast("BaseModel", read).model_fields_set.difference_update(note_of(stored).get("unset", ()))
+    parts: Mapping[object, object] = {}
+    if isinstance(stored, (NotedDict, NotedList)):
+        parts = dict[object, object](stored.items() if isinstance(stored, NotedDict) else enumerate(stored))
+    for field in fields_of(kind) or ():
+        if isinstance(part := parts.get(field.key), Noted) and hasattr(read, field.name):
+            set_field(read, field.name, _restore(getattr(read, field.name), part))
+
+
+def _restore_items(read: Collection[object], stored: NotedList) -> object:
+    if len(read) != len(stored):
+        return read
+    parts: Iterable[object] = stored
+    if isinstance(read, SETS):
+        by_text = {_text_of(part): part for part in stored}
+        parts = [by_text.get(_text_of(plain(item))) for item in read]
+    items = list(map(_restore, read, parts))
+    make = cast("Callable[..., object]", type(read))
+    return make(*items) if is_named_tuple(type(read)) else make(items)
+
+
+def _text_of(part: object) -> str:
+    return json.dumps(part, sort_keys=True).replace('+00:00"', 'Z"')  # as the libraries write UTC

@@ -1,0 +1,159 @@
+"""What JSON has no place for, kept beside the value: the zone of a datetime, the unset fields of a model. [RUN-VALUE-NOTES]
+
+In the store the notes are white space after the JSON text. JSON allows it there, so every other reader, earlier releases
+included, sees the plain value alone. Value and notes are one record: they are written, compared, copied and encrypted together.
+A record of its own could not be written atomically with a message or with the input of `Again`.
+
+The white space is a sequence of bytes, eight characters each, with a space for 0 and a tab for 1. The bytes are a marker and
+then JSON, compressed if it is long: a list of `[path, note]`, such as `[[["due"], {"zone": "Europe/Berlin"}]]`.
+
+In memory a part with a note is an instance of `Noted`, and so is every list and dict around it. So the type of a value alone
+says whether it has notes, and a value without any costs nothing.
+"""
+
+import json
+from collections.abc import Callable, Iterator, Mapping
+from typing import TypeAlias, TypedDict, cast
+
+_Path: TypeAlias = tuple[str | int, ...]
+
+_MARKER, _MARKER_COMPRESSED = b"\xd5n", b"\xd5z"
+_COMPRESS_FROM = 150  # bytes
+_TO_SPACE, _FROM_SPACE = str.maketrans("01", " \t"), str.maketrans(" \t", "01")
+
+
+class Refusal(TypedDict):
+    """Why the declared type did not give back the result of a step."""
+
+    reason: str
+    parser: str
+    is_lost: bool  # the record does not hold what is missing, so correcting the class does not help
+
+
+class Note(TypedDict, total=False):
+    """What is known about one part of a value. A reader ignores keys that it does not know."""
+
+    zone: str
+    unset: list[str]
+    refusal: Refusal
+
+
+class Noted:
+    """A plain value that has a note, or a part with one. It is equal to the value without."""
+
+    note: Note
+    plain_type: type[object]
+
+
+class NotedDict(Noted, dict[str, object]):
+    plain_type = dict
+
+
+class NotedList(Noted, list[object]):
+    plain_type = list
+
+
+class NotedStr(Noted, str):
+    plain_type = str
+
+
+class NotedInt(Noted, int):
+    plain_type = int
+
+
+class NotedFloat(Noted, float):
+    plain_type = float
+
+
+_NOTED: Mapping[object, Callable[..., Noted]] = {
+    kind.plain_type: kind for kind in (NotedDict, NotedList, NotedStr, NotedInt, NotedFloat)
+}
+
+
+def type_of(value: object) -> type[object]:
+    """Returns the type of a value, as it would be without notes."""
+    return value.plain_type if isinstance(value, Noted) else type(value)
+
+
+def note_of(value: object) -> Note:
+    """Returns the note of a value itself, which may be empty."""
+    return value.note if isinstance(value, Noted) else {}
+
+
+def with_note(value: object, note: Note) -> object:
+    """Returns a shallow copy of a plain value with a note added. `None` and a bool cannot have one, and stay as they are."""
+    make = _NOTED.get(type_of(value))
+    if make is None:
+        return value
+    noted = make(value)
+    noted.note = note_of(value) | note
+    return noted
+
+
+def without_own_note(value: Noted) -> object:
+    """Returns a shallow copy of the plain type. Its parts keep their notes."""
+    return cast("Callable[[object], object]", value.plain_type)(value)  # each of the five copies its argument
+
+
+def without_notes(value: object) -> object:
+    """Returns a value that has plain types at every level."""
+    if not isinstance(value, Noted):
+        return value
+    if isinstance(value, NotedDict):
+        return {name: without_notes(part) for name, part in value.items()}
+    if isinstance(value, NotedList):
+        return [without_notes(part) for part in value]
+    return without_own_note(value)
+
+
+def write_notes(value: Noted) -> str:
+    """Returns the white space that follows the JSON text of a value."""
+    data = json.dumps(list(_collect(value, ())), separators=(",", ":")).encode()
+    if len(data) < _COMPRESS_FROM:
+        return _as_space(_MARKER + data)
+    import zlib  # few values need it
+
+    return _as_space(_MARKER_COMPRESSED + zlib.compress(data))
+
+
+def read_notes(value: object, space: str) -> object:
+    """Returns a decoded value with the notes in the white space that followed it. Other white space means nothing.
+
+    Raises: `ValueError` for notes that are damaged.
+    """
+    if not space.startswith(_MARKERS_AS_SPACE):
+        return value
+    import zlib
+
+    try:
+        data = int(space.translate(_FROM_SPACE), 2).to_bytes(len(space) // 8)
+        text = data[len(_MARKER) :]
+        for path, note in json.loads(zlib.decompress(text) if data.startswith(_MARKER_COMPRESSED) else text):
+            value = _attach(value, path, note)
+    except (ValueError, TypeError, LookupError, OverflowError, zlib.error):
+        raise ValueError("the white space after the JSON text holds notes that are damaged, or are for another value") from None
+    return value
+
+
+def _collect(value: Noted, path: _Path) -> Iterator[tuple[_Path, Note]]:
+    if value.note:
+        yield path, value.note
+    if isinstance(value, (NotedDict, NotedList)):
+        for place, part in value.items() if isinstance(value, NotedDict) else enumerate(value):
+            if isinstance(part, Noted):
+                yield from _collect(part, (*path, place))
+
+
+def _attach(value: object, path: list[str | int], note: Note) -> object:
+    if not path:
+        return with_note(value, note)
+    container = cast("dict[str | int, object]", value if isinstance(value, Noted) else with_note(value, {}))  # or a list
+    container[path[0]] = _attach(container[path[0]], path[1:], note)
+    return container
+
+
+def _as_space(data: bytes) -> str:
+    return f"{int.from_bytes(data):0{8 * len(data)}b}".translate(_TO_SPACE)
+
+
+_MARKERS_AS_SPACE = _as_space(_MARKER), _as_space(_MARKER_COMPRESSED)

@@ -1,0 +1,381 @@
+"""Builds a value of a declared type from its plain form. A reader is made once for each type."""
+
+from __future__ import annotations
+
+import dataclasses
+import sys
+from collections import abc
+from collections.abc import Callable, Iterable, Mapping, Sequence, Set
+from datetime import date, datetime, time, timedelta
+from enum import Enum
+from functools import cache, lru_cache, partial
+from inspect import iscoroutinefunction
+from itertools import combinations, repeat
+from types import GenericAlias, NoneType, UnionType
+from typing import TYPE_CHECKING, Literal, NamedTuple, NewType, TypeAlias, TypeVar, cast, get_args, get_origin
+
+from durable_core._plain_form import came_up_in, is_dict, is_list, is_same_value, plain
+from durable_core._values import annotations, classes
+from durable_core._values.aliases import input_paths
+from durable_core._values.annotations import ANY, name_of
+from durable_core._values.models import masked_field, read_model, read_struct
+from durable_core._values.notes import type_of, without_notes
+from durable_core._values.redaction import Mismatch, explain
+from durable_core._values.zones import is_zone_class, restore_zone, zone_named
+from durable_core.contract import Value
+from durable_core.errors import INSTEAD, DurableError, Misconfigured, NotEncodable, shortened
+
+if TYPE_CHECKING:
+    from msgspec import Struct
+    from pydantic import BaseModel
+
+Reader: TypeAlias = Callable[[object], object]
+
+_EXACT: frozenset[object] = frozenset({str, int, bool, list, dict, NoneType})
+LISTS: frozenset[object] = frozenset({list, abc.Sequence, abc.MutableSequence, abc.Collection, abc.Iterable})
+DICTS: frozenset[object] = frozenset({dict, abc.Mapping, abc.MutableMapping})
+
+
+class Form(NamedTuple):
+    """How to read a type: the function that reads it, the type that is stored, and the types of its fields, if any."""
+
+    read: Reader
+    stored: object = None
+    fields: Mapping[str, object] | None = None
+
+
+class OrNone:
+    """The parser that `optional` returns."""
+
+    def __init__(self, parse: object) -> None:
+        self.parse = parse
+        self._read = form_of(parse).read
+
+    def __repr__(self) -> str:
+        return f"optional({name_of(self.parse)})"
+
+    def __call__(self, stored: object) -> object:
+        return None if stored is None else self._read(stored)
+
+
+def is_type(parse: object) -> bool:
+    """Returns whether a parser is a type, and not a function."""
+    return (
+        parse is None
+        or isinstance(parse, (type, GenericAlias, NewType))
+        or get_origin(parse) is not None
+        or annotations.is_alias(parse)
+    )
+
+
+def declared_type(parse: object) -> object | None:
+    """Returns the type that a parser reads, apart from the `None` of `optional`; `None` for a function."""
+    if isinstance(parse, OrNone):
+        return declared_type(parse.parse)
+    return (parse or NoneType) if is_type(parse) else None
+
+
+def form_of(parse: object) -> Form:
+    """Returns how a parser reads. Raises: `Misconfigured` for what cannot read a stored value."""
+    if isinstance(parse, (type, GenericAlias, UnionType)) or is_type(parse):  # the first test spares most steps a call
+        return _form_of_type(parse)
+    if not callable(parse):
+        raise Misconfigured(f"{shortened(parse)} is no parser: write a type such as str, or a function that takes what is stored")
+    if iscoroutinefunction(parse):
+        raise Misconfigured(f"{parse!r} is async, and a parser is a plain function")
+    # Not cached: a body may make a new one on each pass.
+    return Form(parse if isinstance(parse, OrNone) else lambda stored: parse(without_notes(stored)))
+
+
+def _form_of_type(annotation: object) -> Form:
+    try:
+        return _cached_form(annotation)
+    except TypeError:  # `Annotated` may hold something that has no hash
+        return _build_form(annotation)
+
+
+def _build_form(declared: object) -> Form:
+    try:
+        annotation = annotations.unwrap(declared)
+    except NameError as unknown:
+        raise Misconfigured(f"{name_of(declared)} cannot be read, because {unknown}: define it in the module") from None
+    origin, parts = get_origin(annotation) or annotation, get_args(annotation)
+    if annotation is object or annotation is ANY or isinstance(annotation, TypeVar):
+        return Form(without_notes, object)
+    if origin is Literal:
+        return Form(partial(_one_of, parts), annotation)
+    if annotations.is_union(annotation):
+        return Form(_of_union(parts), annotation)
+    if origin in _EXACT and not parts:
+        return Form(partial(_exactly, cast("type[object]", origin)), origin)
+    if origin in LISTS:
+        return Form(partial(_items, list, _reader_of(parts[0] if parts else object)), list)
+    if origin is tuple and (not parts or parts[-1] is Ellipsis):
+        return Form(partial(_items, tuple, _reader_of(parts[0] if parts else object)), list)
+    if origin is tuple:
+        return Form(partial(_in_order, tuple, [_reader_of(part) for part in parts]), list)
+    if origin in DICTS and (not parts or _is_text(parts[0])):
+        return Form(partial(_values, _reader_of(parts[1] if parts else object)), dict)
+    if isinstance(origin, type) and (origin is annotation or _is_generic_value(origin)):
+        return _of_class(origin, annotation)
+    raise Misconfigured(f"{annotation!r} cannot be saved: {INSTEAD}")
+
+
+_cached_form = lru_cache(maxsize=1024)(_build_form)
+
+
+def _is_generic_value(kind: type[object]) -> bool:
+    """Returns whether a generic class can be a stored value. `Again` is a dataclass too, but an instruction to the engine."""
+    has_fields = classes.fields_of(kind) is not None or classes.is_typed_dict(kind) or classes.is_named_tuple(kind)
+    return has_fields and not issubclass(kind, Value)
+
+
+def _is_text(key: object) -> bool:
+    """Returns whether the keys of a dict may be declared so: they are read as they are stored."""
+    return all(
+        member in (str, object, ANY) or (get_origin(member) is Literal and all(type(one) is str for one in get_args(member)))
+        for member in annotations.members_of(key)
+    )
+
+
+def _reader_of(annotation: object) -> Reader:
+    """Returns the reader for a part of a container. An alias may contain itself, so its reader is made at its first use."""
+    if not annotations.is_alias(annotation):
+        return (_form_of_type(annotation) if isinstance(annotation, TypeVar) else form_of(annotation)).read
+    form = cache(partial(_form_of_type, annotation))
+    return lambda stored: form().read(stored)
+
+
+def _of_class(kind: type[object], annotation: object) -> Form:
+    make = cast("Callable[..., object]", kind)
+    if classes.is_model(kind):
+        return _of_model(cast("type[BaseModel]", kind))
+    if classes.is_struct(kind):
+        config = cast("type[Struct]", kind).__struct_config__
+        fields = {field.encode_name: field.type for field in sys.modules["msgspec"].structs.fields(annotation)}
+        stored = list if config.array_like else dict
+        return Form(partial(read_struct, annotation), stored, fields | {config.tag_field or "": config.tag})
+    if classes.is_named_tuple(kind):
+        readers = [_reader_of(hint) for hint in field_types(annotation, getattr(kind, "_fields", ())).values()]
+        return Form(partial(_in_order, lambda parts: make(*parts), readers), list)
+    if dataclasses.is_dataclass(kind):
+        names = [field.name for field in dataclasses.fields(kind) if field.init]
+        return _of_fields(_constructor(kind, names), field_types(annotation, names))
+    if classes.is_typed_dict(kind):
+        fields = field_types(annotation, annotations.written_annotations(kind))
+        return _of_fields(dict, fields, without_notes)  # it is a dict, and loses nothing
+    if issubclass(kind, Enum):
+        types = {type(cast("object", one.value)) for one in kind}
+        return Form(partial(_member, kind), types.pop() if len(types) == 1 else kind)
+    if kind in (datetime, date, time) or classes.is_stored_as_text(kind) or is_zone_class(kind):
+        return Form(partial(_from_text, kind), str)
+    if kind is float:
+        return Form(_number, float)
+    if kind is timedelta:
+        return Form(_duration, float)
+    raise Misconfigured(f"{name_of(kind)} cannot be saved: {INSTEAD}")
+
+
+def field_types(annotation: object, names: Iterable[str]) -> dict[str, object]:
+    """Returns the types of some fields of a class, which may be generic. Raises: `Misconfigured`."""
+    kind, arguments = annotations.class_of(annotation), annotations.type_arguments(annotation)
+    try:
+        return {name: annotations.substitute(annotations.field_annotation(kind, name), arguments) for name in names}
+    except NameError as unknown:
+        raise Misconfigured(f"the fields of {kind.__name__} cannot be read, because {unknown}: define it in the module") from None
+
+
+def _of_model(model: type[BaseModel]) -> Form:
+    if secret := masked_field(model):
+        raise Misconfigured(f"pydantic writes asterisks for {secret}: save where the secret is kept, and not the secret")
+    read = partial(read_model, model)
+    if model.__pydantic_core_schema__["type"] != "model" or model.__pydantic_root_model__:  # it takes more than its fields
+        return Form(read, model)
+    return Form(read, dict, {field.serialization_alias or name: field.annotation for name, field in model.model_fields.items()})
+
+
+def _constructor(kind: Callable[..., object], names: Iterable[str]) -> Callable[[dict[str, object]], object]:
+    """Returns what makes a dataclass from its fields. That of pydantic takes them under their aliases."""
+    keywords = {name: str(input_paths(cast("type[object]", kind), name)[0][0]) for name in names}
+    if all(name == keyword for name, keyword in keywords.items()):
+        return lambda fields: kind(**fields)
+    return lambda fields: kind(**{keywords[name]: value for name, value in fields.items()})
+
+
+def _of_fields(make: Callable[[dict[str, object]], object], fields: Mapping[str, object], rest: Reader | None = None) -> Form:
+    readers: dict[object, Reader] = {}  # filled on use: a class may contain itself
+
+    def read(stored: object) -> object:
+        """Leaves out what nobody reads: another version may have written it."""
+        parts: dict[str, object] = {}
+        name = ""
+        items = cast("dict[str, object]", _checked(dict, stored)).items()
+        try:
+            for name, part in items:
+                if name not in readers and name in fields:
+                    readers[name] = _reader_of(fields[name])
+                if (reader := readers.get(name, rest)) is not None:
+                    parts[name] = reader(part)
+        except Exception as refused:
+            came_up_in(name, refused)
+            raise
+        return make(parts)
+
+    return Form(read, dict, fields)
+
+
+def _of_union(members: Sequence[object]) -> Reader:
+    """Returns the reader of a union. Refuses a union whose types look the same in the store."""
+    forms = [_form_of_type(member) for member in members]
+    for (one, form), (other, other_form) in combinations(zip(members, forms, strict=True), 2):
+        looks_alike = (form.stored, form.fields) == (other_form.stored, other_form.fields)
+        if looks_alike and (form.fields is not None or form.stored in (one, other)):
+            raise Misconfigured(
+                f"{name_of(one)} and {name_of(other)} look the same in the store: put them into classes that differ in a field, "
+                f'such as `kind: Literal["{name_of(one)}"] = "{name_of(one)}"`'
+            )
+    has_choice = sum(form.stored is not NoneType for form in forms) > 1
+    return partial(_member_of_union, forms, has_choice)
+
+
+def _member_of_union(members: Sequence[Form], has_choice: bool, stored: object) -> object:
+    """Reads with the first member that would store the value as it is stored; if none would, with the first that takes it."""
+    if stored is None and any(member.stored is NoneType for member in members):
+        return None
+    refusals: list[Exception] = []
+    candidates: list[object] = []
+    for member in _closest(members, stored.keys()) if is_dict(stored) else members:
+        try:
+            read = member.read(stored)
+        except DurableError:
+            raise
+        except Exception as refused:
+            refusals.append(refused)
+        else:
+            if not has_choice or _is_stored_as(read, stored):
+                return read
+            candidates.append(read)
+    if not candidates:
+        raise Mismatch("; ".join(explain(refused, stored) for refused in refusals))
+    return candidates[0]
+
+
+def _is_stored_as(read: object, stored: object) -> bool:
+    try:
+        return (type(read) is type(stored) and read == stored) or is_same_value(plain(read), stored)
+    except NotEncodable:  # the store has a codec that holds more than JSON
+        return True
+
+
+def _closest(members: Sequence[Form], keys: Set[object]) -> Sequence[Form]:
+    """Returns the members of a union that a dict with these keys may have been made of, the likeliest one first.
+
+    A class ignores keys that it does not know, so the value of another member might seem to fit. Therefore only the members that
+    ignore the fewest keys are tried, beginning with the one that has the fewest missing fields.
+    """
+
+    def distance(member: Form) -> tuple[int, int]:
+        fields = member.fields
+        return (0, sys.maxsize) if fields is None else (len(keys - fields.keys()), len(fields.keys() - keys))
+
+    closest = sorted((member for member in members if member.stored not in classes.SCALARS), key=distance) or members
+    return [member for member in closest if distance(member)[0] == distance(closest[0])[0]]
+
+
+def _values(read: Reader, stored: object) -> object:
+    if read is without_notes and type(stored) is dict:
+        return cast("dict[object, object]", stored).copy()
+    parts: dict[object, object] = {}
+    name: object = None
+    items = cast("dict[object, object]", _checked(dict, stored)).items()
+    try:
+        for name, part in items:
+            parts[name] = read(part)
+    except Exception as refused:
+        came_up_in(name, refused)
+        raise
+    return parts
+
+
+def _items(make: Callable[[list[object]], object], read: Reader, stored: object) -> object:
+    return _read_items(make, repeat(read), stored)
+
+
+def _in_order(make: Callable[[list[object]], object], readers: Sequence[Reader], stored: object) -> object:
+    if is_list(stored) and len(stored) != len(readers):
+        raise Mismatch(f"it has {len(stored)} items, and must have {len(readers)}")
+    return _read_items(make, readers, stored)
+
+
+def _read_items(make: Callable[[list[object]], object], readers: Iterable[Reader], stored: object) -> object:
+    parts: list[object] = []
+    items = cast("list[object]", _checked(list, stored))
+    try:
+        for part, read in zip(items, readers, strict=False):
+            parts.append(read(part))
+    except Exception as refused:
+        came_up_in(len(parts), refused)
+        raise
+    return make(parts)
+
+
+def _checked(kind: type[object], stored: object) -> object:
+    """Returns a stored value of a plain type, with its notes."""
+    if type(stored) is not kind and type_of(stored) is not kind:
+        raise Mismatch(f"it is of type {type_of(stored).__name__}, and must be exactly {kind.__name__}")
+    return stored
+
+
+def _exactly(kind: type[object], stored: object) -> object:
+    return stored if type(stored) is kind else without_notes(_checked(kind, stored))
+
+
+def _one_of(allowed: tuple[object, ...], stored: object) -> object:
+    for one in allowed:
+        value = cast("object", one.value) if isinstance(one, Enum) else one
+        if type(value) is type_of(stored) and value == stored:
+            return one
+    raise Mismatch(f"it is none of {', '.join(map(repr, allowed))}")
+
+
+def _member(kind: type[Enum], stored: object) -> object:
+    try:
+        return kind(without_notes(stored))
+    except ValueError:
+        for one in kind:  # its value may be a tuple or a date, which is stored as something else
+            if is_same_value(plain(one), stored):
+                return one
+        raise Mismatch(f"it is not a valid {kind.__name__}") from None
+
+
+def _number(stored: object) -> float:
+    return float(cast("float", stored if type_of(stored) is int else _checked(float, stored)))
+
+
+def _duration(stored: object) -> timedelta:
+    return timedelta(seconds=_number(stored))
+
+
+def _from_text(kind: type[object], stored: object) -> object:
+    if not isinstance(stored, str):
+        raise Mismatch(f"it is of type {type_of(stored).__name__}, and must be a {name_of(kind)}, stored as text")
+    try:
+        if kind is datetime:
+            return moment(stored)
+        if kind is time:
+            return restore_zone(time.fromisoformat(stored), stored)
+        if kind is date:
+            return date.fromisoformat(stored)
+        return zone_named(str(stored)) if is_zone_class(kind) else cast("Callable[[str], object]", kind)(stored)
+    except Mismatch:
+        raise
+    except (ValueError, ArithmeticError):  # their messages quote the text
+        raise Mismatch(f"it is text that is not a valid {name_of(kind)}") from None
+
+
+def moment(value: object) -> datetime:
+    """Reads an aware datetime from ISO 8601 text; text without an offset is refused."""
+    read = datetime.fromisoformat(cast("str", _checked(str, value)))
+    if read.utcoffset() is None:
+        raise Mismatch("it has no offset from UTC")
+    return read if type(value) is str else restore_zone(read, value)

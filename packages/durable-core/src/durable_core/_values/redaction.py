@@ -1,0 +1,101 @@
+"""Says why a stored value was refused, without repeating the value: errors reach the log and the store. [RUN-PARSE-QUIET]"""
+
+import re
+from collections.abc import Iterator, Mapping
+from typing import TYPE_CHECKING, cast
+
+from durable_core._plain_form import path_of
+
+if TYPE_CHECKING:
+    from pydantic import ValidationError
+
+_HIDDEN = "<value>"
+_QUOTED = re.compile(r"""(?<!\w)(['"`])(.+?)\1(?!\w)""")
+_SHORT = 4  # a shorter value is hidden only where it is a whole word
+_MOST_ERRORS = 5
+_STAND_INS = (ValueError, TypeError, KeyError, AssertionError)
+
+
+class Mismatch(ValueError):
+    """A stored value is not of the declared type. The message names types, and no value."""
+
+
+def explain(error: Exception, stored: object) -> str:
+    """Returns what is wrong with a stored value, and where in it."""
+    if _is_of_pydantic(error):
+        reason = _explain_validation(cast("ValidationError", error))
+    elif isinstance(error, Mismatch):
+        reason = str(error)
+    else:
+        message = _redact(_message(error), stored)
+        reason = message if type(error) is ValueError else f"{type(error).__name__}: {message}".removesuffix(": ")
+    return f"at {path_of(error)}: {reason}" if path_of(error) else reason
+
+
+def safe_cause(error: Exception, stored: object) -> Exception:
+    """Returns the error as the cause of a refusal; or, if it would show the value, a stand-in with the same traceback."""
+    if not _shows_value(error, stored):
+        return error
+    kind = next((kind for kind in _STAND_INS if isinstance(error, kind)), Exception)
+    return kind(explain(error, stored)).with_traceback(error.__traceback__)
+
+
+def _shows_value(error: Exception, stored: object) -> bool:
+    seen: list[BaseException] = []
+    link: BaseException | None = error
+    while link is not None and link not in seen:
+        text = "\n".join([_message(link), *getattr(link, "__notes__", ())])
+        if _is_of_pydantic(link) or isinstance(link, BaseExceptionGroup):
+            return True
+        if not isinstance(link, Mismatch) and _redact(text, stored) != text:
+            return True
+        seen.append(link)
+        link = link.__cause__ if link.__suppress_context__ else link.__context__
+    return False
+
+
+def _is_of_pydantic(error: BaseException) -> bool:
+    return type(error).__name__ == "ValidationError" and type(error).__module__.startswith("pydantic")
+
+
+def _explain_validation(error: "ValidationError") -> str:
+    problems = error.errors()
+    lines = [
+        f"{'.'.join(map(str, (error.title, *problem['loc'])))}: {_redact(problem['msg'], problem['input'])}"
+        for problem in problems[:_MOST_ERRORS]
+    ]
+    if len(problems) > _MOST_ERRORS:
+        lines.append(f"and {len(problems) - _MOST_ERRORS} more")
+    return "; ".join(lines)
+
+
+def _message(error: BaseException) -> str:
+    try:
+        return str(error)
+    except Exception:  # a broken `__str__` must not hide the refusal
+        return ""
+
+
+def _redact(message: str, stored: object) -> str:
+    """Hides the texts and numbers of a value in a message that other code wrote, and any quoted piece of them."""
+    texts = {form.lower() for leaf in _leaves(stored) for form in (leaf, repr(leaf)[1:-1]) if form.strip()}
+
+    def hide_piece(quoted: re.Match[str]) -> str:
+        piece = quoted[2].lower().removesuffix("...")
+        return _HIDDEN if any(piece in text for text in texts) else quoted[0]
+
+    lowered = message.lower()
+    shown = sorted((text for text in texts if text in lowered), key=len, reverse=True)
+    message = _QUOTED.sub(hide_piece, message)
+    patterns = [re.escape(text) if len(text) >= _SHORT else rf"(?<!\w){re.escape(text)}(?!\w)" for text in shown]
+    return re.sub("|".join(patterns), _HIDDEN, message, flags=re.IGNORECASE) if patterns else message
+
+
+def _leaves(value: object) -> Iterator[str]:
+    if isinstance(value, Mapping):
+        value = list(cast("Mapping[object, object]", value).values())
+    if isinstance(value, (list, tuple)):
+        for part in cast("list[object]", value):
+            yield from _leaves(part)
+    elif value is not None and not isinstance(value, bool):
+        yield str(value)

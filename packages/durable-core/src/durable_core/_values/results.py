@@ -1,0 +1,60 @@
+"""Records the result of a step, and checks it against the type that the step declares. [RUN-VALUE-STEP]
+
+A result that would come back as something else is recorded all the same, or its effect would run again. Its record notes the
+refusal, so that a later pass, which no longer has the object to compare with, refuses it too.
+"""
+
+from collections.abc import Awaitable
+from datetime import timedelta
+
+from durable_core._plain_form import is_plain
+from durable_core._records import Records
+from durable_core._stream import plain_form_in
+from durable_core._values.annotations import name_of
+from durable_core._values.classes import fields_of
+from durable_core._values.comparison import Changed, Comparison, Place, difference_from_record
+from durable_core._values.notes import Refusal, note_of, with_note
+from durable_core._values.readers import declared_type, form_of
+from durable_core._values.verification import is_by_own_class, warn_of_losses
+from durable_core.contract import E_contra, Recorded
+from durable_core.errors import NotEncodable, NotParsed, shortened
+
+
+def record_result(records: Records[E_contra], key: str, value: object, parse: object, took: timedelta) -> Awaitable[Recorded]:
+    """Records what an effect returned. Raises: `NotEncodable`; `NotParsed` where the record cannot hold the refusal."""
+    return records.record(key, value, took) if is_plain(value) else _record_typed(records, key, value, parse, took)
+
+
+async def _record_typed(records: Records[E_contra], key: str, value: object, parse: object, took: timedelta) -> Recorded:
+    workflow = records.claim.holder.workflow
+    stored = plain_form_in(records.checkpointer, workflow, key, value)
+    refusal = _refusal(workflow, key, value, stored, parse)
+    if refusal is None:
+        try:
+            return await records.record(key, value, took)
+        except NotEncodable as refused:
+            if not is_by_own_class(refused):
+                raise
+        return await records.record(key, stored, took)  # its own class cannot read it, but the step has another parser
+    recorded = await records.record(key, with_note(stored, {"refusal": refusal}), took)
+    if recorded.first and "refusal" not in note_of(recorded.value):  # a custom codec may keep no notes
+        raise NotParsed(workflow, key, shortened(stored), refusal["reason"], fresh=True)
+    return recorded
+
+
+def _refusal(workflow: str, key: str, value: object, stored: object, parse: object) -> Refusal | None:
+    """Returns why the parser would give something else than the value, or `None`."""
+    declared = declared_type(parse)
+    if declared is None:
+        return None  # a function may make of it what it likes
+    try:
+        read = form_of(parse).read(stored)
+    except Exception:
+        return None  # the step raises this on every pass, once the result is recorded
+    comparison = Comparison(declared)
+    try:
+        comparison.compare(value, read, Place(None, type(value).__name__ if fields_of(type(value)) else "the result"))
+    except Changed as changed:
+        return Refusal(reason=str(changed), parser=name_of(declared), is_lost=difference_from_record(read, stored) is None)
+    warn_of_losses(workflow, key, comparison)
+    return None

@@ -1,0 +1,132 @@
+"""Checks at the write that a value will come back as it was given. [RUN-VALUE]
+
+A model, dataclass or struct names its own type, so it is checked wherever it is written: it is read back from its record, and
+compared with the original.
+"""
+
+import logging
+import re
+from collections.abc import Iterable
+from contextlib import suppress
+from datetime import datetime, time
+from functools import lru_cache
+
+from durable_core._plain_form import is_dict, is_list, plain
+from durable_core._values.annotations import name_of
+from durable_core._values.classes import SCALARS, fields_of, is_model
+from durable_core._values.comparison import Changed, Comparison, Place
+from durable_core._values.models import masked_field, read_model
+from durable_core._values.readers import form_of
+from durable_core._values.redaction import explain
+from durable_core.errors import Misconfigured, NotEncodable
+
+_log = logging.getLogger("durable_core")
+_OUTCOME = "outcome:"  # as in `keys`, which a codec does not depend on
+_ADVICE = "A class has to read what it writes: a validator must not convert twice, and the classes of a union need a tag field"
+
+
+def verify(workflow: str, key: str, value: object, stored: object) -> None:
+    """Checks each model, dataclass and struct in a value against its plain form, which is `stored`.
+
+    Raises: `NotEncodable`.
+    """
+    try:
+        _Verification(workflow, key).verify(value, stored, Place(None, "the value"))
+    except NotEncodable as refused:
+        vars(refused)["durable_by_own_class"] = True
+        raise
+
+
+def is_by_own_class(refused: NotEncodable) -> bool:
+    """Returns whether `verify` has refused a value, and not a codec or a store."""
+    return "durable_by_own_class" in vars(refused)
+
+
+class _Verification:
+    def __init__(self, workflow: str, key: str) -> None:
+        self._workflow, self._key = workflow, key
+
+    def verify(self, value: object, stored: object, place: Place) -> None:
+        if is_dict(value) and is_dict(stored):
+            self._verify_parts(((name, part, stored.get(name)) for name, part in value.items()), place)
+        elif is_list(value) and is_list(stored):
+            self._verify_parts(zip(range(len(value)), value, stored, strict=False), place)
+        elif isinstance(value, (datetime, time)) and isinstance(stored, str):
+            self._verify_moment(value, stored, place)
+        elif fields_of(type(value)) is not None and type(stored) is not type(value):  # a custom codec may carry it as it is
+            self._verify_instance(value, stored, Place(None, type(value).__name__) if place.outer is None else place)
+
+    def _verify_parts(self, parts: Iterable[tuple[object, object, object]], place: Place) -> None:
+        for name, part, stored in parts:
+            if type(part) not in SCALARS:
+                self.verify(part, stored, Place(place, name))
+
+    def _verify_moment(self, value: datetime | time, stored: str, place: Place) -> None:
+        kind = datetime if isinstance(value, datetime) else time
+        comparison = Comparison(kind)
+        with suppress(ValueError, Changed):  # a custom codec may have a form of its own for it
+            comparison.compare(value, form_of(kind).read(stored), place)
+        warn_of_losses(self._workflow, self._key, comparison)
+
+    def _verify_instance(self, value: object, stored: object, place: Place) -> None:
+        kind = type(value)
+        try:
+            read = read_model(kind, stored) if is_model(kind) else form_of(kind).read(stored)
+        except Misconfigured:  # it cannot be declared as a type, so only a function or an untyped reader gets it
+            if is_dict(stored):
+                self._verify_parts(((name, getattr(value, str(name), None), part) for name, part in stored.items()), place)
+            return
+        except Exception as refused:
+            reason = f"{kind.__name__} cannot read what it writes for {place}: {explain(refused, stored)}"
+        else:
+            return self._compare(value, read, place)
+        self._refuse_unreadable(reason)  # outside the handler: the error that was caught may quote the value
+
+    def _compare(self, value: object, read: object, place: Place) -> None:
+        comparison = Comparison(type(value))
+        try:
+            comparison.compare(value, read, place)
+        except Changed as changed:
+            if masked_field(type(value)):  # then it is refused as a parser
+                return self._refuse_unreadable(str(changed))
+            raise NotEncodable(f"{changed}. {_ADVICE}", self._workflow, self._key) from None
+        warn_of_losses(self._workflow, self._key, comparison)
+        for inner, part in comparison.generic:  # the reader may name its type
+            self.verify(part, plain(part), inner)
+
+    def _refuse_unreadable(self, reason: str) -> None:
+        """Refuses a value that no reader of its type would get. A result is kept: the work is done, and few read its type."""
+        if self._key != _OUTCOME:
+            raise NotEncodable(reason, self._workflow, self._key) from None
+        _warn_once(self._workflow, self._key, "unreadable", f"it can be read only without its type: {reason}")
+
+
+def warn_of_losses(workflow: str, key: str, comparison: Comparison) -> None:
+    """Logs what comes back in a plainer form than it was given. [RUN-VALUE-ANY]"""
+    if comparison.untyped:
+        place, part = comparison.untyped[0]
+        names = ", ".join(sorted({name_of(type(one)) for _, one in comparison.untyped}))
+        message = (
+            f"{place} is of type {name_of(type(part))}, which is not declared there, so it comes back as plain JSON. "
+            f"To keep {names}, declare the type in place of Any or object, for instance as a field of a dataclass or a TypedDict"
+        )
+        _warn_once(workflow, key, "untyped", message)
+    if comparison.zoneless:
+        message = (
+            f"{comparison.zoneless[0]} comes back with a fixed offset in place of its time zone. A zone is kept for a "
+            "zoneinfo.ZoneInfo, outside the keys of a dict, by JsonCodec and by codecs that wrap it"
+        )
+        _warn_once(workflow, key, "zone", message)
+
+
+def _warn_once(workflow: str, key: str, topic: str, message: str) -> None:
+    """Logs once for each kind of workflow and call: `invoice/2` repeats `invoice/1`, and `row 2` repeats `row 1`."""
+    warnings = _warnings_of(re.sub(r"\d+", "", workflow.partition("/")[0]), re.sub(r"\d+", "", key))
+    if topic not in warnings:
+        warnings.add(topic)
+        _log.warning("%s of workflow %r: %s", "the result" if key == _OUTCOME else repr(key), workflow, message)
+
+
+@lru_cache(maxsize=4096)
+def _warnings_of(_kind: str, _call: str) -> set[str]:
+    return set()

@@ -1,0 +1,89 @@
+"""Writes and reads `Wait.type`, which says what an answer may be. [RUN-ANSWER-FIELDS]
+
+It lists plain types and certain values, with `|` between them. A type that has fields, items or a format adds its shape as a
+last alternative, in the form of a text: `str|"shape:{...}"`. A client that knows no shapes sees one more value that it may
+answer with, and checks the rest as it always does.
+"""
+
+import json
+from enum import Enum
+from functools import lru_cache
+from types import NoneType
+from typing import cast, get_args
+
+from durable_core._plain_form import plain
+from durable_core._values.annotations import is_union, name_of, unwrap
+from durable_core._values.readers import OrNone, declared_type, form_of
+from durable_core._values.shapes import Shape, is_closed_enum, shape_of
+
+_SHAPE = "shape:"
+_DEEPEST = 4  # levels of classes
+_LONGEST = 8_000  # characters of a shape: it is stored with each waiting workflow
+_PLAIN_TYPES = ("str", "int", "float", "bool", "list", "dict")
+
+
+def type_stored(parse: object) -> str:
+    """Returns what a value for the parser may be in the store, as `Wait.type` has it; empty where nobody can say."""
+    declared = declared_type(parse)
+    if declared is None:
+        return ""
+    try:
+        return _cached_type(declared, isinstance(parse, OrNone))
+    except TypeError:  # `Annotated` may hold something that has no hash
+        return _type(declared, isinstance(parse, OrNone))
+
+
+def _type(declared: object, is_optional: bool) -> str:
+    plain_types = "" if is_optional else _plain_types(declared)
+    for depth in range(_DEEPEST, 0, -1):
+        shape = shape_of(declared, depth)
+        if is_optional:
+            shape = {"type": "union", "parts": [shape, {"type": "null"}]}
+        if _takes_anything(shape) or (plain_types and not _has_details(shape)):
+            break
+        if len(text := json.dumps(shape, ensure_ascii=False, separators=(",", ":"))) <= _LONGEST:
+            return f"{plain_types}|{as_choice(_SHAPE + text)}"
+    return plain_types
+
+
+_cached_type = lru_cache(maxsize=1024)(_type)
+
+
+def _takes_anything(shape: Shape) -> bool:
+    return shape.get("type") == "any" or (shape.get("type") == "union" and any(map(_takes_anything, shape.get("parts", ()))))
+
+
+def _has_details(shape: Shape) -> bool:
+    """Returns whether a shape says more than the plain types do."""
+    kind, parts = shape.get("type"), shape.get("parts", ())
+    if kind == "union":
+        return any(map(_has_details, parts))
+    if kind in ("list", "dict"):
+        return not all(map(_takes_anything, parts))
+    return kind not in (*_PLAIN_TYPES, "null", "choice")
+
+
+def _plain_types(declared: object) -> str:
+    stored, annotation = form_of(declared).stored, unwrap(declared)
+    if stored is NoneType:
+        return as_choice(None)
+    if is_union(stored):
+        return "|".join(types) if all(types := [_plain_types(part) for part in get_args(stored)]) else ""
+    if isinstance(annotation, type) and issubclass(annotation, Enum) and is_closed_enum(annotation):
+        return "|".join(map(as_choice, annotation))
+    name = name_of(stored)
+    return name if name in _PLAIN_TYPES else "|".join(map(as_choice, get_args(stored)))
+
+
+def as_choice(value: object) -> str:
+    """Returns one value that an answer may have, as `Wait.type` has it."""
+    text = json.dumps(plain(value), ensure_ascii=False, separators=(",", ":"), sort_keys=True)  # so all spaces are in texts
+    return text.replace(" ", r"\u0020").replace("|", r"\u007c")
+
+
+def split_type(wait_type: str) -> tuple[str, Shape | None]:
+    """Returns the plain types and values of a `Wait.type`, and its shape if it has one."""
+    plain_types, bar, last = wait_type.rpartition("|")
+    if not (bar and last.startswith(f'"{_SHAPE}{{\\"type\\":')):
+        return wait_type, None
+    return plain_types, cast("Shape", json.loads(json.loads(last).removeprefix(_SHAPE)))  # as `_type` writes it

@@ -1,0 +1,46 @@
+"""The time zone of a datetime or a time, of which ISO 8601 keeps only the offset."""
+
+from datetime import datetime, time, tzinfo
+from typing import TypeVar
+
+from durable_core._values.notes import note_of, with_note
+
+Moment = TypeVar("Moment", datetime, time)
+
+
+def is_zone_class(kind: type[object]) -> bool:
+    """Returns whether it is `ZoneInfo` or a subclass, without importing it."""
+    return issubclass(kind, tzinfo) and any(base.__module__.startswith("zoneinfo") for base in kind.__mro__)
+
+
+def zone_name(zone: object) -> str | None:
+    """Returns the IANA name of a `ZoneInfo`, and `None` for anything else."""
+    name: str | None = getattr(zone, "key", None)
+    return name if name is not None and is_zone_class(type(zone)) else None
+
+
+def zone_named(name: str) -> tzinfo:
+    """Returns the zone with an IANA name."""
+    from zoneinfo import ZoneInfo  # few programs need it
+
+    return ZoneInfo(name)
+
+
+def note_zone(moment: datetime | time, stored: object) -> object:
+    """Returns the plain form of a moment, with a note of its zone if that has a name."""
+    name = zone_name(moment.tzinfo)
+    return stored if name is None else with_note(stored, {"zone": name})
+
+
+def restore_zone(moment: Moment, stored: object) -> Moment:
+    """Returns a moment that was read, in the zone that its plain form notes."""
+    name = note_of(stored).get("zone")
+    if name is None:
+        return moment
+    zone = zone_named(name)
+    if isinstance(moment, time) or moment.tzinfo is None:
+        return moment.replace(tzinfo=zone)
+    for fold in (0, 1):  # converting would move a time that the clocks skip
+        if (same_clock := moment.replace(tzinfo=zone, fold=fold)).utcoffset() == moment.utcoffset():
+            return same_clock
+    return moment.astimezone(zone)  # the rules of the zone have changed since: the instant stays

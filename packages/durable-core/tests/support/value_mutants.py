@@ -1,0 +1,46 @@
+"""The wrong engines for the clauses about typed values."""
+
+from replacing import Mutants
+
+MUTANTS = Mutants()
+breaks = MUTANTS.breaks
+
+
+@breaks("RUN-VALUE", "durable_core._values.verification:verify", "a value is not read back when it is written")
+def _(_real, *_arguments):
+    return None
+
+
+@breaks("RUN-VALUE", "durable_core._values.aliases:needs_renaming", "a model is read under the keys that it stores")
+def _(_real, _kind):
+    return False
+
+
+@breaks("RUN-VALUE-STEP", "durable_core.parsing:_repeat_refusal", "a revived workflow takes the refused result")
+def _(_real, *_arguments):
+    return None
+
+
+@breaks("RUN-VALUE-NOTES", "durable_core._values.notes:write_notes", "zones and unset fields are not stored")
+def _(_real, _value):
+    return ""
+
+
+@breaks("RUN-VALUE-NOTES", "durable_core._values.dumps:_in_fixed_order", "a set is written in the order of its hashes")
+def _(_real, _value, dumped):
+    return dumped
+
+
+@breaks("RUN-VALUE-ANY", "durable_core._values.verification:warn_of_losses", "a Decimal becomes text in silence")
+def _(_real, *_arguments):
+    return None
+
+
+@breaks("RUN-ANSWER-FIELDS", "durable_core._values.shape_checks:problems", "fields and formats are not checked")
+def _(_real, *_arguments):
+    return []
+
+
+@breaks("RUN-PARSE-QUIET", "durable_core._values.redaction:safe_cause", "the cause quotes the value")
+def _(_real, error, _stored):
+    return error

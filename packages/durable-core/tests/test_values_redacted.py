@@ -1,0 +1,110 @@
+"""The library's own errors do not repeat a value."""
+
+import traceback
+from dataclasses import dataclass
+from datetime import date, datetime
+from decimal import Decimal
+from enum import Enum
+from typing import Annotated, Literal
+from uuid import UUID
+
+import msgspec
+import pydantic
+import pytest
+
+from durable_conformance.memory import MemoryDurable
+from durable_core import NotEncodable, NotParsed, Worker, start, status
+from durable_core.parsing import parsed
+
+TOKEN = "token-7f3a91-and-a-long-tail-that-pydantic-cuts-out-of-the-middle-7f3a91"
+
+
+class Colour(Enum):
+    RED = "red"
+
+
+@dataclass
+class Grant:
+    token: str
+    expires_in: int
+
+
+class Checked(pydantic.BaseModel):
+    token: str
+
+    @pydantic.field_validator("token")
+    @classmethod
+    def refuse(cls, token):
+        raise ValueError(f"{token.upper()} has expired")
+
+
+class Cat(pydantic.BaseModel):
+    kind: Literal["cat"]
+
+
+class Dog(pydantic.BaseModel):
+    kind: Literal["dog"]
+
+
+def wrapping(stored):
+    try:
+        return int(stored.split("-")[1])
+    except ValueError as error:
+        raise RuntimeError("no number") from error
+
+
+REFUSING = [
+    *[(kind, TOKEN) for kind in (int, float, date, datetime, Decimal, UUID, Colour, Literal["a"], int | None, wrapping)],
+    (lambda stored: float(stored), TOKEN),
+    (tuple[int, int], [TOKEN]),
+    (Grant, {"token": TOKEN, "expires_in": TOKEN}),
+    (Checked, {"token": TOKEN}),
+    (Cat, {"other": TOKEN}),
+    (Cat.model_validate, {"kind": TOKEN}),
+    (Cat | Grant, {"kind": TOKEN}),
+    (pydantic.RootModel[Annotated[Cat | Dog, pydantic.Field(discriminator="kind")]], {"kind": TOKEN}),
+    (msgspec.defstruct("Paint", [("colour", Colour)]), {"colour": TOKEN}),
+]
+
+
+def everything_shown(error):
+    """The traceback, and the messages of the contexts that it leaves out."""
+    shown = [*traceback.format_exception(error), repr(error), repr(error.__context__)]
+    return "".join(shown).lower()
+
+
+@pytest.mark.parametrize(("parse", "stored"), REFUSING, ids=range(len(REFUSING)))
+def test_a_refusal_does_not_show_the_value(parse, stored):
+    """RUN-PARSE-QUIET: code that asks for it finds it in `stored`."""
+    with pytest.raises(NotParsed, match="'k' of workflow 'w'") as refused:
+        parsed("w", "k", parse, stored)
+    assert "7f3a91" not in everything_shown(refused.value)
+    assert "7f3a91" in refused.value.stored
+
+
+@pytest.mark.parametrize(
+    "value", [TOKEN + "\udc80", Grant(TOKEN, TOKEN), Cat.model_construct(kind=TOKEN), [datetime(1987, 3, 9)]], ids=range(4)
+)
+async def test_what_cannot_be_written_is_not_shown(value):
+    """RUN-PARSE-QUIET"""
+    with pytest.raises(NotEncodable) as refused:
+        await start(MemoryDurable(), "w", value)
+    assert "7f3a91" not in everything_shown(refused.value)
+    assert "1987" not in str(refused.value)
+
+
+async def test_the_result_of_a_step_reaches_neither_the_log_nor_the_reason(caplog):
+    """RUN-PARSE-QUIET"""
+    store = MemoryDurable()
+
+    async def log_in() -> Grant:
+        return Grant(TOKEN, "3600")
+
+    async def body(run):
+        await run.step("log in", log_in)
+
+    await start(store, "w")
+    await Worker(store).settle(body)
+    reason = (await status(store, "w")).reason
+    assert "at ['expires_in']: it is of type str, and must be exactly int" in reason
+    assert "7f3a91" not in reason + caplog.text + (await store.failure("w")).trace
