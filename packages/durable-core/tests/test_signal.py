@@ -2,7 +2,8 @@
 
 import asyncio
 import random
-from datetime import timedelta
+from datetime import datetime, timedelta
+from zoneinfo import ZoneInfo
 
 import pytest
 
@@ -339,3 +340,21 @@ async def test_a_signal_that_loses_a_race_is_kept(world):
     await world.work(poller)
     await signal(world.store, "w", "poke", 1)
     assert await world.work(poller, days=5) == Finished(1)
+
+
+async def test_a_signal_keeps_its_typed_value(world):
+    """RUN-SIGNAL: with its time zone, also when `Again` has to move it past a message."""
+    due = datetime(2027, 3, 1, tzinfo=ZoneInfo("Europe/Berlin"))
+    got = []
+
+    async def body(run: Run):
+        if await run.pending("news", str, after=None):
+            return Again(None)
+        return got.append(await run.awaiting("due", datetime))
+
+    await start(world.store, "w")
+    for _ in range(2):
+        assert (await signal(world.store, "w", "due", due)).first
+    await send(world.store, "w", "hello")
+    await world.work(body)
+    assert [(moment, moment.tzinfo) for moment in got] == [(due, due.tzinfo)]

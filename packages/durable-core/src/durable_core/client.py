@@ -196,10 +196,11 @@ def monotonic_of(store: object) -> Callable[[], float]:
 async def status(store: Catalog, workflow: str, /) -> Listed | None:
     """Says where a workflow stands: its `state`, what it waits for, who runs it, why it last failed. `None` if there is none."""
     keys.check_workflow(workflow)
-    if isinstance(store, Locator):
-        return Sealer.of(store).reveal(await store.locate(workflow))
     found = await current_store(store).workflows(prefix=workflow, limit=1)
-    return Sealer.of(store).reveal(found[0]) if found and found[0].workflow == workflow else None
+    listed = found[0] if found and found[0].workflow == workflow else None
+    if listed is not None and listed.other_queue and isinstance(store, Locator):
+        listed = await store.locate(workflow)
+    return Sealer.of(store).reveal(listed)
 
 
 async def revive(durable: Durable[E], workflow: str, /) -> bool:
