@@ -111,3 +111,20 @@ async def test_a_branch_that_a_returning_body_leaves_at_a_shared_primitive_is_lo
     await probe.advance(body)
     assert "leaves a branch behind" in caplog.text
     event.set()
+
+
+async def test_garbage_does_not_make_a_queue_shared(probe, caplog, monkeypatch):
+    """RUN-SUSPEND-SHARED: the frames of an exception that was handled may refer to it until they are collected."""
+    monkeypatch.setattr("durable_core._sharing._COLLECT_EVERY", 0)
+    monkeypatch.setattr("durable_core._outside._DOUBT", 0)
+
+    async def body(run):
+        queue = asyncio.Queue()
+        cycle = [queue]
+        cycle.append(cycle)
+        del cycle
+        await asking(queue.get, Effect("sent"))(run)
+
+    async with asyncio.timeout(30):
+        assert await probe.advance(body) == Waiting(("approved",), ())
+    assert not caplog.records

@@ -42,14 +42,17 @@ class Event(NamedTuple):
 class Entry:
     """An event in the order.
 
-    `is_inline` says that the body did not wait for it, see `Order`. `timer` is the asyncio timeout that interrupted the call,
-    counted from the outermost one. `change` is the number of the change with which this pass added it.
+    `is_inline` says that it happened without a release [RUN-ORDER-OLD], and `turns` how many turns of the event loop such a
+    cancellation took. `timer` is the asyncio timeout that interrupted the call, counted from the outermost one. `change` is the
+    number of the change with which this pass added it.
     """
 
     event: Event
     is_inline: bool = False
     timer: int | None = None
+    turns: int = 0
     change: int = 0
+    has_happened: bool = False  # ahead of its turn
 
 
 class OrderLog(Generic[E_contra]):
@@ -79,7 +82,11 @@ class OrderLog(Generic[E_contra]):
     @property
     def head(self) -> Entry | None:
         """What has to happen next."""
-        return self._entries[self._position] if self._position < len(self._entries) else None
+        while self._position < len(self._entries):
+            if not (entry := self._entries[self._position]).has_happened:
+                return entry
+            self._position += 1
+        return None
 
     @property
     def is_replaying(self) -> bool:
@@ -90,6 +97,16 @@ class OrderLog(Generic[E_contra]):
         """Says whether an event is still to come."""
         return event in self._pending
 
+    def find(self, event: Event) -> Entry | None:
+        """Returns the next occurrence of an event, if it is still to come."""
+        return self._entries[self._index_of(event)] if event in self._pending else None
+
+    def _index_of(self, event: Event) -> int:
+        index = self._position
+        while self._entries[index].event != event or self._entries[index].has_happened:
+            index += 1
+        return index
+
     # Changes
 
     def advance(self) -> None:
@@ -98,6 +115,21 @@ class OrderLog(Generic[E_contra]):
         self._position += 1
         self._forget(entry.event)
         self._required = max(self._required, entry.change)
+
+    def repeat_inline_cancellation(self, event: Event) -> bool:
+        """Notes that a cancellation happens now, if it is among the inline ones that come next. Returns whether it is.
+
+        Their order is not kept: a `TaskGroup` cancels its tasks in the order of a set.
+        """
+        for index in range(self._position, len(self._entries)):
+            entry = self._entries[index]
+            if not entry.is_inline or entry.event.kind != "cancelled":
+                break
+            if entry.event == event and not entry.has_happened:
+                entry.has_happened = True
+                self._forget(event)
+                return True
+        return False
 
     def book(self, event: Event) -> None:
         """Gives an event that is about to happen the last place."""
@@ -114,11 +146,8 @@ class OrderLog(Generic[E_contra]):
 
     def skip(self, event: Event) -> None:
         """Removes the next occurrence of an event, because it will not happen."""
-        index = self._position
-        while self._entries[index].event != event:
-            index += 1
+        self._remove(self._index_of(event))
         self._forget(event)
-        self._remove(index)
 
     def retract(self, event: Event) -> None:
         """Removes the last occurrence of an event that has happened, because a later pass is not to repeat it."""
@@ -218,7 +247,7 @@ class OrderLog(Generic[E_contra]):
                 return
             case {"event": "returned" | "cancelled" | "began" | "interrupted" as kind, "call": str(key)}:
                 rest = cast("Mapping[str, int]", change)
-                entry = Entry(Event(kind, key), bool(rest.get("inline")), rest.get("timer"))
+                entry = Entry(Event(kind, key), bool(rest.get("inline")), rest.get("timer"), rest.get("turns", 0))
                 index = rest.get("at", index)
             case _:
                 raise TypeError
@@ -228,7 +257,7 @@ class OrderLog(Generic[E_contra]):
 
 def _written(entry: Entry, index: int | None) -> object:
     """Returns the stored form of an entry that is inserted at an index, or appended."""
-    details = {"inline": entry.is_inline or None, "timer": entry.timer, "at": index}
+    details = {"inline": entry.is_inline or None, "timer": entry.timer, "turns": entry.turns or None, "at": index}
     given = {name: value for name, value in details.items() if value is not None}
     if entry.event.kind == "returned" and not given:
         return entry.event.key

@@ -1,13 +1,15 @@
 """Which branches of a body something outside it can still wake. [RUN-SUSPEND-OUTSIDE] [RUN-SUSPEND-SHARED]"""
 
 import asyncio
+import time
 from collections.abc import Collection
 from dataclasses import dataclass
 
 from durable_core._branches import Task, blocked_at, entered_by, waits_outside
-from durable_core._sharing import shared_among
+from durable_core._sharing import collect_garbage, shared_among
 from durable_core._timers import timers_in
 
+_DOUBT = 0.5  # seconds to wait at a shared primitive before it is worth a garbage collection to be sure
 _SLOT = 1.0  # seconds to wait for a slot of a shared semaphore of which the pass itself holds another
 
 
@@ -33,6 +35,7 @@ class Waiters:
     def __init__(self, patience: float) -> None:
         self._patience = patience
         self._shared: set[int] = set()
+        self._doubted_since: float | None = None  # when one was found to be shared, perhaps only with garbage
         self._since: float | None = None
         self._deadlines: dict[Task, float] = {}
 
@@ -49,6 +52,10 @@ class Waiters:
                 timed.append(task)
             elif any(timer.when == deadline for timer in timers_in(task)):
                 tasks.append(task)
+        if self._doubted_since is not None and now - since >= _DOUBT and collect_garbage(self._doubted_since):
+            self._shared.clear()
+            self._at_shared(branches, known)
+            self._doubted_since = None
         at_shared = self._at_shared(branches, known)
         tasks += [task for task, holds_a_slot in at_shared.items() if not holds_a_slot or now - since < _SLOT]
         return Outside(tasks, at_shared, timed)
@@ -62,8 +69,10 @@ class Waiters:
         blocked = {task: primitive for task in branches if (primitive := blocked_at(task)) is not None}
         if not blocked:
             return {}
-        if unknown := {primitive.id for primitive in blocked.values()} - self._shared:
-            self._shared |= shared_among(unknown, known)
+        unknown = {primitive.id for primitive in blocked.values()} - self._shared
+        if unknown and (shared := shared_among(unknown, known)):
+            self._shared |= shared
+            self._doubted_since = time.monotonic()
         held = {one for task in known for one in entered_by(task) if task not in blocked or blocked[task].id != one}
         return {
             task: primitive.id in held

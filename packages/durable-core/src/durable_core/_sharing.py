@@ -7,18 +7,22 @@ leads to. Any reference that is missed makes an object count as shared, which on
 
 import asyncio
 import gc
+import math
 import sys
+import time
 from collections import Counter, deque
 from collections.abc import Collection, Iterator
 from contextvars import Context
 from types import CodeType, FrameType, FunctionType, ModuleType
 
-from durable_core._branches import Task, context_of, running_in
-from durable_core.current import running
+from durable_core._branches import Task, context_of, running, running_in
 
 _MOST_OBJECTS = 50_000
+_COLLECT_EVERY = 10.0  # seconds; a collection stops the whole process for a moment
 _NOT_FOLLOWED = (type, ModuleType, CodeType, asyncio.AbstractEventLoop)
 _NEVER_HELD = (asyncio.Future, Context, FrameType)  # the event loop holds these, and lends nothing out of them
+
+_collected = -math.inf
 
 
 def shared_among(candidates: Collection[int], branches: Collection[Task]) -> set[int]:
@@ -36,6 +40,15 @@ def shared_among(candidates: Collection[int], branches: Collection[Task]) -> set
                 shared.add(target)
                 unvisited.append(target)
     return {one for one in candidates if one in shared or one not in objects}
+
+
+def collect_garbage(since: float) -> bool:
+    """Collects garbage, whose references count too, unless a pass has just done so. Returns whether one has `since` then."""
+    global _collected
+    if time.monotonic() - _collected >= _COLLECT_EVERY:
+        gc.collect()
+        _collected = time.monotonic()
+    return _collected >= since
 
 
 def _roots(branches: Collection[Task]) -> Iterator[object]:

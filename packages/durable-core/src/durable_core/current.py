@@ -2,19 +2,15 @@
 
 from __future__ import annotations
 
-from contextvars import ContextVar
-from typing import TYPE_CHECKING, Never
-from weakref import ref
+from typing import TYPE_CHECKING, Never, cast
 
+from durable_core._branches import running as running
 from durable_core._branches import scope
 
 if TYPE_CHECKING:
     from durable_core.run import Run
 
 __all__ = ["current_run"]
-
-running: ContextVar[ref[Run[Never]] | None] = ContextVar("durable_run", default=None)
-"""A weak reference: a task that an effect leaves behind, such as that of a connection pool, keeps this value for ever."""
 
 
 def current_run() -> Run[Never] | None:
@@ -23,7 +19,7 @@ def current_run() -> Run[Never] | None:
     Elsewhere it returns `None`, also inside an effect: what runs there is part of that step, and begins no step of its own.
     """
     held = running.get()
-    run = None if held is None else held()
+    run = None if held is None else cast("Run[Never] | None", held())  # as the pass has set it
     if run is None or scope.get() is not run._calls.mark:  # pyright: ignore[reportPrivateUsage] # no body has to know of it
         return None
     return run
