@@ -12,6 +12,7 @@ from urllib.parse import quote
 from starlette.datastructures import FormData
 
 from durable_console import look, words
+from durable_console.answer_form import answer_from_fields, has_fields
 from durable_console.encoded import check_codec
 from durable_console.reviving import run_again
 from durable_core import Listed, answer, cancel, delete, status
@@ -47,7 +48,10 @@ class Acts:
         workflow, key = _text(form, "workflow"), _text(form, "key")
         reason = str(form.get("why", "")).strip()  # why the answer is no
         is_said = reason.lower() not in ("", "yes", "true")  # an agent would read "yes" or "true" as approval
-        value = reason if is_said else await look.answer_of(self._store, workflow, key, _text(form, "value"))
+        if has_fields(form):
+            value: object = await answer_from_fields(self._store, workflow, key, form)
+        else:
+            value = reason if is_said else await look.answer_of(self._store, workflow, key, _text(form, "value"))
         recorded = await answer(self._store, workflow, key, value)
         if not recorded.first:
             raise ValueError(f"{key!r} was answered before, with {words.shortened(words.as_text(recorded.value), 200)}")

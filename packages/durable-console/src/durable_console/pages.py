@@ -16,8 +16,10 @@ from jinja2 import Environment, PackageLoader, StrictUndefined
 from markupsafe import Markup, escape
 
 from durable_console import look, words
+from durable_console.answer_form import option_value
 from durable_console.axis import Axis
 from durable_console.story import Row, Story
+from durable_core.answer_types import answer_type
 from durable_core.contract import Listed, Minute, Published
 
 MOST_ROWS = 120
@@ -50,6 +52,8 @@ def environment() -> Environment:
         "plain": plain,
         "cut": words.cut,
         "choices": words.choices,
+        "answer_type": answer_type,
+        "option_value": option_value,
         "short": words.shortened,
         "text": partial(words.as_text, lines=True),
         "count": words.count,

@@ -1,0 +1,49 @@
+"""Reads the form for an answer that is a class: it has one input for each field."""
+
+import json
+
+from starlette.datastructures import FormData
+
+from durable_console import look, words
+from durable_core import status
+from durable_core.answer_types import AnswerField, answer_type
+
+PREFIX = "field:"  # before the name of a field, which may be "key" or "workflow" like the form's own inputs
+
+
+def has_fields(form: FormData) -> bool:
+    """Returns whether a form holds the fields of an answer, and not a whole value."""
+    return any(name.startswith(PREFIX) for name in form)
+
+
+def option_value(choice: object) -> str:
+    """Returns what the option for one choice sends."""
+    return json.dumps(choice, ensure_ascii=False)
+
+
+async def answer_from_fields(store: look.Store, workflow: str, key: str, form: FormData) -> dict[str, object]:
+    """Returns the answer that a form holds. An empty input leaves its field out, or means `None` where that is required.
+
+    Raises: `ValueError`.
+    """
+    listed = await status(store, workflow)
+    wait_type = next((wait.type for wait in listed.waiting if wait.key == key), "") if listed else ""
+    fields = answer_type(wait_type).fields
+    if {name.removeprefix(PREFIX) for name in form if name.startswith(PREFIX)} != {field.name for field in fields}:
+        raise ValueError(f"{workflow} does not wait for these fields under {key!r}: load its page again")
+    answer: dict[str, object] = {}
+    for field in fields:
+        if text := str(form[PREFIX + field.name]):
+            answer[field.name] = _value_of(field, text)
+        elif field.is_required and field.takes_none:
+            answer[field.name] = None
+    return answer
+
+
+def _value_of(field: AnswerField, text: str) -> object:
+    if field.is_text:
+        return text
+    try:
+        return words.value_of(text)
+    except ValueError as refused:
+        raise ValueError(f"{field.name!r} has to be {field.description}, and {refused}") from None

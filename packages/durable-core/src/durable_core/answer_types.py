@@ -1,0 +1,82 @@
+"""Says what answer a wait takes, for whoever builds a form for it."""
+
+from durable_core._values.shape_checks import describe
+from durable_core._values.shapes import FieldShape, Shape
+from durable_core._values.wait_types import split_type
+from durable_core.contract import Value
+
+_TEXTS = ("str", "date", "datetime", "time", "decimal", "uuid")
+
+
+class AnswerField(Value):
+    """One field of the class that a wait takes.
+
+    Attributes:
+        name: Its key in the answer.
+        description: What it takes, in words: "a whole number, more than 0".
+        is_required: Whether the answer must have the key.
+        takes_none: Whether it may be `None`.
+        is_text: Whether it takes only text, apart from `None`. Dates, decimals and UUIDs are text.
+        choices: All values that it takes, apart from `None`; empty if they cannot be listed.
+    """
+
+    name: str
+    description: str
+    is_required: bool
+    takes_none: bool
+    is_text: bool
+    choices: tuple[object, ...]
+
+
+class AnswerType(Value):
+    """What a wait takes.
+
+    Attributes:
+        plain_types: The plain types and values, with `|` between them, such as `dict` or `"yes"|"no"`. It may be empty.
+        description: The format in words, such as "a date such as 2026-12-25"; empty where `plain_types` says it all.
+        fields: The fields, if it takes one class.
+    """
+
+    plain_types: str
+    description: str
+    fields: tuple[AnswerField, ...]
+
+
+def answer_type(wait_type: str, /) -> AnswerType:
+    """Returns what a wait takes.
+
+    Args:
+        wait_type: The `type` of a `Wait`, as `status` lists it.
+
+    Example:
+        (wait,) = (await status(store, "refund/7")).waiting
+        for field in answer_type(wait.type).fields:
+            print(field.name, field.description)
+    """
+    plain_types, shape = split_type(wait_type)
+    if shape is None:
+        return AnswerType(plain_types, "", ())
+    members = _members(shape)
+    fields = members[0].get("fields", ()) if len(members) == 1 else ()
+    return AnswerType(plain_types, describe(shape), tuple(map(_field, fields)))
+
+
+def _field(field: FieldShape) -> AnswerField:
+    shape = field["shape"]
+    members = _members(shape)
+    listed = [[True, False] if member.get("type") == "bool" else member.get("choices", []) for member in members]
+    return AnswerField(
+        name=field["keys"][0],
+        description=describe(shape),
+        is_required=not field.get("optional"),
+        takes_none=shape.get("type") == "union"
+        and {"type": "null"} in [{"type": one.get("type")} for one in shape.get("parts", ())],
+        is_text=all(member.get("type") in _TEXTS for member in members),
+        choices=tuple(choice for of_member in listed for choice in of_member) if all(listed) else (),
+    )
+
+
+def _members(shape: Shape) -> list[Shape]:
+    """Returns the members of a union without `None`, or the shape alone."""
+    members = shape.get("parts", []) if shape.get("type") == "union" else [shape]
+    return [member for member in members if member.get("type") != "null"]
