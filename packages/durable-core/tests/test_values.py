@@ -8,7 +8,7 @@ import sys
 import threading
 import typing
 import weakref
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from datetime import date, datetime, timedelta, tzinfo
 from decimal import Decimal
@@ -132,6 +132,19 @@ class Hidden:
     id: "Identifier | None"
 
 
+class Size(Enum):
+    SMALL = "small"
+
+
+class Defaults(pydantic.BaseModel, use_enum_values=True):
+    """Pydantic does not validate defaults."""
+
+    size: Size = Size.SMALL
+    cents: Annotated[int, pydantic.AfterValidator(lambda euros: euros * 100)] = 500
+    price: Decimal = 0.1
+    count: int = None
+
+
 Tree = TypeAliasType("Tree", "dict[str, Tree] | date")
 Pair = TypeAliasType("Pair", tuple[T, T], type_params=(T,))
 
@@ -163,6 +176,7 @@ ORDINARY = [
     (1, float | int),
     (Corner.ORIGIN, Corner),
     (Hidden(None), Hidden),
+    (Defaults(), Defaults),
 ]
 
 
@@ -279,6 +293,14 @@ async def test_a_harmless_difference_is_not_refused(value, declared, caplog):
     await as_input(value, declared)
     assert len(await run_step(returning(value, declared))) == 2
     assert not caplog.records
+
+
+async def test_a_field_that_can_be_read_only_once_is_recorded_whole():
+    """RUN-VALUE-STEP"""
+    lazy = pydantic.create_model("Lazy", numbers=(Iterable[int], ...))
+    store = MemoryDurable()
+    await run_step(returning(lazy(numbers=[1, 2]), lazy), store)
+    assert (await store.checkpointer.load("w"))["step"] == {"numbers": [1, 2]}
 
 
 # What would change

@@ -12,7 +12,7 @@ import durable_core
 from durable_conformance.memory import MemoryDurable
 from durable_core import Again, Finished, JsonCodec, NotEncodable, NotParsed, Worker, answer, result, send, start, status
 
-ENTRY_POINTS = ["input", "step", "each", "transact", "answer", "default", "message", "child", "again", "result"]
+ENTRY_POINTS = ["input", "step", "each", "transact", "answer", "signal", "default", "message", "child", "again", "result"]
 
 
 def body_that_passes(declared, value, seen):
@@ -34,8 +34,8 @@ def body_that_passes(declared, value, seen):
                 (got,) = await run.each("each", effect, [1])
             case "transact":
                 got = await run.transact("transact", lambda _: value, declared)
-            case "answer":
-                got = await run.awaiting("answer", declared)
+            case "answer" | "signal":
+                got = await run.awaiting(run.workflow, declared)
             case "default":
                 got = await run.awaiting("default", declared, timeout=timedelta.resolution, default=value)
             case "message":
@@ -69,6 +69,7 @@ async def through_every_entry_point(store, declared, value):
 
     for name in ENTRY_POINTS:
         await attempt(name, start(store, name, value if name == "input" else None))
+    await attempt("signal", durable_core.signal(store, "signal", "signal", value))
     await Worker(store).settle(body)
     await attempt("answer", answer(store, "answer", "answer", value))
     await attempt("message", send(store, "message", value))

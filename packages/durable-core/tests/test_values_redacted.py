@@ -13,7 +13,7 @@ import pydantic
 import pytest
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import NotEncodable, NotParsed, Worker, start, status
+from durable_core import JsonCodec, NotEncodable, NotParsed, Worker, start, status
 from durable_core.parsing import parsed
 
 TOKEN = "token-7f3a91-and-a-long-tail-that-pydantic-cuts-out-of-the-middle-7f3a91"
@@ -91,6 +91,18 @@ async def test_what_cannot_be_written_is_not_shown(value):
         await start(MemoryDurable(), "w", value)
     assert "7f3a91" not in everything_shown(refused.value)
     assert "1987" not in str(refused.value)
+
+
+async def test_the_error_of_a_codec_does_not_show_the_value():
+    """RUN-PARSE-QUIET"""
+
+    class Refusing(JsonCodec):
+        def encode(self, value):
+            raise TypeError(f"cannot encode {value!r}")
+
+    with pytest.raises(NotEncodable, match="TypeError: cannot encode") as refused:
+        await start(MemoryDurable(codec=Refusing()), "w", Grant(TOKEN, 1))
+    assert "7f3a91" not in "".join(traceback.format_exception(refused.value))
 
 
 async def test_the_result_of_a_step_reaches_neither_the_log_nor_the_reason(caplog):

@@ -5,11 +5,10 @@ import math
 import re
 from datetime import date, datetime, time, timedelta
 from enum import Enum
-from functools import lru_cache
 from types import CoroutineType
 from typing import TypeGuard, cast
 
-from durable_core._values.classes import SCALARS, is_model, is_named_tuple, is_stored_as_text, is_struct
+from durable_core._values.classes import SCALARS, cached_by_class, is_model, is_named_tuple, is_stored_as_text, is_struct
 from durable_core._values.dumps import dump
 from durable_core._values.notes import Noted, NotedDict, NotedList, type_of, with_note, without_own_note
 from durable_core._values.zones import note_zone, zone_name
@@ -109,7 +108,7 @@ def _form(value: object) -> object:
     raise NotEncodable(f"is of type {name}, which has no form in JSON: {hint}")
 
 
-@lru_cache(maxsize=1024)
+@cached_by_class
 def _stored_fields(kind: type) -> list[str]:
     return sorted(field.name for field in dataclasses.fields(kind) if field.init)
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Generic, NoReturn, cast
 
 from durable_core._plain_form import is_plain, is_same_value, plain
 from durable_core._values.notes import Noted, read_notes, write_notes
+from durable_core._values.redaction import redacted, safe_cause
 from durable_core._values.verification import verify
 from durable_core.contract import CheckpointCodec, Encoded, Recorded
 from durable_core.deprecation import former_names
@@ -73,7 +74,7 @@ class Coding(Generic[Encoded]):
         except NotEncodable as refused:
             raise NotEncodable(refused.reason, workflow, key) from refused.__cause__
         except Exception as refused:
-            raise NotEncodable(f"{type(refused).__name__}: {refused}", workflow, key) from refused
+            raise NotEncodable(redacted(refused, value), workflow, key) from safe_cause(refused, value)
         is_typed = converted or not (self.is_json or is_plain(value))
         if is_typed and workflow is not None and key is not None:
             verify(workflow, key, value, decoded)
@@ -89,7 +90,7 @@ class Coding(Generic[Encoded]):
         try:
             return encoded, self.codec.decode(encoded)
         except Exception as refused:
-            raise NotEncodable(f"its encoding cannot be decoded: {type(refused).__name__}: {refused}") from refused
+            raise NotEncodable(f"its encoding cannot be decoded: {redacted(refused, value)}") from safe_cause(refused, value)
 
     def roundtrip(self, value: object) -> object:
         """Returns a value as it would come back from the store. Raises: `NotEncodable`, without workflow and key.

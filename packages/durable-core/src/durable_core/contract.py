@@ -174,7 +174,8 @@ class Wait(Value):
 
     `kind` says what: a "value" that somebody sends under the key, the next "message" of its inbox, a "time", or the end of a
     "child". `type` says what the value may be: `bool`, `int`, `float`, `str`, `list`, `dict`, or certain values as JSON, with `|`
-    between them, as in `bool|str` or `"yes"|"no"`. It has no spaces, and is empty where nobody can say.
+    between them, as in `bool|str` or `"yes"|"no"`. It has no spaces, and is empty where nobody can say. A last alternative
+    may describe fields and formats: `durable_core.answer_types.answer_type` reads it. A store keeps the text as it is.
     """
 
     kind: Literal["value", "message", "time", "child"]

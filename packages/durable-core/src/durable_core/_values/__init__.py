@@ -4,7 +4,7 @@
 | --- | --- |
 | `notes` | what JSON has no place for (time zones, unset fields), kept beside the value |
 | `zones` | notes and restores the zone of a datetime |
-| `annotations` | evaluates and unwraps type annotations |
+| `hints` | evaluates and unwraps type annotations |
 | `classes` | one view of pydantic models, dataclasses and msgspec structs |
 | `dumps` | the plain form of what pydantic and msgspec write |
 | `readers`, `models`, `aliases` | build a value of a declared type from its plain form |

@@ -1,17 +1,18 @@
 """Renames the keys of a stored pydantic model to the ones that it validates.
 
 A model is stored under its serialization aliases, and reads its validation aliases. Where the two differ, a field would be
-missing or fall back to its default. Computed fields are stored too, and are no input.
+missing or fall back to its default. Computed fields are stored too, and are no input. Nor is a default of `None` that
+the field's type does not allow.
 """
 
 from collections.abc import Mapping, Sequence
-from functools import lru_cache
+from types import NoneType
 from typing import TYPE_CHECKING, Literal, TypeAlias, cast, get_args, get_origin
 
 from durable_core._plain_form import is_dict, is_list
-from durable_core._values.annotations import class_of, members_of, unwrap, written_annotations
 from durable_core._values.classes import (
     annotation_of,
+    cached_by_class,
     fields_of,
     is_model,
     is_named_tuple,
@@ -20,6 +21,8 @@ from durable_core._values.classes import (
     part_annotations,
     pydantic_fields,
 )
+from durable_core._values.hints import class_of, members_of, unwrap, written_annotations
+from durable_core._values.notes import note_of
 
 if TYPE_CHECKING:
     from pydantic import BaseModel
@@ -47,17 +50,28 @@ def computed_keys(kind: type[object]) -> set[str]:
     return {info.alias or name for name, info in computed.items()}
 
 
-@lru_cache(maxsize=1024)
+@cached_by_class
 def needs_renaming(kind: type[object]) -> bool:
     """Returns whether a class, or one inside it, reads other keys than it stores."""
-    return any(_differs(one) for one in _classes_in(kind, []))
+    try:
+        return any(_differs(one) for one in _classes_in(kind, []))
+    except NameError:  # an alias names what only the frame that defined it knows
+        return False
 
 
 def _differs(kind: type[object]) -> bool:
     if computed_keys(kind) and config_of(kind).get("extra") in ("allow", "forbid"):
         return True
     fields = fields_of(kind) if pydantic_fields(kind) else None
-    return any([field.key] != input_paths(kind, field.name)[0] for field in fields or ())
+    return any([field.key] != input_paths(kind, field.name)[0] or _has_unfit_default(kind, field.name) for field in fields or ())
+
+
+def _has_unfit_default(kind: type[object], name: str) -> bool:
+    """Returns whether a field is like `count: int = None`, which pydantic allows, as it does not validate defaults."""
+    info = pydantic_fields(kind).get(name)
+    if info is None or info.default is not None:
+        return False
+    return {NoneType, object}.isdisjoint(map(class_of, members_of(info.annotation)))
 
 
 def _classes_in(annotation: object, seen: list[object]) -> list[type[object]]:
@@ -116,7 +130,8 @@ def _renamed_fields(kind: type[object], stored: Mapping[object, object]) -> dict
     given = set(as_input)  # by somebody who wrote the JSON for the model's input: it goes before a stored key
     for field in fields:
         path = input_paths(kind, field.name)[0]
-        if path[0] not in given:
+        is_default = stored[field.key] is None and field.name in note_of(stored).get("unset", ())
+        if path[0] not in given and not (is_default and _has_unfit_default(kind, field.name)):
             _put(as_input, path, renamed([_annotation_or_object(kind, field.name)], stored[field.key]))
     return as_input
 

@@ -2,16 +2,18 @@
 
 import dataclasses
 import sys
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from functools import lru_cache
-from typing import TYPE_CHECKING, NamedTuple, cast, get_args
+from typing import TYPE_CHECKING, NamedTuple, TypeVar, cast, get_args
 
-from durable_core._values.annotations import class_of, field_annotation, members_of, substitute, type_arguments
+from durable_core._values.hints import class_of, field_annotation, members_of, substitute, type_arguments
 
 if TYPE_CHECKING:
     from msgspec import Struct
     from pydantic import BaseModel
     from pydantic.fields import FieldInfo
+
+T = TypeVar("T")
 
 SCALARS: frozenset[object] = frozenset({str, int, float, bool, type(None)})
 
@@ -22,6 +24,11 @@ class Field(NamedTuple):
     name: str
     key: str | int  # where it is in the plain form
     is_kept: bool = True  # false if the class says that the field is no part of the value
+
+
+def cached_by_class(function: Callable[[type[object]], T]) -> Callable[[type[object]], T]:
+    """Caches what a function finds out about a class."""
+    return cast("Callable[[type[object]], T]", lru_cache(maxsize=1024)(function))  # mypy takes no class for hashable
 
 
 def is_model(kind: type[object]) -> bool:
@@ -59,7 +66,7 @@ def pydantic_fields(kind: type[object]) -> Mapping[str, "FieldInfo"]:
     return cast("type[BaseModel]", kind).model_fields if is_model(kind) else getattr(kind, "__pydantic_fields__", {})
 
 
-@lru_cache(maxsize=1024)
+@cached_by_class
 def fields_of(kind: type[object]) -> tuple[Field, ...] | None:
     """Returns the fields of a model, struct or dataclass, and `None` for any other class."""
     infos = pydantic_fields(kind)

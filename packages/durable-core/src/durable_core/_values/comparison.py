@@ -4,6 +4,7 @@
 `__eq__`, private attributes, excluded fields, a tuple that comes back as a list.
 """
 
+import logging
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from datetime import datetime, time, timezone
@@ -11,12 +12,13 @@ from enum import Enum
 from typing import NamedTuple, TypeVar, cast
 
 from durable_core._plain_form import is_dict, is_list, is_plain, plain
-from durable_core._values.annotations import class_of, members_of
 from durable_core._values.classes import SCALARS, annotation_of, fields_of, part_annotations
 from durable_core._values.dumps import SEQUENCES, SETS
+from durable_core._values.hints import class_of, members_of
 from durable_core._values.zones import zone_name
 from durable_core.errors import NotEncodable
 
+log = logging.getLogger("durable_core")
 _ABSENT = object()
 
 
@@ -45,10 +47,23 @@ class Comparison:
         self.untyped: list[tuple[Place, object]] = []  # parts for which no type is declared
         self.generic: list[tuple[Place, object]] = []  # parts whose type is a type variable
         self.zoneless: list[Place] = []
+        self.has_iterator = False  # then encoding the value has used it up
 
-    def compare(self, given: object, read: object, place: Place) -> None:
-        """Raises: `Changed`."""
-        if _origin(type(given)) is _origin(type(read)):
+    def check(self, given: object, read: object, place: Place) -> None:
+        """Compares the whole value. Raises: `Changed`."""
+        try:
+            self._compare(given, read, place)
+        except Changed:
+            raise
+        except (
+            Exception
+        ) as error:  # a property or an annotation of the application's has raised: that must not lose a step's result
+            log.warning("%s could not be compared with what comes back for it: %s", place, type(error).__name__)
+
+    def _compare(self, given: object, read: object, place: Place) -> None:
+        if hasattr(type(given), "__next__"):
+            self.has_iterator = True
+        elif _origin(type(given)) is _origin(type(read)):
             self._compare_parts(given, read, place)
         else:
             self._compare_other_type(given, read, place)
@@ -62,7 +77,7 @@ class Comparison:
                         getattr(given, field.name, None), getattr(read, field.name, None), place, field.name, type(read)
                     )
             if extra := getattr(given, "__pydantic_extra__", None):
-                self.compare(extra, getattr(read, "__pydantic_extra__", None) or {}, Place(place, "model_extra", object))
+                self._compare(extra, getattr(read, "__pydantic_extra__", None) or {}, Place(place, "model_extra", object))
         elif isinstance(given, Mapping):
             self._compare_dicts(cast("Mapping[object, object]", given), cast("Mapping[object, object]", read), place)
         elif isinstance(given, SEQUENCES + SETS):
@@ -80,7 +95,7 @@ class Comparison:
 
     def _compare_part(self, given: object, read: object, outer: Place, name: object, owner: type[object] | None = None) -> None:
         if not (type(given) is type(read) and type(given) in SCALARS and given == read):
-            self.compare(given, read, Place(outer, name, owner))
+            self._compare(given, read, Place(outer, name, owner))
 
     def _compare_dicts(self, given: Mapping[object, object], read: Mapping[object, object], place: Place) -> None:
         if given.keys() == read.keys():
@@ -126,7 +141,7 @@ class Comparison:
             self._compare_dicts(cast("Mapping[object, object]", given), cast("Mapping[object, object]", read), place)
         elif isinstance(given, SEQUENCES) and isinstance(read, SEQUENCES) and not is_declared:
             self._compare_items(cast("Collection[object]", given), cast("Collection[object]", read), place)
-        elif isinstance(given, (str, int, float)) and given == read and not (isinstance(given, Enum) and is_declared):
+        elif isinstance(given, (str, int, float)) and given == read and not (isinstance(given, Enum) and isinstance(read, Enum)):
             return  # such as an int for a float
         elif is_declared or hasattr(given, "get_secret_value") or (is_plain(given) and is_plain(read)):
             raise Changed(f"{place} is of type {type(given).__name__}, and would come back as {type(read).__name__}")

@@ -78,7 +78,7 @@ def _in_fixed_order(value: object, dumped: object) -> object:
         return sorted(cast("list[object]", dumped), key=_rank)
     if isinstance(dumped, dict) and fields_of(type(value)) is not None and not getattr(value, "__pydantic_extra__", None):
         return dict(sorted(cast("dict[str, object]", dumped).items()))
-    return cast("object", dumped)
+    return dumped  # pyright: ignore[reportUnknownVariableType]
 
 
 def _rank(item: object) -> tuple[float, str]:

@@ -8,7 +8,7 @@ from types import FunctionType, MethodType, NoneType
 from typing import cast, get_args, get_origin
 from weakref import ref
 
-from durable_core._values import annotations
+from durable_core._values import hints
 from durable_core._values.readers import form_of
 from durable_core.errors import Misconfigured
 
@@ -51,7 +51,7 @@ def _annotated_function(effect: object) -> object:
     call = unwrap(type(function).__call__)
     if hasattr(function, "__wrapped__"):  # a decorator that is a class, whose `__call__` may pass on whatever it gets
         with suppress(Misconfigured):
-            if returned_by(call) not in (object, annotations.ANY):
+            if returned_by(call) not in (object, hints.ANY):
                 return call
         return _annotated_function(getattr(function, "__wrapped__", None))
     return call
@@ -61,7 +61,7 @@ def _read_return_type(decorated: object) -> Callable[[object], object]:
     function = unwrap(decorated) if callable(decorated) else decorated
     name = getattr(function, "__qualname__", repr(function))
     try:
-        hint = annotations.return_annotation(function)
+        hint = hints.return_annotation(function)
     except (KeyError, TypeError):
         raise Misconfigured(
             f"{name} does not say what it returns: write `async def {name.rpartition('.')[2]}(...) -> str:`, or whatever it "
@@ -77,5 +77,5 @@ def _read_return_type(decorated: object) -> Callable[[object], object]:
     try:
         form_of(hint)
     except Misconfigured as refused:
-        raise Misconfigured(f"`{name}` returns {annotations.name_of(hint)}, and {refused}") from None
+        raise Misconfigured(f"`{name}` returns {hints.name_of(hint)}, and {refused}") from None
     return cast("Callable[[object], object]", hint)  # it is a parser, as `form_of` took it

@@ -6,11 +6,11 @@ from collections.abc import Callable, Collection, Iterable, Mapping, MutableMapp
 from datetime import datetime, time
 from typing import TYPE_CHECKING, cast, get_args
 
-from durable_core._plain_form import plain
+from durable_core._plain_form import is_same_value, plain
 from durable_core._values.aliases import needs_renaming, renamed
-from durable_core._values.annotations import name_of
 from durable_core._values.classes import fields_of, is_model, is_named_tuple, is_root_model, pydantic_fields, set_field
 from durable_core._values.dumps import SEQUENCES, SETS, dict_places
+from durable_core._values.hints import name_of
 from durable_core._values.notes import Noted, NotedDict, NotedList, note_of, without_notes
 from durable_core._values.zones import restore_zone
 
@@ -46,9 +46,7 @@ def _restore(read: object, stored: object) -> object:
     """Returns what a library has just built, with the zones and unset fields that the stored value notes."""
     if not isinstance(stored, Noted):
         return read
-    if isinstance(read, datetime):
-        return restore_zone(read, stored)
-    if isinstance(read, time):
+    if isinstance(read, (datetime, time)):
         return restore_zone(read, stored)
     if fields_of(type(read)) is not None:
         _restore_fields(read, stored)
@@ -58,21 +56,37 @@ def _restore(read: object, stored: object) -> object:
             mapping[key] = _restore(mapping[key], stored[str(place)])
     elif isinstance(read, SEQUENCES + SETS) and isinstance(stored, NotedList):
         return _restore_items(cast("Collection[object]", read), stored)
-    return cast("object", read)
+    return read  # pyright: ignore[reportUnknownVariableType]
 
 
 def _restore_fields(read: object, stored: Noted) -> None:
     kind = type(read)
     if is_root_model(kind):
         return set_field(read, "root", _restore(vars(read)["root"], stored))
-    if is_model(kind):
-        cast("BaseModel", read).model_fields_set.difference_update(note_of(stored).get("unset", ()))
     parts: Mapping[object, object] = {}
     if isinstance(stored, (NotedDict, NotedList)):
         parts = dict[object, object](stored.items() if isinstance(stored, NotedDict) else enumerate(stored))
     for field in fields_of(kind) or ():
         if isinstance(part := parts.get(field.key), Noted) and hasattr(read, field.name):
             set_field(read, field.name, _restore(getattr(read, field.name), part))
+    if is_model(kind) and (unset := note_of(stored).get("unset")):
+        _restore_unset(cast("BaseModel", read), unset, parts)
+
+
+def _restore_unset(read: "BaseModel", unset: Collection[str], parts: Mapping[object, object]) -> None:
+    """Marks fields as unset. A default that is still what was stored is put back: it was not validated the first time."""
+    kind = type(read)
+    read.model_fields_set.difference_update(unset)
+    for name, info in pydantic_fields(kind).items():
+        if name not in unset or info.is_required() or info.default_factory is not None:
+            continue
+        value, default = vars(read).get(name), info.default
+        is_validated = kind.model_config.get("validate_default") if info.validate_default is None else info.validate_default
+        if value is default or is_validated or is_same_value(value, default):
+            continue
+        as_stored = sys.modules["pydantic_core"].to_jsonable_python(default, by_alias=True, serialize_unknown=True)
+        if as_stored == parts.get(info.serialization_alias or name):
+            set_field(read, name, info.get_default())
 
 
 def _restore_items(read: Collection[object], stored: NotedList) -> object:

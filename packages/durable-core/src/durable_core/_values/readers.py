@@ -15,9 +15,9 @@ from types import GenericAlias, NoneType, UnionType
 from typing import TYPE_CHECKING, Literal, NamedTuple, NewType, TypeAlias, TypeVar, cast, get_args, get_origin
 
 from durable_core._plain_form import came_up_in, is_dict, is_list, is_same_value, plain
-from durable_core._values import annotations, classes
+from durable_core._values import classes, hints
 from durable_core._values.aliases import input_paths
-from durable_core._values.annotations import ANY, name_of
+from durable_core._values.hints import ANY, name_of
 from durable_core._values.models import masked_field, read_model, read_struct
 from durable_core._values.notes import type_of, without_notes
 from durable_core._values.redaction import Mismatch, explain
@@ -64,7 +64,7 @@ def is_type(parse: object) -> bool:
         parse is None
         or isinstance(parse, (type, GenericAlias, NewType))
         or get_origin(parse) is not None
-        or annotations.is_alias(parse)
+        or hints.is_alias(parse)
     )
 
 
@@ -96,7 +96,7 @@ def _form_of_type(annotation: object) -> Form:
 
 def _build_form(declared: object) -> Form:
     try:
-        annotation = annotations.unwrap(declared)
+        annotation = hints.unwrap(declared)
     except NameError as unknown:
         raise Misconfigured(f"{name_of(declared)} cannot be read, because {unknown}: define it in the module") from None
     origin, parts = get_origin(annotation) or annotation, get_args(annotation)
@@ -104,7 +104,7 @@ def _build_form(declared: object) -> Form:
         return Form(without_notes, object)
     if origin is Literal:
         return Form(partial(_one_of, parts), annotation)
-    if annotations.is_union(annotation):
+    if hints.is_union(annotation):
         return Form(_of_union(parts), annotation)
     if origin in _EXACT and not parts:
         return Form(partial(_exactly, cast("type[object]", origin)), origin)
@@ -134,13 +134,13 @@ def _is_text(key: object) -> bool:
     """Returns whether the keys of a dict may be declared so: they are read as they are stored."""
     return all(
         member in (str, object, ANY) or (get_origin(member) is Literal and all(type(one) is str for one in get_args(member)))
-        for member in annotations.members_of(key)
+        for member in hints.members_of(key)
     )
 
 
 def _reader_of(annotation: object) -> Reader:
     """Returns the reader for a part of a container. An alias may contain itself, so its reader is made at its first use."""
-    if not annotations.is_alias(annotation):
+    if not hints.is_alias(annotation):
         return (_form_of_type(annotation) if isinstance(annotation, TypeVar) else form_of(annotation)).read
     form = cache(partial(_form_of_type, annotation))
     return lambda stored: form().read(stored)
@@ -162,7 +162,7 @@ def _of_class(kind: type[object], annotation: object) -> Form:
         names = [field.name for field in dataclasses.fields(kind) if field.init]
         return _of_fields(_constructor(kind, names), field_types(annotation, names))
     if classes.is_typed_dict(kind):
-        fields = field_types(annotation, annotations.written_annotations(kind))
+        fields = field_types(annotation, hints.written_annotations(kind))
         return _of_fields(dict, fields, without_notes)  # it is a dict, and loses nothing
     if issubclass(kind, Enum):
         types = {type(cast("object", one.value)) for one in kind}
@@ -178,9 +178,9 @@ def _of_class(kind: type[object], annotation: object) -> Form:
 
 def field_types(annotation: object, names: Iterable[str]) -> dict[str, object]:
     """Returns the types of some fields of a class, which may be generic. Raises: `Misconfigured`."""
-    kind, arguments = annotations.class_of(annotation), annotations.type_arguments(annotation)
+    kind, arguments = hints.class_of(annotation), hints.type_arguments(annotation)
     try:
-        return {name: annotations.substitute(annotations.field_annotation(kind, name), arguments) for name in names}
+        return {name: hints.substitute(hints.field_annotation(kind, name), arguments) for name in names}
     except NameError as unknown:
         raise Misconfigured(f"the fields of {kind.__name__} cannot be read, because {unknown}: define it in the module") from None
 

@@ -5,13 +5,14 @@ from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, cast
 
 from durable_core._plain_form import path_of
+from durable_core._values.classes import fields_of
 
 if TYPE_CHECKING:
     from pydantic import ValidationError
 
 _HIDDEN = "<value>"
 _QUOTED = re.compile(r"""(?<!\w)(['"`])(.+?)\1(?!\w)""")
-_SHORT = 4  # a shorter value is hidden only where it is a whole word
+_SHORT = 4  # a shorter value is hidden only where it is a whole word, and no index in a path
 _MOST_ERRORS = 5
 _STAND_INS = (ValueError, TypeError, KeyError, AssertionError)
 
@@ -27,9 +28,13 @@ def explain(error: Exception, stored: object) -> str:
     elif isinstance(error, Mismatch):
         reason = str(error)
     else:
-        message = _redact(_message(error), stored)
-        reason = message if type(error) is ValueError else f"{type(error).__name__}: {message}".removesuffix(": ")
+        reason = redacted(error, stored).removeprefix("ValueError: ")
     return f"at {path_of(error)}: {reason}" if path_of(error) else reason
+
+
+def redacted(error: Exception, value: object) -> str:
+    """Returns the type and the message of an error of other code, without anything of the value that it is about."""
+    return f"{type(error).__name__}: {_redact(_text_of(error), value)}".removesuffix(": ")
 
 
 def safe_cause(error: Exception, stored: object) -> Exception:
@@ -44,7 +49,7 @@ def _shows_value(error: Exception, stored: object) -> bool:
     seen: list[BaseException] = []
     link: BaseException | None = error
     while link is not None and link not in seen:
-        text = "\n".join([_message(link), *getattr(link, "__notes__", ())])
+        text = "\n".join([_text_of(link), *getattr(link, "__notes__", ())])
         if _is_of_pydantic(link) or isinstance(link, BaseExceptionGroup):
             return True
         if not isinstance(link, Mismatch) and _redact(text, stored) != text:
@@ -69,9 +74,9 @@ def _explain_validation(error: "ValidationError") -> str:
     return "; ".join(lines)
 
 
-def _message(error: BaseException) -> str:
+def _text_of(anything: object) -> str:
     try:
-        return str(error)
+        return str(anything)
     except Exception:  # a broken `__str__` must not hide the refusal
         return ""
 
@@ -87,15 +92,24 @@ def _redact(message: str, stored: object) -> str:
     lowered = message.lower()
     shown = sorted((text for text in texts if text in lowered), key=len, reverse=True)
     message = _QUOTED.sub(hide_piece, message)
-    patterns = [re.escape(text) if len(text) >= _SHORT else rf"(?<!\w){re.escape(text)}(?!\w)" for text in shown]
+    patterns = [re.escape(text) if len(text) >= _SHORT else rf"(?<!\w)(?<!at \[){re.escape(text)}(?!\w)" for text in shown]
     return re.sub("|".join(patterns), _HIDDEN, message, flags=re.IGNORECASE) if patterns else message
 
 
 def _leaves(value: object) -> Iterator[str]:
-    if isinstance(value, Mapping):
-        value = list(cast("Mapping[object, object]", value).values())
-    if isinstance(value, (list, tuple)):
-        for part in cast("list[object]", value):
-            yield from _leaves(part)
-    elif value is not None and not isinstance(value, bool):
-        yield str(value)
+    """Yields the texts and numbers in a value. One that could not be encoded may be any object, and may contain itself."""
+    pending = [value]
+    seen: dict[int, object] = {}
+    while pending:
+        part = pending.pop()
+        if part is None or isinstance(part, bool) or id(part) in seen:
+            continue
+        seen[id(part)] = part
+        if isinstance(part, Mapping):
+            pending += cast("Mapping[object, object]", part).values()
+        elif isinstance(part, (list, tuple, set, frozenset)):
+            pending += cast("list[object]", part)
+        elif (fields := fields_of(type(part))) is not None:
+            pending += [getattr(part, field.name, None) for field in fields]
+        else:
+            yield _text_of(part)

@@ -10,9 +10,9 @@ from datetime import timedelta
 from durable_core._plain_form import is_plain
 from durable_core._records import Records
 from durable_core._stream import plain_form_in
-from durable_core._values.annotations import name_of
 from durable_core._values.classes import fields_of
 from durable_core._values.comparison import Changed, Comparison, Place, difference_from_record
+from durable_core._values.hints import name_of
 from durable_core._values.notes import Refusal, note_of, with_note
 from durable_core._values.readers import declared_type, form_of
 from durable_core._values.verification import is_by_own_class, warn_of_losses
@@ -26,35 +26,40 @@ def record_result(records: Records[E_contra], key: str, value: object, parse: ob
 
 
 async def _record_typed(records: Records[E_contra], key: str, value: object, parse: object, took: timedelta) -> Recorded:
-    workflow = records.claim.holder.workflow
-    stored = plain_form_in(records.checkpointer, workflow, key, value)
-    refusal = _refusal(workflow, key, value, stored, parse)
-    if refusal is None:
-        try:
-            return await records.record(key, value, took)
-        except NotEncodable as refused:
-            if not is_by_own_class(refused):
-                raise
-        return await records.record(key, stored, took)  # its own class cannot read it, but the step has another parser
+    workflow, declared = records.claim.holder.workflow, declared_type(parse)
+    if declared is not None:  # a function may make of it what it likes
+        stored = plain_form_in(records.checkpointer, workflow, key, value)
+        comparison = Comparison(declared)
+        if (refusal := _refusal(comparison, value, stored, parse)) is not None:
+            return await _record_refused(records, key, stored, refusal, took)
+        warn_of_losses(workflow, key, comparison)
+        if comparison.has_iterator:
+            value = stored
+    try:
+        return await records.record(key, value, took)
+    except NotEncodable as refused:
+        if not is_by_own_class(refused):
+            raise
+    # Its own class cannot read it. Either the step has another parser, or it raises once the result is recorded.
+    return await records.record(key, plain_form_in(records.checkpointer, workflow, key, value), took)
+
+
+async def _record_refused(records: Records[E_contra], key: str, stored: object, refusal: Refusal, took: timedelta) -> Recorded:
     recorded = await records.record(key, with_note(stored, {"refusal": refusal}), took)
     if recorded.first and "refusal" not in note_of(recorded.value):  # a custom codec may keep no notes
-        raise NotParsed(workflow, key, shortened(stored), refusal["reason"], fresh=True)
+        raise NotParsed(records.claim.holder.workflow, key, shortened(stored), refusal["reason"], fresh=True)
     return recorded
 
 
-def _refusal(workflow: str, key: str, value: object, stored: object, parse: object) -> Refusal | None:
+def _refusal(comparison: Comparison, value: object, stored: object, parse: object) -> Refusal | None:
     """Returns why the parser would give something else than the value, or `None`."""
-    declared = declared_type(parse)
-    if declared is None:
-        return None  # a function may make of it what it likes
     try:
         read = form_of(parse).read(stored)
     except Exception:
         return None  # the step raises this on every pass, once the result is recorded
-    comparison = Comparison(declared)
     try:
-        comparison.compare(value, read, Place(None, type(value).__name__ if fields_of(type(value)) else "the result"))
+        comparison.check(value, read, Place(None, type(value).__name__ if fields_of(type(value)) else "the result"))
     except Changed as changed:
-        return Refusal(reason=str(changed), parser=name_of(declared), is_lost=difference_from_record(read, stored) is None)
-    warn_of_losses(workflow, key, comparison)
+        is_lost = difference_from_record(read, stored) is None
+        return Refusal(reason=str(changed), parser=name_of(declared_type(parse)), is_lost=is_lost)
     return None

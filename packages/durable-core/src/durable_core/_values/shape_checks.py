@@ -191,6 +191,7 @@ def _has_format(shape: Shape, text: str) -> bool:
 
 def _is_within_limits(shape: Shape, value: object) -> bool:
     for name, limit in shape.get("limits", {}).items():
+        measure: float | None
         if name.endswith("_length"):
             measure = len(value) if isinstance(value, Sized) and shape.get("type") in ("str", "list", "dict", "union") else None
         else:

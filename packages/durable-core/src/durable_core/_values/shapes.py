@@ -14,7 +14,7 @@ from types import NoneType
 from typing import TYPE_CHECKING, Literal, NamedTuple, NotRequired, TypedDict, cast, get_args, get_origin
 
 from durable_core._plain_form import plain
-from durable_core._values import annotations, classes
+from durable_core._values import classes, hints
 from durable_core._values.aliases import computed_keys, config_of, input_paths
 from durable_core._values.readers import DICTS, LISTS, field_types
 from durable_core.errors import Misconfigured, NotEncodable
@@ -66,11 +66,11 @@ def shape_of(annotation: object, depth: int) -> Shape:
 def _shape(declared: object, reader: _Reader, given_metadata: Iterable[object] = ()) -> Shape:
     if declared in reader.outer:
         return {"type": "any"}
-    if annotations.is_alias(declared):
+    if hints.is_alias(declared):
         reader = reader._replace(outer=(*reader.outer, declared))
     metadata = list(given_metadata)
     try:
-        annotation = annotations.unwrap(declared, metadata)
+        annotation = hints.unwrap(declared, metadata)
         metadata = [one for given in metadata for one in getattr(given, "metadata", [given])] if reader.library else []
         if not all(map(_only_restricts, metadata)):
             return {"type": "any"}
@@ -95,8 +95,8 @@ def _only_restricts(metadata: object) -> bool:
 
 
 def _bare_shape(annotation: object, reader: _Reader) -> Shape:
-    kind, arguments = annotations.class_of(annotation), get_args(annotation)
-    if annotations.is_union(annotation):
+    kind, arguments = hints.class_of(annotation), get_args(annotation)
+    if hints.is_union(annotation):
         return {"type": "union", "parts": [_shape(member, reader) for member in arguments]}
     if get_origin(annotation) is Literal:
         return {"type": "choice", "choices": [plain(one) for one in arguments]}
@@ -144,7 +144,7 @@ def _of_format(kind: type[object], reader: _Reader) -> Shape:
 
 
 def _of_class(annotation: object, reader: _Reader) -> Shape:
-    kind = annotations.class_of(annotation)
+    kind = hints.class_of(annotation)
     if hasattr(kind, "__pydantic_decorators__"):
         return _of_pydantic(kind, reader._replace(library="pydantic", is_strict=bool(config_of(kind).get("strict"))))
     if classes.is_struct(kind):
@@ -167,13 +167,11 @@ def _required_fields(kind: type[object]) -> dict[str, bool]:
         return {field.name: field.default is missing and field.default_factory is missing for field in fields if field.init}
     required: frozenset[str] = getattr(kind, "__required_keys__", frozenset())
     # Under `from __future__ import annotations`, `__required_keys__` does not see `NotRequired`.
-    return {
-        name: name in required and "NotRequired" not in str(hint) for name, hint in annotations.written_annotations(kind).items()
-    }
+    return {name: name in required and "NotRequired" not in str(hint) for name, hint in hints.written_annotations(kind).items()}
 
 
 def _of_struct(annotation: object, reader: _Reader) -> Shape:
-    config = cast("type[Struct]", annotations.class_of(annotation)).__struct_config__
+    config = cast("type[Struct]", hints.class_of(annotation)).__struct_config__
     if config.array_like:
         return {"type": "list"}
     described = sys.modules["msgspec"].structs.fields(annotation)

@@ -4,7 +4,6 @@ A model, dataclass or struct names its own type, so it is checked wherever it is
 compared with the original.
 """
 
-import logging
 import re
 from collections.abc import Iterable
 from contextlib import suppress
@@ -12,15 +11,14 @@ from datetime import datetime, time
 from functools import lru_cache
 
 from durable_core._plain_form import is_dict, is_list, plain
-from durable_core._values.annotations import name_of
 from durable_core._values.classes import SCALARS, fields_of, is_model
-from durable_core._values.comparison import Changed, Comparison, Place
+from durable_core._values.comparison import Changed, Comparison, Place, log
+from durable_core._values.hints import name_of
 from durable_core._values.models import masked_field, read_model
 from durable_core._values.readers import form_of
 from durable_core._values.redaction import explain
 from durable_core.errors import Misconfigured, NotEncodable
 
-_log = logging.getLogger("durable_core")
 _OUTCOME = "outcome:"  # as in `keys`, which a codec does not depend on
 _ADVICE = "A class has to read what it writes: a validator must not convert twice, and the classes of a union need a tag field"
 
@@ -65,7 +63,7 @@ class _Verification:
         kind = datetime if isinstance(value, datetime) else time
         comparison = Comparison(kind)
         with suppress(ValueError, Changed):  # a custom codec may have a form of its own for it
-            comparison.compare(value, form_of(kind).read(stored), place)
+            comparison.check(value, form_of(kind).read(stored), place)
         warn_of_losses(self._workflow, self._key, comparison)
 
     def _verify_instance(self, value: object, stored: object, place: Place) -> None:
@@ -85,7 +83,7 @@ class _Verification:
     def _compare(self, value: object, read: object, place: Place) -> None:
         comparison = Comparison(type(value))
         try:
-            comparison.compare(value, read, place)
+            comparison.check(value, read, place)
         except Changed as changed:
             if masked_field(type(value)):  # then it is refused as a parser
                 return self._refuse_unreadable(str(changed))
@@ -124,7 +122,7 @@ def _warn_once(workflow: str, key: str, topic: str, message: str) -> None:
     warnings = _warnings_of(re.sub(r"\d+", "", workflow.partition("/")[0]), re.sub(r"\d+", "", key))
     if topic not in warnings:
         warnings.add(topic)
-        _log.warning("%s of workflow %r: %s", "the result" if key == _OUTCOME else repr(key), workflow, message)
+        log.warning("%s of workflow %r: %s", "the result" if key == _OUTCOME else repr(key), workflow, message)
 
 
 @lru_cache(maxsize=4096)

@@ -1,11 +1,11 @@
 """The time zone of a datetime or a time, of which ISO 8601 keeps only the offset."""
 
 from datetime import datetime, time, tzinfo
-from typing import TypeVar
+from typing import TypeVar, cast
 
 from durable_core._values.notes import note_of, with_note
 
-Moment = TypeVar("Moment", datetime, time)
+Moment = TypeVar("Moment", bound=datetime | time)
 
 
 def is_zone_class(kind: type[object]) -> bool:
@@ -37,7 +37,10 @@ def restore_zone(moment: Moment, stored: object) -> Moment:
     name = note_of(stored).get("zone")
     if name is None:
         return moment
-    zone = zone_named(name)
+    return cast("Moment", _in_zone(moment, zone_named(name)))  # it keeps the type
+
+
+def _in_zone(moment: datetime | time, zone: tzinfo) -> datetime | time:
     if isinstance(moment, time) or moment.tzinfo is None:
         return moment.replace(tzinfo=zone)
     for fold in (0, 1):  # converting would move a time that the clocks skip
