@@ -69,14 +69,16 @@ def _field(field: FieldShape) -> AnswerField:
         name=field["keys"][0],
         description=describe(shape),
         is_required=not field.get("optional"),
-        takes_none=shape.get("type") == "union"
-        and {"type": "null"} in [{"type": one.get("type")} for one in shape.get("parts", ())],
+        takes_none=any(one.get("type") == "null" for one in _alternatives(shape)),
         is_text=all(member.get("type") in _TEXTS for member in members),
         choices=tuple(choice for of_member in listed for choice in of_member) if all(listed) else (),
     )
 
 
+def _alternatives(shape: Shape) -> list[Shape]:
+    return shape.get("parts", []) if shape.get("type") == "union" else [shape]
+
+
 def _members(shape: Shape) -> list[Shape]:
-    """Returns the members of a union without `None`, or the shape alone."""
-    members = shape.get("parts", []) if shape.get("type") == "union" else [shape]
-    return [member for member in members if member.get("type") != "null"]
+    """Returns what a shape may be, apart from `None`."""
+    return [member for member in _alternatives(shape) if member.get("type") != "null"]

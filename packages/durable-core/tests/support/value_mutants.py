@@ -44,3 +44,8 @@ def _(_real, *_arguments):
 @breaks("RUN-PARSE-QUIET", "durable_core._values.redaction:safe_cause", "the cause quotes the value")
 def _(_real, error, _stored):
     return error
+
+
+@breaks("RUN-START", "durable_core.codec:first_by_value", "an equal input in another order is taken for another one")
+def _(_real, _store, _value, recorded):
+    return recorded

@@ -2,9 +2,10 @@
 
 import dataclasses
 import sys
-from collections.abc import Callable, Mapping
+from collections import deque
+from collections.abc import Callable, Collection, Mapping
 from functools import lru_cache
-from typing import TYPE_CHECKING, NamedTuple, TypeVar, cast, get_args
+from typing import TYPE_CHECKING, NamedTuple, TypeGuard, TypeVar, cast, get_args
 
 from durable_core._values.hints import class_of, field_annotation, members_of, substitute, type_arguments
 
@@ -31,6 +32,21 @@ def cached_by_class(function: Callable[[type[object]], T]) -> Callable[[type[obj
     return cast("Callable[[type[object]], T]", lru_cache(maxsize=1024)(function))  # mypy takes no class for hashable
 
 
+def is_mapping(value: object) -> TypeGuard[Mapping[object, object]]:
+    """Returns whether a value is a dict or any other mapping."""
+    return isinstance(value, Mapping)
+
+
+def is_sequence(value: object) -> TypeGuard[Collection[object]]:
+    """Returns whether a value is stored as a list, in its own order."""
+    return isinstance(value, (list, tuple, deque))
+
+
+def is_set(value: object) -> TypeGuard[Collection[object]]:
+    """Returns whether a value is stored as a list, in sorted order."""
+    return isinstance(value, (set, frozenset))
+
+
 def is_model(kind: type[object]) -> bool:
     """Returns whether it is a pydantic model."""
     return hasattr(kind, "__pydantic_validator__") and hasattr(kind, "model_validate")
@@ -53,7 +69,7 @@ def is_named_tuple(kind: type[object]) -> bool:
 
 def is_typed_dict(kind: type[object]) -> bool:
     """Returns whether it is a `TypedDict`, of `typing` or of `typing_extensions`."""
-    return issubclass(kind, dict) and hasattr(kind, "__required_keys__")
+    return hasattr(kind, "__required_keys__") and issubclass(kind, dict)
 
 
 def is_stored_as_text(kind: type[object]) -> bool:

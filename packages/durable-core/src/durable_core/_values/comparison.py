@@ -12,8 +12,7 @@ from enum import Enum
 from typing import NamedTuple, TypeVar, cast
 
 from durable_core._plain_form import is_dict, is_list, is_plain, plain
-from durable_core._values.classes import SCALARS, annotation_of, fields_of, part_annotations
-from durable_core._values.dumps import SEQUENCES, SETS
+from durable_core._values.classes import SCALARS, annotation_of, fields_of, is_mapping, is_sequence, is_set, part_annotations
 from durable_core._values.hints import class_of, members_of
 from durable_core._values.zones import zone_name
 from durable_core.errors import NotEncodable
@@ -78,10 +77,10 @@ class Comparison:
                     )
             if extra := getattr(given, "__pydantic_extra__", None):
                 self._compare(extra, getattr(read, "__pydantic_extra__", None) or {}, Place(place, "model_extra", object))
-        elif isinstance(given, Mapping):
-            self._compare_dicts(cast("Mapping[object, object]", given), cast("Mapping[object, object]", read), place)
-        elif isinstance(given, SEQUENCES + SETS):
-            self._compare_items(cast("Collection[object]", given), cast("Collection[object]", read), place)
+        elif is_mapping(given):
+            self._compare_dicts(given, cast("Mapping[object, object]", read), place)
+        elif is_sequence(given) or is_set(given):
+            self._compare_items(given, cast("Collection[object]", read), place)
         elif isinstance(given, (datetime, time)):
             self._compare_moments(given, cast("datetime | time", read), place)
         elif not _is_equal(given, read):
@@ -115,7 +114,7 @@ class Comparison:
     def _compare_items(self, given: Collection[object], read: Collection[object], place: Place) -> None:
         if len(given) != len(read):
             raise Changed(f"{place} would come back with {len(read)} items in place of {len(given)}")
-        if isinstance(given, SETS):
+        if is_set(given):
             equal_item = {item: item for item in read}
             given, read = sorted(given, key=repr), sorted(read, key=repr)
             if all(item in equal_item for item in given):
@@ -137,10 +136,10 @@ class Comparison:
             self.generic.append((place, given))
         elif isinstance(given, (datetime, time)) and isinstance(read, (datetime, time)):
             self._compare_moments(given, read, place)
-        elif isinstance(given, Mapping) and isinstance(read, Mapping):
-            self._compare_dicts(cast("Mapping[object, object]", given), cast("Mapping[object, object]", read), place)
-        elif isinstance(given, SEQUENCES) and isinstance(read, SEQUENCES) and not is_declared:
-            self._compare_items(cast("Collection[object]", given), cast("Collection[object]", read), place)
+        elif is_mapping(given) and is_mapping(read):
+            self._compare_dicts(given, read, place)
+        elif is_sequence(given) and is_sequence(read) and not is_declared:
+            self._compare_items(given, read, place)
         elif isinstance(given, (str, int, float)) and given == read and not (isinstance(given, Enum) and isinstance(read, Enum)):
             return  # such as an int for a float
         elif is_declared or hasattr(given, "get_secret_value") or (is_plain(given) and is_plain(read)):

@@ -6,20 +6,16 @@ So the object and its dump are walked side by side. Where a custom serializer ha
 
 import json
 import sys
-from collections import deque
 from collections.abc import Collection, Iterable, Mapping
 from datetime import datetime, time
 from typing import TYPE_CHECKING, cast
 
-from durable_core._values.classes import SCALARS, fields_of, is_model, is_root_model
+from durable_core._values.classes import SCALARS, fields_of, is_mapping, is_model, is_root_model, is_sequence, is_set
 from durable_core._values.notes import with_note
 from durable_core._values.zones import note_zone
 
 if TYPE_CHECKING:
     from pydantic import BaseModel
-
-SEQUENCES = (list, tuple, deque)
-SETS = (set, frozenset)
 
 
 def dump(instance: object) -> object:
@@ -60,25 +56,23 @@ def _complete(value: object, dumped: object) -> object:
 
 def _parts(value: object, dumped: Collection[object]) -> Iterable[tuple[object, object]]:
     """Returns the parts of an object, each with its place in the dump."""
-    places = dumped if isinstance(dumped, dict) else range(len(dumped))
+    places = dumped if is_mapping(dumped) else range(len(dumped))
     if (fields := fields_of(type(value))) is not None:
         return [(field.key, getattr(value, field.name, None)) for field in fields if field.key in places]
-    if isinstance(value, Mapping) and isinstance(dumped, dict):
-        mapping = cast("Mapping[object, object]", value)
-        return [(place, mapping[key]) for key, place in dict_places(mapping, places)]
-    if isinstance(value, SEQUENCES + SETS) and isinstance(dumped, list):
-        items = cast("Collection[object]", value)
-        return enumerate(items) if len(items) == len(places) else ()
+    if is_mapping(value) and is_mapping(dumped):
+        return [(place, value[key]) for key, place in dict_places(value, places)]
+    if (is_sequence(value) or is_set(value)) and is_sequence(dumped) and len(value) == len(dumped):
+        return enumerate(value)
     return ()
 
 
 def _in_fixed_order(value: object, dumped: object) -> object:
     """Sorts the items of a set and the fields of a class. Dicts keep their order, and so do the extra fields of a model."""
-    if isinstance(value, SETS) and isinstance(dumped, list):
-        return sorted(cast("list[object]", dumped), key=_rank)
-    if isinstance(dumped, dict) and fields_of(type(value)) is not None and not getattr(value, "__pydantic_extra__", None):
-        return dict(sorted(cast("dict[str, object]", dumped).items()))
-    return dumped  # pyright: ignore[reportUnknownVariableType]
+    if is_set(value) and is_sequence(dumped):
+        return sorted(dumped, key=_rank)
+    if is_mapping(dumped) and fields_of(type(value)) is not None and not getattr(value, "__pydantic_extra__", None):
+        return {key: dumped[key] for key in sorted(dumped, key=str)}
+    return dumped
 
 
 def _rank(item: object) -> tuple[float, str]:

@@ -13,7 +13,7 @@ from durable_core._values.readers import form_of
 from durable_core.errors import Misconfigured
 
 # By weak reference: an inner function holds everything that it closes over.
-_return_types: dict[ref[object], Callable[[object], object]] = {}
+_return_types: dict[ref[FunctionType], Callable[[object], object]] = {}
 
 
 def function_of(effect: object) -> object:
@@ -36,7 +36,7 @@ def returned_by(effect: object) -> Callable[[object], object]:
 
 
 def _forget(
-    function: ref[object], types: dict[ref[object], Callable[[object], object]] = _return_types
+    function: ref[FunctionType], types: dict[ref[FunctionType], Callable[[object], object]] = _return_types
 ) -> None:  # globals are gone at exit
     types.pop(function, None)
 

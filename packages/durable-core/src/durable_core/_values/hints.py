@@ -22,7 +22,7 @@ def evaluate(annotation: object, namespace: Mapping[str, object], local: Mapping
             return typing.get_type_hints(holder, cast("dict[str, object]", namespace), names, include_extras=True)["it"]
         except NameError as unknown:
             name = str(unknown.name)
-            imported = {} if name in names else _import_for_type_checkers(name, namespace)
+            imported: Mapping[str, object] = {} if name in names else _import_for_type_checkers(name, namespace)
             if name not in imported:
                 raise
             names[name] = imported[name]
@@ -156,10 +156,15 @@ def members_of(annotation: object) -> list[object]:
     return [one for member in get_args(annotation) for one in members_of(member)] if is_union(annotation) else [annotation]
 
 
+def origin_of(annotation: object) -> object:
+    """Returns an annotation without its arguments."""
+    return get_origin(annotation) or annotation
+
+
 def class_of(annotation: object) -> type[object]:
     """Returns the class of an unwrapped annotation, `list` for `list[int]`; `object` if it names none."""
-    kind = get_origin(annotation) or annotation
-    return kind if isinstance(kind, type) and kind is not ANY else object
+    kind = origin_of(annotation)
+    return kind if kind is not ANY and isinstance(kind, type) else object
 
 
 def name_of(annotation: object) -> str:

@@ -8,8 +8,17 @@ from typing import TYPE_CHECKING, cast, get_args
 
 from durable_core._plain_form import is_same_value, plain
 from durable_core._values.aliases import needs_renaming, renamed
-from durable_core._values.classes import fields_of, is_model, is_named_tuple, is_root_model, pydantic_fields, set_field
-from durable_core._values.dumps import SEQUENCES, SETS, dict_places
+from durable_core._values.classes import (
+    fields_of,
+    is_model,
+    is_named_tuple,
+    is_root_model,
+    is_sequence,
+    is_set,
+    pydantic_fields,
+    set_field,
+)
+from durable_core._values.dumps import dict_places
 from durable_core._values.hints import name_of
 from durable_core._values.notes import Noted, NotedDict, NotedList, note_of, without_notes
 from durable_core._values.zones import restore_zone
@@ -54,8 +63,8 @@ def _restore(read: object, stored: object) -> object:
         mapping = cast("MutableMapping[object, object]", read)
         for key, place in list(dict_places(mapping, stored)):
             mapping[key] = _restore(mapping[key], stored[str(place)])
-    elif isinstance(read, SEQUENCES + SETS) and isinstance(stored, NotedList):
-        return _restore_items(cast("Collection[object]", read), stored)
+    elif (is_sequence(read) or is_set(read)) and isinstance(stored, NotedList):
+        return _restore_items(read, stored)
     return read  # pyright: ignore[reportUnknownVariableType]
 
 
@@ -93,7 +102,7 @@ def _restore_items(read: Collection[object], stored: NotedList) -> object:
     if len(read) != len(stored):
         return read
     parts: Iterable[object] = stored
-    if isinstance(read, SETS):
+    if is_set(read):
         by_text = {_text_of(part): part for part in stored}
         parts = [by_text.get(_text_of(plain(item))) for item in read]
     items = list(map(_restore, read, parts))

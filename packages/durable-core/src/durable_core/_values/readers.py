@@ -84,7 +84,11 @@ def form_of(parse: object) -> Form:
     if iscoroutinefunction(parse):
         raise Misconfigured(f"{parse!r} is async, and a parser is a plain function")
     # Not cached: a body may make a new one on each pass.
-    return Form(parse if isinstance(parse, OrNone) else lambda stored: parse(without_notes(stored)))
+    return Form(parse if isinstance(parse, OrNone) else partial(_call_without_notes, parse))
+
+
+def _call_without_notes(function: Reader, stored: object) -> object:
+    return function(without_notes(stored))
 
 
 def _form_of_type(annotation: object) -> Form:
@@ -99,7 +103,7 @@ def _build_form(declared: object) -> Form:
         annotation = hints.unwrap(declared)
     except NameError as unknown:
         raise Misconfigured(f"{name_of(declared)} cannot be read, because {unknown}: define it in the module") from None
-    origin, parts = get_origin(annotation) or annotation, get_args(annotation)
+    origin, parts = hints.origin_of(annotation), get_args(annotation)
     if annotation is object or annotation is ANY or isinstance(annotation, TypeVar):
         return Form(without_notes, object)
     if origin is Literal:
@@ -116,8 +120,9 @@ def _build_form(declared: object) -> Form:
         return Form(partial(_in_order, tuple, [_reader_of(part) for part in parts]), list)
     if origin in DICTS and (not parts or _is_text(parts[0])):
         return Form(partial(_values, _reader_of(parts[1] if parts else object)), dict)
-    if isinstance(origin, type) and (origin is annotation or _is_generic_value(origin)):
-        return _of_class(origin, annotation)
+    kind = hints.class_of(annotation)
+    if kind is annotation or _is_generic_value(kind):
+        return _of_class(kind, annotation)
     raise Misconfigured(f"{annotation!r} cannot be saved: {INSTEAD}")
 
 

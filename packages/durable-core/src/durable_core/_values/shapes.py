@@ -102,9 +102,13 @@ def _bare_shape(annotation: object, reader: _Reader) -> Shape:
         return {"type": "choice", "choices": [plain(one) for one in arguments]}
     if kind in _SCALARS:
         return {"type": _SCALARS[kind]} if reader.is_strict else {"type": _SCALARS[kind], "lenient": True}
-    if kind in LISTS or kind in (set, frozenset) or (kind is tuple and (not arguments or arguments[-1] is Ellipsis)):
+    if (
+        kind in LISTS
+        or kind in (set, frozenset)
+        or (hints.origin_of(annotation) is tuple and (not arguments or arguments[-1] is Ellipsis))
+    ):
         return {"type": "list", "parts": [_shape(arguments[0] if arguments else object, reader)]}
-    if kind is tuple:
+    if get_origin(annotation) is tuple:
         return {"type": "tuple", "parts": [_shape(one, reader) for one in arguments]}
     if kind in DICTS:
         return {"type": "dict", "parts": [_shape(arguments[1] if arguments else object, reader)]}

@@ -38,7 +38,7 @@ def _type(declared: object, is_optional: bool) -> str:
     for depth in range(_DEEPEST, 0, -1):
         shape = shape_of(declared, depth)
         if is_optional:
-            shape = {"type": "union", "parts": [shape, {"type": "null"}]}
+            shape = Shape(type="union", parts=[shape, Shape(type="null")])
         if _takes_anything(shape) or (plain_types and not _has_details(shape)):
             break
         if len(text := json.dumps(shape, ensure_ascii=False, separators=(",", ":"))) <= _LONGEST:
