@@ -55,17 +55,16 @@ def test_schema_is_printed_as_it_is_applied(path: Path, tmp_path: Path) -> None:
     assert "usage" in wrong.stderr
 
 
-VERSION = schema.VERSION
 NEXT = """
 CREATE TABLE workflow_note (id INTEGER PRIMARY KEY) STRICT;
-INSERT INTO workflow_schema (version, oldest) VALUES ({version}, {oldest});
+INSERT INTO workflow_schema (version, oldest) VALUES (2, {oldest});
 """
 
 
 def next_release(monkeypatch: pytest.MonkeyPatch, oldest: int) -> None:
     """Turns this code into that of a next version, which `oldest` can still work with."""
-    scripts = (*schema.migrations(), NEXT.format(version=VERSION + 1, oldest=oldest))
-    monkeypatch.setattr(schema, "VERSION", VERSION + 1)
+    scripts = (schema.migrations()[0], NEXT.format(oldest=oldest))
+    monkeypatch.setattr(schema, "VERSION", 2)
     monkeypatch.setattr(schema, "migrations", lambda: scripts)
 
 
@@ -89,11 +88,11 @@ async def test_a_release_that_needs_its_schema(path: Path, monkeypatch: pytest.M
     """
     await made(path)
     with monkeypatch.context() as patch:
-        next_release(patch, oldest=VERSION + 1)
+        next_release(patch, oldest=2)
         with pytest.raises(SchemaMismatch, match="lacks tables"):
             await made_elsewhere(path)
         await made(path)
-    with pytest.raises(SchemaMismatch, match=f"needs a durable-sqlite that knows version {VERSION + 1}"):
+    with pytest.raises(SchemaMismatch, match="needs a durable-sqlite that knows version 2"):
         await made(path)
 
 
@@ -137,7 +136,7 @@ async def test_schema_is_applied_once_by_whoever_comes_first(path: Path, child: 
             assert process.stdout.readline() == f"{round_}\n"
             assert process.wait(30) == 0
         connection = sqlite3.connect(path)
-        assert connection.execute("SELECT version FROM workflow_schema").fetchall() == [(n + 1,) for n in range(VERSION)]
+        assert connection.execute("SELECT version FROM workflow_schema").fetchall() == [(schema.VERSION,)]
         connection.close()
         async with SqliteDurable.at(path) as durable:
             assert (await durable.checkpointer.supply("w", f"k{round_}", 1)).first

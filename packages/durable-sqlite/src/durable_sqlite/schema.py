@@ -12,8 +12,7 @@ from functools import cache
 from durable_core.errors import SchemaMismatch
 from durable_sqlite import sql
 
-VERSION = 2
-_OPTIONAL = {2}  # versions that the code works without, so that a file that cannot be changed still opens
+VERSION = 1
 
 
 class Unmigrated(SchemaMismatch):
@@ -38,12 +37,12 @@ def migrations() -> tuple[str, ...]:
 
 def verify(connection: sqlite3.Connection, path: str) -> bool:
     """Says whether this code can work with the schema; `False` where it is missing or older. Raises: `SchemaMismatch`."""
-    return _OPTIONAL.issuperset(range(_version(connection, path) + 1, VERSION + 1))
+    return _version(connection, path) >= VERSION
 
 
 def create(connection: sqlite3.Connection, path: str) -> None:
     """Applies what is missing. Safe when several processes do it at once. Raises: `SchemaMismatch`."""
-    if _version(connection, path) >= VERSION:
+    if verify(connection, path):
         return
     connection.execute(sql.BEGIN)
     try:

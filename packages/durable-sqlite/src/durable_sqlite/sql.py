@@ -23,7 +23,9 @@ HAS_FORMAT1 = """
 SELECT 1 FROM pragma_table_info('workflow_checkpoint') WHERE name = 'seq' AND pk
     AND (SELECT group_concat(name) FROM pragma_table_info('workflow_schema')) = 'version'
 """
-SCHEMA_VERSION = "SELECT version, oldest FROM workflow_schema ORDER BY version DESC LIMIT 1"
+# A file that was migrated from format 1 also has the version 1000000, which keeps the first release out. The second release reads
+# `oldest` from that row, so a migration that raises `oldest` must raise it in every row.
+SCHEMA_VERSION = "SELECT version, oldest FROM workflow_schema WHERE version < 1000000 ORDER BY version DESC LIMIT 1"
 
 # ------------------------------------------------------------------------------------------------------- Checkpointer
 

@@ -82,6 +82,7 @@ def migrate(path: str) -> None:
         _convert(connection, path, progress)
         connection.execute(sql.COMMIT)
         connection.execute(sql.EMPTY_LOG)  # it is as large as the data
+    _run_alone(path, "DROP TRIGGER IF EXISTS workflow_format1_fence")  # it is only for processes that have the file open
     log.info("migrated %r from data format 1", path)
 
 
@@ -93,6 +94,24 @@ def _is_busy(error: sqlite3.OperationalError) -> bool:
     return error.sqlite_errorcode & 0xFF == sqlite3.SQLITE_BUSY
 
 
+def _run_alone(path: str, statement: str) -> bool:
+    """Runs a statement if no other connection has the file open, and returns whether it did.
+
+    In WAL mode each connection holds a shared lock until it is closed, which prevents an exclusive one.
+    """
+    with closing(_connect(path, busy_timeout=0)) as connection:
+        try:
+            connection.execute("PRAGMA locking_mode = EXCLUSIVE")
+            connection.execute(sql.BEGIN)
+        except sqlite3.OperationalError as error:
+            if not _is_busy(error):
+                raise
+            return False
+        connection.execute(statement).fetchall()
+        connection.execute(sql.COMMIT)
+    return True
+
+
 # Workers of format 1
 
 
@@ -100,7 +119,7 @@ def _wait_for_leases(path: str, progress: Progress) -> set[Lease]:
     """Waits until no worker can be inside a step, and returns the leases that stopped workers have left."""
     deadline = time.monotonic() + LEASES
     leases = first = _read_leases(path)
-    while leases and _is_open_elsewhere(path):
+    while leases and not _run_alone(path, sql.SCHEMA_EXISTS):
         _refuse_renewed(path, leases, first)
         last = max(leases)
         until = moment(last.ends).isoformat(timespec="seconds")
@@ -127,19 +146,6 @@ def _read_leases(path: str) -> set[Lease]:
 
 def _live_leases(connection: sqlite3.Connection) -> set[Lease]:
     return set(map(Lease._make, connection.execute(_LIVE_LEASES, {"now": clock()})))
-
-
-def _is_open_elsewhere(path: str) -> bool:
-    """Returns whether another connection uses the file: in WAL mode, each holds a shared lock until it is closed."""
-    with closing(_connect(path, busy_timeout=0)) as connection:
-        try:
-            connection.execute("PRAGMA locking_mode = EXCLUSIVE")
-            connection.execute(sql.BEGIN)
-        except sqlite3.OperationalError as error:
-            if not _is_busy(error):
-                raise
-            return True
-    return False
 
 
 # The transaction

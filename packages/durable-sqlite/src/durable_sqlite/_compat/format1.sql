@@ -27,6 +27,15 @@ FROM (
     FROM format1_claim
 ) AS claim;
 
+-- The first release would take the new tables for its own. This version makes it refuse to open the file. The trigger stops a process
+-- that has the file open already: that leaves the id of a record to SQLite, which a trigger sees as -1, and the record would join the
+-- history of another workflow.
+INSERT INTO workflow_schema (version, oldest) SELECT 1000000, max(oldest) FROM workflow_schema;
+CREATE TRIGGER workflow_format1_fence BEFORE INSERT ON workflow_checkpoint WHEN NEW.id = -1
+BEGIN
+    SELECT RAISE(FAIL, 'this file has data format 2, and this process writes format 1: upgrade durable-sqlite');
+END;
+
 DROP TABLE format1_checkpoint;
 DROP TABLE format1_claim;
 DROP TABLE format1_counter;
