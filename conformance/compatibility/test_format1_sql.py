@@ -262,6 +262,7 @@ async def test_the_second_release_uses_a_migrated_store(url, checkout):
 # Where it is not automatic
 
 
+@pytest.mark.slow
 @both
 async def test_a_program_that_may_not_migrate_names_a_command_that_does(store, url):
     before = dumps.dump(store, url)
