@@ -120,7 +120,8 @@ class Migration:
                     raise self._old.error("another transaction holds its tables. Let that finish.") from error
                 self._report("waiting for another transaction, which holds the tables")
             except psycopg.Error as error:
-                if error.sqlstate != _WORKER_RUNS:  # else the next look at the leases decides
+                may_look_again = error.sqlstate == _WORKER_RUNS and time.monotonic() - self._began <= LEASES
+                if not may_look_again:
                     self._explain(error)
                     raise
             await asyncio.sleep(_PAUSE)
@@ -161,7 +162,7 @@ class Migration:
     def _explain(self, error: psycopg.Error) -> None:
         """Raises an error that names the command, wherever the command can help."""
         said = error.diag.message_primary
-        if error.sqlstate == _OBSTACLE:
+        if error.sqlstate in (_WORKER_RUNS, _OBSTACLE):
             raise self._old.error(f"{said}. {error.diag.message_hint}") from error
         if isinstance(error, (InsufficientPrivilege, ReadOnlySqlTransaction)):
             raise self._old.error(
