@@ -11,6 +11,7 @@ nav:
   - Guide:
       - Steps and retries: how-to/steps.md
       - Many at once: how-to/many-at-once.md
+      - Determinism: how-to/determinism.md
       - Waiting and approvals: how-to/waiting.md
       - Where is my workflow?: how-to/status.md
       - Cancelling: how-to/cancelling.md
@@ -23,6 +24,7 @@ nav:
       - Graphs: how-to/run-a-graph.md
       - Testing: how-to/test-a-body.md
       - Deploying: how-to/deploying.md
+      - Versioning workflows: how-to/versioning.md
       - Encryption: how-to/encryption.md
       - Upgrading: how-to/upgrading.md
       - Your own queue: how-to/own-queue.md

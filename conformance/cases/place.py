@@ -16,6 +16,7 @@ from typing import TypeVar
 from durable_conformance import Effects, Harness, Opening
 from durable_conformance.passes import Outcome, resume
 from durable_core.contract import Durable, Pass
+from durable_core.keys import ORDER
 from durable_core.run import Run
 
 T = TypeVar("T")
@@ -113,5 +114,5 @@ async def advance(durable: Durable[object], body: Callable[[Run[object]], Awaita
 
 
 async def recorded(durable: Durable[object], workflow: str = "w") -> Mapping[str, object]:
-    """Give what is recorded."""
-    return await durable.checkpointer.load(workflow)
+    """Give what is recorded, without the order of parallel calls."""
+    return {key: value for key, value in (await durable.checkpointer.load(workflow)).items() if not key.startswith(ORDER)}

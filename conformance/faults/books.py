@@ -86,7 +86,8 @@ def _judge_ended(
     transfer = seen.transfer
     name, cents = transfer.name, transfer.cents
     target = "shop" if ended.end == "yes" else "customer"
-    verdict.compare(name, [("customer", -cents), ("held", cents), ("held", -cents), (target, cents)], moved)
+    paid = [("customer", -cents), ("held", cents), ("held", -cents), (target, cents)]
+    verdict.compare(name, [*paid, ("prize", -cents), (ended.winner, cents)], moved)
     verdict.compare(f"{name}: letters", range(transfer.letters), ended.read)
     verdict.compare(f"{name}: fee", [0], [charge.refunds for charge in charged["fee"]])
     refunds = {"declined": [], "yes": [0]}.get(ended.end, [1])

@@ -15,8 +15,8 @@ from examples.payments.ledger import Charge
 
 FIRST = Transfer("transfer/1/1", 1, 5, FULL_CARD, "yes", 1, last=False)
 SECOND = Transfer("transfer/1/1", 2, 5, FULL_CARD, "yes", 1, last=True)
-PAID = Seen(SECOND, "yes", Ended("yes", "unknown", [0]))
-MOVES = [(SECOND.name, *line) for line in (("customer", -5), ("held", 5), ("held", -5), ("shop", 5))]
+PAID = Seen(SECOND, "yes", Ended("yes", "unknown", [0], "quote"))
+MOVES = [(SECOND.name, *line) for line in (("customer", -5), ("held", 5), ("held", -5), ("shop", 5), ("prize", -5), ("quote", 5))]
 CHARGES = [Charge(f"{SECOND.name} fee", 5, 0), Charge(f"{SECOND.name} charge", 5, 0)]
 
 
@@ -37,9 +37,10 @@ def test_the_count_finds_nothing_where_nothing_is_wrong() -> None:
         (PAID, MOVES[:-1], CHARGES, "lost 1, doubled 0, stuck 0, failed 0"),
         (PAID, MOVES, CHARGES[1:], "lost 1, doubled 0, stuck 0, failed 0"),
         (PAID, [*MOVES, *MOVES[:2]], CHARGES, "lost 0, doubled 2, stuck 0, failed 0"),
+        (PAID, [*MOVES, (SECOND.name, "timer", 5)], CHARGES, "lost 0, doubled 1, stuck 0, failed 0"),  # a race with two winners
         (PAID, MOVES, [*CHARGES, CHARGES[1]], "lost 0, doubled 1, stuck 0, failed 0"),
         (PAID, [*MOVES, (FIRST.name, "customer", -5)], CHARGES, "lost 0, doubled 1, stuck 0, failed 0"),  # after its deletion
-        (Seen(SECOND, "yes", Ended("yes", "unknown", [0, 0])), MOVES, CHARGES, "lost 0, doubled 1, stuck 0, failed 0"),
+        (Seen(SECOND, "yes", Ended("yes", "unknown", [0, 0], "quote")), MOVES, CHARGES, "lost 0, doubled 1, stuck 0, failed 0"),
         (Seen(SECOND, "no", PAID.ended), MOVES, CHARGES, "lost 1, doubled 0, stuck 0, failed 0"),
         (Seen(SECOND), MOVES, CHARGES, "lost 0, doubled 0, stuck 1, failed 0"),
         (Seen(SECOND, "yes", "no reason"), MOVES, CHARGES, "lost 0, doubled 0, stuck 0, failed 1"),

@@ -19,6 +19,7 @@ E = TypeVar("E")
 FULL_CARD: Final = "full"
 EMPTY_CARD: Final = "empty"
 NAP: Final = timedelta(seconds=0.3)
+HEAD_START: Final = timedelta(seconds=0.05)
 PATIENCE: Final = timedelta(seconds=2)
 
 Move: TypeAlias = Callable[[str, str, str, int], E]
@@ -106,9 +107,10 @@ class Bodies(Generic[E]):
                 read = group.create_task(self._letters(run, transfer))
                 wire = group.create_task(self._wired(run, transfer))
                 end = group.create_task(self._decided(run, transfer))
+                raced = group.create_task(self._raced(run, transfer))
             if self._release % 2:
                 await run.now("audited")
-            return {"end": end.result(), "wire": wire.result(), "read": read.result()}
+            return {"end": end.result(), "wire": wire.result(), "read": read.result(), "winner": raced.result()}
         finally:
             await run.step("fee", self._bank.charge, *self._charge(run, transfer, "fee"), returns=str)
 
@@ -127,6 +129,19 @@ class Bodies(Generic[E]):
             await run.step("refund", self._bank.refund, f"{run.idempotency_key('refund')}/{transfer.life}", receipt, returns=str)
             await self._moved(run, transfer, "give back", "held", "customer")
         return answer
+
+    async def _raced(self, run: Run[E], transfer: Transfer) -> str:
+        """Race a step against a timer, and book the winner. Both end sooner or later, so a replay has both results."""
+        seconds = transfer.cents % 4 * HEAD_START.total_seconds()
+        quote = asyncio.create_task(run.step("quote", asyncio.sleep, seconds, returns=object))
+        timer = asyncio.create_task(run.sleep("quote deadline", HEAD_START))
+        done, _ = await asyncio.wait([quote, timer], return_when=asyncio.FIRST_COMPLETED)
+        done.pop().result()
+        winner = "quote" if quote.done() else "timer"
+        await self._moved(run, transfer, f"{winner} won", "prize", winner)
+        await quote
+        await timer
+        return winner
 
     async def _letters(self, run: Run[E], transfer: Transfer) -> list[int]:
         read = list[int]()
@@ -161,3 +176,4 @@ class Ended:
     end: str
     wire: str
     read: list[int]
+    winner: str

@@ -124,7 +124,7 @@ async def test_typed_values() -> None:
 
 
 async def test_the_next_version_goes_on_where_the_old_one_was(durable: MemoryDurable, clock: ManualClock) -> None:
-    page, charged = Page("deploying"), Flaky(0)
+    page, charged = Page("versioning"), Flaky(0)
 
     async def charge(customer: str) -> str:
         charged.called(customer)
@@ -136,6 +136,15 @@ async def test_the_next_version_goes_on_where_the_old_one_was(durable: MemoryDur
     await settled(durable, clock, page.workflow("order_in_the_next_version"), hours=25)
     assert await result(durable, "order/42", list[str]) == Finished(["receipt", "thanked ada"])
     assert charged.calls == ["ada"]
+
+
+async def test_the_replay_test_of_the_guide_passes():
+    await Page("versioning")["test_orders_in_flight_can_resume"]()
+
+
+@pytest.mark.parametrize(("answers", "said"), [({"paid": True}, "shipped"), ({}, "released")])
+async def test_a_race_survives_a_crash(answers, said):
+    assert (await crash_everywhere(Page("determinism").workflow("order"), answers, explore=True)).value == said
 
 
 @pytest.mark.parametrize(("approved", "said"), [(True, "paid"), (False, "not approved")])

@@ -20,17 +20,25 @@ async def load(name: str) -> object:
         ValueError: The name has another form.
         ImportError: It cannot be imported or called.
     """
-    module, _, attribute = name.partition(":")
-    if not module or not attribute:
-        raise ValueError(f"--app takes module:attribute, such as shop.storage:codec, and not {name!r}")
-    if os.getcwd() not in sys.path:
-        sys.path.insert(0, os.getcwd())
+    named = imported(name, "--app", "shop.storage:codec")
     try:
-        named: object = attrgetter(attribute)(importlib.import_module(module))
         found = named() if _is_factory(named) else named
         return await found if inspect.isawaitable(found) else found
     except Exception as error:
         raise ImportError(f"--app {name} cannot be loaded: {type(error).__name__}: {error}") from error
+
+
+def imported(name: str, option: str, example: str) -> object:
+    """Returns the object that `module:attribute` names. `option` and `example` are for the errors, which are those of `load`."""
+    module, _, attribute = name.strip().partition(":")
+    if not module or not attribute:
+        raise ValueError(f"{option} takes module:attribute, such as {example}, and not {name!r}")
+    if os.getcwd() not in sys.path:
+        sys.path.insert(0, os.getcwd())
+    try:
+        return attrgetter(attribute)(importlib.import_module(module))
+    except Exception as error:
+        raise ImportError(f"{option} {name} cannot be loaded: {type(error).__name__}: {error}") from error
 
 
 def _is_factory(named: object) -> TypeGuard[Callable[[], object]]:

@@ -6,7 +6,7 @@ import os
 
 import click
 
-from durable_console import look, seeing, steering
+from durable_console import look, replaying, seeing, steering
 from durable_console.command import Trouble, takes_store, use
 
 _COMMANDS: list[click.Command] = [
@@ -16,6 +16,7 @@ _COMMANDS: list[click.Command] = [
     seeing.stats,
     seeing.doctor,
     seeing.schema,
+    replaying.replay,
     steering.answer,
     steering.send,
     steering.wake,

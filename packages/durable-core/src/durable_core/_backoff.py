@@ -18,8 +18,8 @@ class Retry:
     """When a failed attempt is tried again: after `first`, then after twice as long each time, up to `most`.
 
     Each wait is shortened at random by up to half, so that what failed together is not tried again together. If the exception has
-    an attribute `retry_after`, the wait lasts at least that many seconds, but never longer than `most`. An exception whose attribute
-    `durable_final` is `True` is not retried.
+    an attribute `retry_after`, the wait lasts at least that many seconds, but never longer than `most`. An exception whose
+    attribute `durable_final` is `True` is not retried.
 
     After `attempts` failures in a row a step has failed for good, and a worker gives the workflow up. The worker begins its count
     again after a pass that recorded anything new.

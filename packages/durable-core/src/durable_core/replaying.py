@@ -124,7 +124,7 @@ async def replay(
     new = tuple(key for key in dict.fromkeys([*run.stopped, *unanswered]) if key not in begun)
     if keys.CANCEL in history and keys.CANCELLED not in history:  # it begins none of them
         new = ()
-    unread = tuple(await unreached_calls(active.records, run.called))
+    unread = tuple(await unreached_calls(active.records, run.reached))
     if unread and new:
         problems.append(
             f"it makes the call {new[0]!r}, which has no record, and has not reached {_listed(unread)}: if that call is new, "

@@ -24,6 +24,7 @@ Body: TypeAlias = Callable[[Run[MemoryEffect]], Awaitable[T]]
 
 _LONG = timedelta(days=365)
 _IDLE_PASSES = 100
+_VARIED_PASSES = 100
 
 
 class Messages:
@@ -68,6 +69,9 @@ class Driver(Generic[T]):
     `delivered` says for which keys messages came, and how many records there were then. `together` are the numbers of records
     after which no crash can come, because they were written at once with the next one. `expected` are the keys for which
     messages came without a crash: those are delivered first, so that every run finds the same ones.
+
+    With `is_late` the next deadline passes before each answer comes; `delayed` says for which keys that has happened, and how
+    many records there were then. With `is_varied` the workflow is on a path for which `answers` was not made: it may get stuck.
     """
 
     def __init__(
@@ -84,6 +88,9 @@ class Driver(Generic[T]):
         self.delivered: dict[str, int] = {}
         self.expected: frozenset[str] = frozenset()
         self.together: set[int] = set()
+        self.is_late = self.is_varied = False
+        self.delayed: dict[str, int] = {}
+        self.met_deadline = False  # whether an answer came while a deadline was pending
 
     def __repr__(self) -> str:
         return f"<Driver of {self.workflow!r}, {self.records} records>"
@@ -96,7 +103,10 @@ class Driver(Generic[T]):
     async def run(self) -> Ending[T]:
         """Returns how the workflow ends. Raises: `AssertionError` when it waits for something that nobody answers."""
         idle, before = 0, -1
+        passes = 0
         while idle < _IDLE_PASSES:
+            if self.is_varied and (passes := passes + 1) > _VARIED_PASSES:
+                raise AssertionError(f"the workflow has not ended after {_VARIED_PASSES} passes")
             idle = idle + 1 if self.records == before else 0
             before = self.records
             self._effects.begin_pass()
@@ -106,24 +116,32 @@ class Driver(Generic[T]):
                 return Raised(error)
             if isinstance(outcome, Completed):
                 return outcome
-            await self._answer(outcome)
+            if not await self._answer(outcome):
+                waits = ", ".join(map(repr, (*outcome.waiting, *outcome.listening)))
+                stuck = AssertionError(f"the workflow waits for {waits}, and `answers` has nothing there")
+                if self.is_varied:
+                    return Raised(stuck)
+                raise stuck
         raise AssertionError(f"the workflow made {idle} passes without recording anything")
 
-    async def _answer(self, outcome: Sleeping | Waiting) -> None:
-        """Answers all that can be answered; if that is nothing, lets the time pass."""
+    async def _answer(self, outcome: Sleeping | Waiting) -> bool:
+        """Answers all that can be answered; if that is nothing, lets the time pass. Returns whether it could do either."""
         before = self.records
         records = await self.durable.checkpointer.load(self.workflow)
-        for key in outcome.waiting:
-            if key in self._answers:
-                await self.durable.checkpointer.supply(self.workflow, *answer_for(key, self._answers[key], records))
-        await self._deliver(outcome.listening)
+        asked = [key for key in (*outcome.waiting, *outcome.listening) if key in self._answers]
+        if self.is_late and isinstance(outcome, Sleeping) and (not_delayed := set(asked) - self.delayed.keys()):
+            self.delayed |= dict.fromkeys(sorted(not_delayed), before)
+        else:
+            for key in (*outcome.waiting, *self.delayed):
+                if key in self._answers and not isinstance(self._answers[key], Messages):
+                    await self.durable.checkpointer.supply(self.workflow, *answer_for(key, self._answers[key], records))
+            await self._deliver(outcome.listening)
         if self.records > before:
             self.together.update(range(before + 1, self.records))
-            return
-        if isinstance(outcome, Waiting):
-            waits = ", ".join(map(repr, (*outcome.waiting, *outcome.listening)))
-            raise AssertionError(f"the workflow waits for {waits}, and `answers` has nothing there")
-        self.clock.advance(max(outcome.due - self.clock.now(), timedelta.resolution))
+            self.met_deadline |= isinstance(outcome, Sleeping)
+        elif isinstance(outcome, Sleeping):
+            self.clock.advance(max(outcome.due - self.clock.now(), timedelta.resolution))
+        return self.records > before or isinstance(outcome, Sleeping)
 
     async def _deliver(self, listening: tuple[str, ...]) -> None:
         due = {key: one for key in listening if isinstance(one := self._answers.get(key), Messages) and key not in self.delivered}

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Generator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from typing import Literal
 
 from durable_conformance.memory import MemoryEffect
@@ -57,6 +58,7 @@ class Effects:
     def __init__(self) -> None:
         self.asked: dict[str, None] = {}  # in the latest pass
         self.is_concurrent = False
+        self.losers: set[str] = set()  # calls that the body has cancelled: it is chance how much they had recorded by then
         self._root: Branch | None = None
 
     def begin_pass(self) -> None:
@@ -68,6 +70,10 @@ class Effects:
         self._root = self._root or branch
         self.is_concurrent = self.is_concurrent or branch is not self._root
         self.asked[key] = None
+
+    def may_run(self, key: str) -> bool:
+        """Says whether a step may go on. If not, its branch stops there."""
+        return True
 
     async def run(self, key: str, effect: Callable[[], Awaitable[object]]) -> object:
         """Runs the effect of a step, or pretends to."""
@@ -85,6 +91,7 @@ class RealEffects(Effects):
         super().__init__()
         self.count: Callable[[], int] = lambda: 0
         self.attempts: dict[str, list[Attempt]] = {}
+        self.ended: dict[str, int] = {}  # the order in which effects first gave a value or raised
         self.ran_again: dict[str, None] = {}
         self._passes = 0
         self._branches: dict[str, Branch] = {}
@@ -135,6 +142,8 @@ class RealEffects(Effects):
             raise
         finally:
             attempt.ended = self.count()
+            if attempt.kind != "unfinished":
+                self.ended.setdefault(key, len(self.ended))
 
 
 class KnownEffects(RealEffects):
@@ -146,12 +155,11 @@ class KnownEffects(RealEffects):
 
     async def run(self, key: str, effect: Callable[[], Awaitable[object]]) -> object:
         """Runs the effect of a step, or gives what it gave."""
+        return await super().run(key, partial(self._result, key, effect))
 
-        async def known() -> object:
-            made = self._before.attempts.get(key)
-            return await effect() if made is None or made[-1].kind == "unfinished" else _given(made[-1])
-
-        return await super().run(key, known)
+    async def _result(self, key: str, effect: Callable[[], Awaitable[object]]) -> object:
+        made = self._before.attempts.get(key)
+        return await effect() if made is None or made[-1].kind == "unfinished" else _given(made[-1])
 
     def apply(self, key: str, effect: MemoryEffect, data: dict[str, object]) -> object:
         """Applies an effect of the store, or gives what it gave."""
@@ -178,6 +186,10 @@ class RepeatedEffects(Effects):
         self.faults: list[str] = []
         self._real, self._crashed_at = real, crashed_at
         self._calls: dict[str, int] = {}
+
+    def may_run(self, key: str) -> bool:
+        """As without the crash."""
+        return self._real.may_run(key)
 
     async def run(self, key: str, effect: Callable[[], Awaitable[object]]) -> object:
         """Returns what the step's effect gave."""

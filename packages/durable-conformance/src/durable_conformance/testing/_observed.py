@@ -4,20 +4,25 @@ from __future__ import annotations
 
 import asyncio
 import functools
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextvars import ContextVar
 from datetime import timedelta
-from typing import TypeVar
+from typing import TypeVar, TypeVarTuple
 from weakref import ref
 
 from durable_conformance.memory import MemoryEffect
 from durable_conformance.testing._effects import Branch, Effects
+from durable_core._calls import Call
+from durable_core._run_steps import Effect
+from durable_core._step import Options
 from durable_core._thread import ReturnedLate
+from durable_core.contract import Recorded, Wait
 from durable_core.current import running
 from durable_core.parsing import Parser
 from durable_core.run import Run
 
 T = TypeVar("T")
+Ts = TypeVarTuple("Ts")
 
 _branch: ContextVar[Branch | None] = ContextVar("durable_branch", default=None)
 
@@ -38,6 +43,29 @@ class ObservedRun(Run[MemoryEffect]):
     async def transact(self, key: str, effect: MemoryEffect, returns: Parser[T], *, within: timedelta | None = None) -> T:
         """As `Run.transact`."""
         return await super().transact(key, lambda data: self._effects.apply(key, effect, data), returns, within=within)
+
+    async def _in_order(
+        self, key: str, work: Coroutine[object, object, T], parts: Sequence[str] = (), *, is_wait: bool = False
+    ) -> T:
+        try:
+            return await super()._in_order(key, work, parts, is_wait=is_wait)
+        except asyncio.CancelledError:
+            self._effects.losers.update((key, *parts))
+            raise
+
+    async def _stepped(
+        self, call: Call, function: Effect[*Ts, object], args: tuple[*Ts], options: Options, parse: Parser[object]
+    ) -> Recorded:
+        await self._stop_unless_allowed(call)
+        return await super()._stepped(call, function, args, options, parse)
+
+    async def _transacted(self, call: Call, effect: MemoryEffect, within: timedelta | None) -> Recorded:
+        await self._stop_unless_allowed(call)
+        return await super()._transacted(call, effect, within)
+
+    async def _stop_unless_allowed(self, call: Call) -> None:
+        if not self._effects.may_run(call.key):
+            await self._calls.hold(call, Wait("value", call.key, None))
 
     def _take(self, key: str, what: object = None, given: object = None, allow_input: bool = False) -> bool:
         self._effects.ask(key, _current_branch())

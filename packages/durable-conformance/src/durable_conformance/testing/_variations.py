@@ -1,0 +1,51 @@
+"""Other ways in which the world could have treated a workflow: late answers, early answers, and effects that end in reverse."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping
+from enum import Enum
+
+from durable_conformance.testing._effects import KnownEffects, RealEffects
+
+_TURNS = 5  # of the event loop, between two effects that are to end one after the other
+_MOST_TURNS = 150
+
+
+class Variation(Enum):
+    """The value says what is different, for a message."""
+
+    LATE_ANSWERS = "with each answer after the next deadline"
+    EARLY_ANSWERS = "with all answers there from the start"
+    REVERSED = "with parallel steps ending in reverse order"
+
+
+class VariedEffects(KnownEffects):
+    """The effects on another path. `late` are the results of those that the first run did not wait for.
+
+    One that has never run does so only with `explores`: the test that calls `crash_everywhere` may count what effects did.
+    """
+
+    def __init__(self, before: RealEffects, late: Mapping[str, object], *, is_reversed: bool, explores: bool) -> None:
+        super().__init__(before)
+        self._late, self._is_reversed, self._explores = late, is_reversed, explores
+
+    def may_run(self, key: str) -> bool:
+        """Says whether the effect has a known result, or may be run to get one."""
+        made = self._before.attempts.get(key)
+        return self._explores or key in self._late or (made is not None and made[-1].kind != "unfinished")
+
+    async def _result(self, key: str, effect: Callable[[], Awaitable[object]]) -> object:
+        if self._is_reversed:
+            for _ in range(min(_TURNS * self._overtaken_by(key), _MOST_TURNS)):
+                await asyncio.sleep(0)
+        return self._late[key] if key in self._late else await super()._result(key, effect)
+
+    def _overtaken_by(self, key: str) -> int:
+        """Returns how many effects are to end first: those that were recorded later, and had begun by then."""
+        ended = self._before.ended
+        if key not in ended:
+            return 0
+        records = self._before.attempts[key][-1].ended or 0
+        others = (made[-1] for other, made in self._before.attempts.items() if ended.get(other, len(ended)) > ended[key])
+        return sum(attempt.began <= records for attempt in others)

@@ -1,0 +1,105 @@
+"""`durable replay`: checks new code against the histories in a store, for a deploy pipeline."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from dataclasses import asdict, dataclass
+from typing import TYPE_CHECKING, Never, TypeAlias, cast, get_args
+
+import click
+
+from durable_console import application, look, words
+from durable_console.command import Trouble, print_json, with_store
+from durable_core import keys, status
+from durable_core.contract import State
+
+if TYPE_CHECKING:
+    from durable_core import Run
+
+Function: TypeAlias = "Callable[[Run[Never]], Awaitable[object]]"
+
+
+@dataclass(frozen=True, slots=True)
+class Functions:
+    """The workflow functions by name, as a worker takes them. `fallback` is for all other ids."""
+
+    named: Mapping[str, Function]
+    fallback: Function | None = None
+
+    def of(self, workflow: str) -> Function | None:
+        """Returns the function of a workflow."""
+        name = workflow.partition("/")[0]
+        return self.named.get(name) or (self.named.get("") if name == workflow else None) or self.fallback
+
+
+@click.command()
+@click.argument("code", metavar="MODULE:ATTRIBUTE")
+@click.argument("prefix", default="")
+@click.option("--finished", is_flag=True, help="Also check finished workflows, and compare their results.")
+@click.option("--limit", type=click.IntRange(1), help="Check at most this many workflows.")
+@click.option("--json", "as_json", is_flag=True, help="One JSON object for each workflow that was checked.")
+@with_store
+async def replay(store: look.Store, code: str, prefix: str, finished: bool, limit: int | None, as_json: bool) -> None:
+    """Check new code against the workflows in flight, without running a step.
+
+    MODULE:ATTRIBUTE is a workflow function, or the dict of functions that the worker gets. PREFIX is the id of one workflow, or
+    the beginning of several. The exit status is 1 if the code does not fit a history.
+
+    `durable replay shop.workflows:order`"""
+    from durable_core import replaying  # it loads the engine, which no other command needs
+
+    functions = _load_functions(code, serves_all=bool(prefix))
+    checked = failed = 0
+    left_out = Counter[str]()
+    async for workflow in _chosen(store, prefix, finished=finished):
+        if (function := functions.of(workflow)) is None:
+            left_out[workflow.partition("/")[0]] += 1
+            continue
+        if checked == limit:
+            click.echo(f"stopped at --limit {limit}: there are more", err=True)
+            break
+        try:
+            replayed = await replaying.replay(store, workflow, function)
+        except LookupError:  # it was deleted meanwhile, or has recorded nothing yet
+            continue
+        checked += 1
+        failed += not replayed.ok
+        if as_json:
+            print_json({**asdict(replayed), "ok": replayed.ok})
+        elif not replayed.ok:
+            click.echo(words.spelled(str(replayed)))
+    others = ", ".join(f"{words.spelled(name)} ({count})" for name, count in left_out.most_common(10))
+    if not checked and others:
+        raise Trouble(f"nothing was checked, because {code} has no function for these workflows: {others}")
+    click.echo(f"{checked} replayed, {failed} incompatible" + (f"; no function for {others}" if others else ""), err=as_json)
+    if failed:
+        raise click.exceptions.Exit(1)
+
+
+def _load_functions(code: str, *, serves_all: bool) -> Functions:
+    """Imports the functions. A single one serves the ids that `serve` would give it, or with `serves_all` every id."""
+    found = application.imported(code, "replay", "shop.workflows:order")
+    if isinstance(found, Mapping) and all(map(callable, cast("Mapping[str, object]", found).values())):
+        return Functions(cast("Mapping[str, Function]", found))  # the replay refuses what is no workflow function
+    if not callable(found):
+        raise Trouble(f"{code} is neither a workflow function nor a dict of them")
+    function = cast("Function", found)
+    return Functions({getattr(function, "__name__", ""): function, "": function}, function if serves_all else None)
+
+
+async def _chosen(store: look.Store, prefix: str, *, finished: bool) -> AsyncIterator[str]:
+    """Yields the ids to check, each once. Schedules are the library's own workflows."""
+    if prefix and await status(store, prefix) is not None:
+        yield prefix
+        return
+    if prefix and not await store.workflows(prefix=prefix, limit=1):
+        raise Trouble(f"there is no workflow whose id begins with {prefix}")
+    seen: set[str] = set()  # a workflow may change its state meanwhile
+    states: tuple[State, ...] = get_args(State)
+    for state in states:
+        if state != "finished" or finished:
+            async for one in look.all_in(store, state, prefix):
+                if one.workflow not in seen and not one.workflow.startswith(keys.SCHEDULE):
+                    seen.add(one.workflow)
+                    yield one.workflow
