@@ -103,9 +103,15 @@ def _question(key: str, records: Mapping[str, Any]) -> Question | None:
         return Question(key, **asked)
     step = key.removesuffix(ANSWER)
     match records.get(step) if step != key else None:
-        case {"interrupt": parts}:
+        case {"interrupt": [plain]}:
+            return Question(key, "interrupt", step, plain)
+        case {"interrupt": parts, **rest}:
+            from durable_ai._classes import UnknownClass
             from durable_ai._packed import unpacked  # only a graph asks so, and its process has LangGraph
 
-            return Question(key, "interrupt", step, unpacked(parts))
+            try:
+                return Question(key, "interrupt", step, unpacked(parts))
+            except UnknownClass:  # the process that answers need not have the graph's code
+                return Question(key, "interrupt", step, rest.get("text"))
         case _:
             return None

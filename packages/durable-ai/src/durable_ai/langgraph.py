@@ -11,6 +11,7 @@ import copy
 import inspect
 from collections import Counter, deque
 from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
 from functools import partial, wraps
 from typing import Any, Never, TypeAlias, cast  # noqa: TID251 # their signatures have `Any`
 
@@ -27,7 +28,11 @@ from langgraph.pregel._messages import ensure_message_ids
 from langgraph.pregel._read import PregelNode
 from langgraph.types import Command, Interrupt, interrupt
 
+from durable_ai._classes import attributes_of, is_data
+from durable_ai._context import AllChanges, Watch, watch_of, watched_step
+from durable_ai._exact import NOTE
 from durable_ai._packed import SERDE, packed, unpacked
+from durable_ai._provider_errors import classified
 from durable_ai._questions import ANSWER, Question, questions, together
 from durable_core import tell
 from durable_core.current import current_run
@@ -78,8 +83,10 @@ class _Steps:
 
     def __init__(self, run: Run[Never], answers: Parser[object]) -> None:
         self._run, self._answers = run, answers
+        self._context: Watch | None = None
         self.asked: dict[str, str] = {}  # the key of the answer, by the id that LangGraph gives the question
         self._done: Counter[str] = Counter()
+        self._channels: dict[str, object] = {}  # of the graph and its subgraphs
         self.serde = SERDE
 
     def of(self, graph: _Graph, name: str) -> _Graph:
@@ -90,6 +97,7 @@ class _Steps:
             raise Misconfigured(f"{name!r} stops before or after a node: call `interrupt` in a node instead")
         if allowed := graph._serde_allowlist:  # pyright: ignore[reportPrivateUsage] # the types of its state, in LangGraph's strict mode
             self.serde = self.serde.with_msgpack_allowlist(allowed)
+        self._channels = {**graph.channels, **self._channels}
         durable = copy.copy(graph)
         durable.nodes, durable.stream_eager = {}, False  # which would have a task wait that no branch wakes
         for key, node in graph.nodes.items():
@@ -100,20 +108,22 @@ class _Steps:
         return durable
 
     async def record(
-        self, key: str, work: Callable[[], Awaitable[list[Any]]], config: RunnableConfig, **options: Any
+        self, key: str, work: Callable[[], Awaitable[list[Any]]], config: RunnableConfig, given: object = None, **options: Any
     ) -> list[Any]:
         """Returns what the work gave, or raises the question that it asked or the command that it gave to the graph above.
 
-        What was done and is done again, because it was answered, gets a number; what failed keeps its key.
+        What was done and is done again, because it was answered, gets a number; what failed keeps its key. What the work
+        changes inside the context, or inside the values that it is `given`, is recorded with its result.
         """
         count = self._done[key]
         numbered = key if count == 0 else f"{key}.{count + 1}"
 
         async def effect() -> object:
             try:
-                return await work()
+                with classified():
+                    return await work()
             except ParentCommand as command:
-                return {"command": packed(command.args[0], self.serde)}
+                return {"command": packed(self._with_message_ids(command.args[0]), self.serde)}
             except GraphInterrupt as asked:
                 questions = asked.args[0]
                 if [one.id for one in questions] != [_question(None, config).args[0][0].id]:
@@ -124,9 +134,11 @@ class _Steps:
                 parts = packed(question, self.serde)
                 return {"interrupt": parts} if len(parts) == 1 else {"interrupt": parts, "text": str(question)}
 
-        value = await self._run.step(numbered, effect, returns=object, **options)
+        self._context = watch_of(self._run, config["configurable"][CONFIG_KEY_RUNTIME].context)
+        watches = {"context": self._context, "state": Watch(self._run, _values_in(given))}
+        record = await watched_step(self._run, numbered, effect, watches, write=_with_changes, read=_changes_in, **options)
         self._done[key] += 1
-        match value:
+        match record:
             case {"command": list(parts)}:
                 raise ParentCommand(unpacked(parts, self.serde))
             case {"interrupt": list(parts)}:
@@ -134,7 +146,13 @@ class _Steps:
                 self.asked[question.args[0][0].id] = numbered + ANSWER
                 raise question
             case _:
-                return cast("list[Any]", value)
+                return cast("list[Any]", record[:-1] if _changes_in(record) else record)
+
+    def _with_message_ids(self, command: Command[Any]) -> Command[Any]:
+        """Gives the messages of a hand-off their ids. The graph above would give them other ones on each pass."""
+        writes = list(command._update_as_tuples())  # pyright: ignore[reportPrivateUsage]
+        ensure_message_ids(self._channels, writes)
+        return replace(command, update=dict(writes)) if isinstance(command.update, dict) else command
 
     async def answers(self, questions: Sequence[Interrupt]) -> dict[str, object]:
         """Waits until somebody has answered all questions."""
@@ -173,9 +191,9 @@ class _Node(Runnable[Any, Any]):
             ensure_message_ids(self._channels, written)  # a later node may remove a message by its id
             return [[channel, *packed(value, self._steps.serde)] for channel, value in written]
 
-        recorded = await self._steps.record(key, work, config, **(node.metadata or {}).get("durable", {}))
+        recorded = await self._steps.record(key, work, config, input, **(node.metadata or {}).get("durable", {}))
         written.clear()
-        written.extend((channel, unpacked(parts, self._steps.serde)) for channel, *parts in recorded)
+        written.extend((channel, unpacked(parts, self._steps.serde)) for channel, *parts in recorded if channel != NOTE)
 
 
 class _Function(_Node):
@@ -211,9 +229,35 @@ class _Function(_Node):
                 given = await (called() if inspect.iscoroutinefunction(function) else run_in_executor(None, called))
                 return packed(given, self._steps.serde)
 
-            return unpacked(await self._steps.record(key, work, get_config()), self._steps.serde)
+            return unpacked(await self._steps.record(key, work, get_config(), [args, kwargs]), self._steps.serde)
 
         return step
+
+
+def _values_in(state: Any) -> object:
+    """Returns the values of a state in a dict of their own: LangGraph ignores what a node assigns to the state itself."""
+    if isinstance(state, dict):
+        return state.copy()
+    return attributes_of(state) if is_data(type(state)) else state
+
+
+def _with_changes(result: Any, changes: AllChanges) -> object:
+    """Returns the record of a step. In a list the changes look like a write to a channel that the graph does not have."""
+    if not changes:
+        return result
+    if isinstance(result, dict):
+        return result | {NOTE: changes}
+    return [*(result or [[NOTE, None]]), [NOTE, changes]]  # never first: there a task's result is, which could be anything
+
+
+def _changes_in(record: object) -> AllChanges:
+    match record:
+        case [_, *_, [str(channel), changes]] if channel == NOTE:
+            return cast("AllChanges", changes)
+        case dict():
+            return cast("AllChanges", record.get(NOTE, {}))
+        case _:
+            return {}
 
 
 async def _from_branch(given: asyncio.Future[Any]) -> Any:

@@ -23,7 +23,8 @@ from langgraph.checkpoint.base import (
 from langgraph.checkpoint.memory import InMemorySaver
 from langgraph.checkpoint.serde.base import SerializerProtocol
 
-from durable_ai._packed import packed, unpacked
+from durable_ai._exact import is_plain
+from durable_ai._packed import DataSerializer, serialized, unpacked
 from durable_core.contract import Durable
 from durable_core.errors import DurableError, Misconfigured
 
@@ -50,10 +51,16 @@ class DurableSaver(BaseCheckpointSaver[str], Generic[E]):
     in another direction, as always.
 
     A thread is the workflow `langgraph/` and its id. It is read as a whole when a run begins.
+
+    Args:
+        store: Where the threads are kept.
+        serde: A serializer of LangGraph, such as `EncryptedSerializer`. It gets all values and metadata; the names of threads,
+            channels and tasks are stored as they are. The default reads only instances of loaded classes that hold data.
     """
 
     def __init__(self, store: Durable[E], *, serde: SerializerProtocol | None = None) -> None:
-        super().__init__(serde=serde)
+        super().__init__(serde=serde or DataSerializer())
+        self._has_own_serde = serde is not None
         self._store = store.checkpointer
 
     def get_next_version(self, current: str | None, channel: None) -> str:
@@ -73,10 +80,10 @@ class DurableSaver(BaseCheckpointSaver[str], Generic[E]):
         record = {
             "space": place["checkpoint_ns"],
             "parent": parent,
-            "checkpoint": packed({**checkpoint, "channel_values": {}}, self.serde),
-            "metadata": packed(get_checkpoint_metadata(config, metadata), self.serde),
-            "versions": packed(new_versions, self.serde),
-            "values": {channel: packed(values[channel], self.serde) for channel in new_versions if channel in values},
+            "checkpoint": self._packed({**checkpoint, "channel_values": {}}),
+            "metadata": self._packed(get_checkpoint_metadata(config, metadata)),
+            "versions": self._packed(new_versions),
+            "values": {channel: self._packed(values[channel]) for channel in new_versions if channel in values},
         }
         if parent is None and metadata.get("step") != -1:
             turn = checkpoint["id"]  # several may stand alone; of first ones, as a run has it, there is one
@@ -98,7 +105,7 @@ class DurableSaver(BaseCheckpointSaver[str], Generic[E]):
             "of": place["checkpoint_id"],
             "task": task_id,
             "path": task_path,
-            "writes": [[channel, *packed(value, self.serde)] for channel, value in writes],
+            "writes": [[channel, *self._packed(value)] for channel, value in writes],
         }
         await self._store.append(_workflow(config), record)
 
@@ -128,6 +135,12 @@ class DurableSaver(BaseCheckpointSaver[str], Generic[E]):
     async def adelete_thread(self, thread_id: str) -> None:
         """Forgets a thread. A run that is under way cannot bring it back."""
         await self._store.discard(_workflow({"configurable": {"thread_id": thread_id}}))
+
+    def _packed(self, value: object) -> list[object]:
+        """Returns a value as it is recorded. The application's serializer gets every value, because it may encrypt them."""
+        if is_plain(value) and not self._has_own_serde:
+            return [value]
+        return serialized(value, self.serde)
 
     async def _thread(self, config: RunnableConfig) -> _Thread:
         thread = _Thread(self.serde)

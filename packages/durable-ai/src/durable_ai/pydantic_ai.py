@@ -8,40 +8,32 @@ from contextvars import ContextVar
 from dataclasses import replace
 from datetime import timedelta
 from functools import partial
-from typing import Any, ClassVar, Literal, Never, TypeVar, cast  # noqa: TID251 # their signatures have `Any`
+from typing import Any, ClassVar, Literal, Never, cast  # noqa: TID251 # their signatures have `Any`
 
 from pydantic import JsonValue
-from pydantic_ai import AgentRunResult, DeferredToolRequests, DeferredToolResults, RunContext, ToolDenied, ToolsetTool, models
+from pydantic_ai import AgentRunResult, DeferredToolRequests, DeferredToolResults, RunContext, ToolDenied, models
 from pydantic_ai.agent import EventStreamHandler
 from pydantic_ai.capabilities import CapabilityOrdering, HandleDeferredToolCalls, WrapNodeRunHandler, WrapRunHandler
 from pydantic_ai.durable_exec import (
     JSON_CODEC,
     BaseDurabilityCapability,
-    BoundDurableOperation,
     DurabilityEngineSpec,
-    DurableOperation,
-    DurableOperationId,
-    EventStreamHandlerId,
     ExternalEventError,
     ExternalEventWaiter,
-    JournalCallableOperationBackend,
-    ModelRequestId,
-    RoleBasedOperationConfig,
-    ToolsetCallToolId,
-    ToolsetGetInstructionsId,
-    ToolsetGetToolsId,
-    ToolsetValidateToolArgumentsId,
     conversation_id_from_run_id,
     external_event_scope,
-    record_durable_unit,
     replay_scope,
 )
+from pydantic_ai.exceptions import UnexpectedModelBehavior
 from pydantic_ai.messages import AgentStreamEvent, PartDeltaEvent, PartStartEvent, TextPart, TextPartDelta, ToolCallPart
 from pydantic_ai.models import Model
 from pydantic_ai.tools import AgentDepsT
 from pydantic_core import to_json, to_jsonable_python
 
-from durable_ai._names import StepOptions, calls_tool, key_of_call, names_of
+from durable_ai._names import StepOptions, key_of_call, names_of
+from durable_ai._provider_errors import classified
+from durable_ai._pydantic.steps import Steps, agent_run_of, call_of, name_of_run, required_run
+from durable_ai._pydantic.streams import collecting
 from durable_ai._questions import Question, ask, questions, together
 from durable_core import tell
 from durable_core.contract import Client
@@ -50,10 +42,6 @@ from durable_core.errors import GiveUp, Interruption, Misconfigured
 from durable_core.run import Run
 
 __all__ = ["Durability", "Question", "StepOptions", "fail", "idempotency_key", "questions", "resolve"]
-
-ParamsT = TypeVar("ParamsT")
-WireT = TypeVar("WireT")
-ResultT = TypeVar("ResultT")
 
 
 class Durability(BaseDurabilityCapability[AgentDepsT]):
@@ -69,6 +57,9 @@ class Durability(BaseDurabilityCapability[AgentDepsT]):
     With `tells=True` the agent's text is told while the model writes it, `{"text": "…"}`, and so is each tool call,
     `{"tool": "look_up", "arguments": {…}}`, and each call that waits, `{"question": {"key": …}}`. `durable_core.told` reads them.
     An answer that broke off is told again from its beginning, under the same step and with a higher token.
+
+    A Chat Completions stream that ends without a finish reason counts as cut off, and is retried. For a provider that never sends
+    one, pass `requires_finish_reason=False`.
     """
 
     engine_spec: ClassVar[DurabilityEngineSpec] = DurabilityEngineSpec(
@@ -91,6 +82,7 @@ class Durability(BaseDurabilityCapability[AgentDepsT]):
         name: str | None = None,
         models: Mapping[str, Model] | None = None,
         event_stream_handler: EventStreamHandler[AgentDepsT] | None = None,
+        requires_finish_reason: bool = True,
     ) -> None:
         if tells and event_stream_handler is not None:
             raise Misconfigured(
@@ -98,6 +90,7 @@ class Durability(BaseDurabilityCapability[AgentDepsT]):
             )
         super().__init__(name=name, models=models, event_stream_handler=_tell_text if tells else event_stream_handler)
         self._waits, self._tells = waits, tells
+        self._requires_finish_reason = requires_finish_reason
 
     @property
     def in_durable_context(self) -> bool:
@@ -109,9 +102,12 @@ class Durability(BaseDurabilityCapability[AgentDepsT]):
         ordering = super().get_ordering()
         return replace(ordering, wrapped_by=(*ordering.wrapped_by, HandleDeferredToolCalls))
 
-    def get_durable_operation_backend(self) -> _Steps:
+    def get_durable_operation_backend(self) -> Steps:
         """Returns what makes steps of operations."""
-        return _Steps(self.name, tells=self._tells)
+        return Steps(self.name, tells=self._tells, requires_finish_reason=self._requires_finish_reason)
+
+    def _model_stream_event_handler(self) -> EventStreamHandler[AgentDepsT]:
+        return collecting(super()._model_stream_event_handler())
 
     # The ids of a run
 
@@ -145,10 +141,12 @@ class Durability(BaseDurabilityCapability[AgentDepsT]):
     async def wrap_run(self, ctx: RunContext[AgentDepsT], *, handler: WrapRunHandler) -> AgentRunResult[Any]:
         """Runs the agent so that its waits are the workflow's, and replayed steps leave no trace in the telemetry."""
         if (run := current_run()) is None:
-            return await handler()
-        name = _agent_run.set(names_of(run).of_branch(_name_of(run, ctx)))
+            with classified():  # it may be inside a step
+                return await handler()
+        agent_run = agent_run_of(run, ctx)
+        name = _agent_run.set(names_of(run).of_branch(name_of_run(run, ctx)))
         try:
-            with replay_scope(), external_event_scope(_Waiter()):
+            with replay_scope(), external_event_scope(_Waiter()), agent_run.answers.rejected_on(UnexpectedModelBehavior):
                 return await super().wrap_run(ctx, handler=handler)
         finally:
             _agent_run.reset(name)
@@ -156,7 +154,7 @@ class Durability(BaseDurabilityCapability[AgentDepsT]):
     async def wrap_node_run(self, ctx: RunContext[AgentDepsT], *, node: Any, handler: WrapNodeRunHandler[AgentDepsT]) -> Any:
         """Notes which part of the run goes on: an agent that summarises its history, or checks its output, is named after it."""
         run = current_run()
-        place = None if run is None else f"{_name_of(run, ctx)}/{ctx.run_step}/{type(node).__name__}"
+        place = None if run is None else f"{name_of_run(run, ctx)}/{ctx.run_step}/{type(node).__name__}"
         within = _place.set((run, place))
         try:
             return await handler(node)
@@ -168,7 +166,11 @@ class Durability(BaseDurabilityCapability[AgentDepsT]):
     ) -> Any:
         """Notes which tool call runs: an agent that it runs is named after it."""
         run = current_run()
-        within = _place.set((run, None if run is None else f"{_name_of(run, ctx)}/{call.tool_call_id}"))
+        if run is None:
+            return await handler(args)
+        answers = agent_run_of(run, ctx).answers
+        answers.acts_on(call.tool_call_id)
+        within = _place.set((run, f"{name_of_run(run, ctx)}/{call.tool_call_id}{answers.suffix}"))
         try:
             return await handler(args)
         finally:
@@ -176,7 +178,7 @@ class Durability(BaseDurabilityCapability[AgentDepsT]):
 
     async def durable_sleep(self, seconds: float) -> None:
         """Sleeps as a workflow does: it holds no process, and goes on where it was."""
-        run = _current()
+        run = required_run()
         with names_of(run).step(f"{_agent_run.get()}/sleep") as key:
             await run.sleep(key, timedelta(seconds=max(seconds, 0)))
 
@@ -186,10 +188,9 @@ class Durability(BaseDurabilityCapability[AgentDepsT]):
         """Waits until somebody has answered all calls that need it."""
         if self._waits is False or (run := current_run()) is None:
             return None
-        place = f"{_name_of(run, ctx)}/{ctx.run_step}"
         answers = await together(
-            [self._answer(run, place, "approval", call) for call in requests.approvals]
-            + [self._answer(run, place, "result", call) for call in requests.calls]
+            [self._answer(run, ctx, "approval", call) for call in requests.approvals]
+            + [self._answer(run, ctx, "result", call) for call in requests.calls]
         )
         given = {call.tool_call_id: answer for call, answer in zip([*requests.approvals, *requests.calls], answers, strict=True)}
         return requests.build_results(
@@ -197,26 +198,16 @@ class Durability(BaseDurabilityCapability[AgentDepsT]):
             calls={call.tool_call_id: given[call.tool_call_id] for call in requests.calls},
         )
 
-    async def _answer(self, run: Run[Never], place: str, kind: Literal["approval", "result"], call: ToolCallPart) -> object:
-        name = f"{place}/{call.tool_name}/{call.tool_call_id}"
+    async def _answer(
+        self, run: Run[Never], ctx: RunContext[Any], kind: Literal["approval", "result"], call: ToolCallPart
+    ) -> object:
+        suffix = agent_run_of(run, ctx).answers.suffix
+        name = f"{name_of_run(run, ctx)}/{ctx.run_step}/{call.tool_name}/{call.tool_call_id}{suffix}"
         return await ask(run, name, kind, call.tool_name, call.args_as_dict(), tells=self._tells, waits=self._waits)
 
 
 _agent_run: ContextVar[str] = ContextVar("durable_agent_run")
 _place: ContextVar[tuple[Run[Never] | None, str | None]] = ContextVar("durable_place", default=(None, None))
-
-
-def _current() -> Run[Never]:
-    run = current_run()
-    assert run is not None, "only called in the body of a workflow"
-    return run
-
-
-def _name_of(run: Run[Never], ctx: RunContext[Any]) -> str:
-    return (ctx.run_id or "").removeprefix(f"{run.workflow}:")
-
-
-# Steps
 
 
 def idempotency_key(ctx: RunContext[Any]) -> str:
@@ -227,87 +218,7 @@ def idempotency_key(ctx: RunContext[Any]) -> str:
 
     Raises: `Misconfigured` where the tool is no step of its own.
     """
-    return key_of_call(_call_of(ctx))
-
-
-def _call_of(ctx: RunContext[Any]) -> object:
-    return ctx.run_id, ctx.tool_call_id
-
-
-class _Whole:
-    """Hands `execute` the parameters of an operation, which say whose it is."""
-
-    def project(self, params: object) -> tuple[object, ...]:
-        return (params,)
-
-
-class _Steps(JournalCallableOperationBackend[StepOptions]):
-    def __init__(self, agent: str, *, tells: bool) -> None:
-        none = StepOptions()
-        self._tells = tells
-        super().__init__(
-            agent_name=agent,
-            config=RoleBasedOperationConfig(model=none, event=none, capability=none, tool=none, resolve_tool=_options),
-        )
-
-    def bind(self, operation: DurableOperation[ParamsT, WireT, ResultT]) -> BoundDurableOperation[ParamsT, WireT, ResultT]:
-        return super().bind(replace(operation, cache_identity=_Whole()))
-
-    async def execute(
-        self,
-        *,
-        operation_id: DurableOperationId,
-        name: str,
-        body: Callable[[], Awaitable[object]],
-        cache_key: tuple[object, ...],
-        config: StepOptions,
-    ) -> object:
-        if self._tells and isinstance(operation_id, EventStreamHandlerId):
-            return None  # `_tell_text` has nothing to do with what is no text, and a step would be recorded for it
-        run, params = _current(), cast(Any, cache_key[0])
-        ctx: RunContext[Any] = params.ctx if hasattr(params, "ctx") else params.run_context
-        ran = False
-
-        async def effect() -> object:
-            nonlocal ran
-            ran = True
-            if isinstance(operation_id, ToolsetCallToolId):
-                calls_tool(_call_of(ctx), run.idempotency_key(key))
-                if self._tells:
-                    tell({"tool": params.name, "arguments": params.tool_args})
-            return await body()
-
-        with names_of(run).step(f"{_name_of(run, ctx)}/{ctx.run_step}/{_what(operation_id, name, params, ctx)}") as key:
-            value = await run.step(key, effect, returns=object, **config)
-        record_durable_unit(executed=ran)
-        return value
-
-
-def _what(operation: DurableOperationId, name: str, params: Any, ctx: RunContext[Any]) -> str:
-    """Returns what a step does, in the words of whoever reads the workflow's records."""
-    match operation:
-        case ModelRequestId():  # whichever model answers, in one piece or word by word
-            return "model"
-        case ToolsetCallToolId():
-            return f"{params.name}/{ctx.tool_call_id}"
-        case ToolsetValidateToolArgumentsId():
-            return f"{params.name}/{ctx.tool_call_id}/arguments"
-        case ToolsetGetToolsId(toolset_id=toolset):
-            return f"tools of {toolset}"
-        case ToolsetGetInstructionsId(toolset_id=toolset):
-            return f"instructions of {toolset}"
-        case EventStreamHandlerId():
-            event = params.event
-            return "/".join(["event", event.event_kind, *([event.tool_call_id] if hasattr(event, "tool_call_id") else [])])
-        case _:
-            return name.partition("__")[2] + (f"/{ctx.tool_call_id}" if ctx.tool_call_id else "")
-
-
-def _options(operation: DurableOperationId, tool: object | None, name: str) -> StepOptions | Literal[False]:
-    """Returns what the tool's metadata says about its steps."""
-    metadata = cast("ToolsetTool[Any]", tool).tool_def.metadata if tool is not None else None
-    options = (metadata or {}).get("durable")
-    return StepOptions() if options is None else options
+    return key_of_call(call_of(ctx))
 
 
 async def _tell_text(ctx: RunContext[Any], events: AsyncIterable[AgentStreamEvent]) -> None:
@@ -330,7 +241,7 @@ class _Waiter(ExternalEventWaiter):
     """Waits for what Pydantic AI calls an external event. Its token is the workflow's id and the key of the answer."""
 
     async def wait(self, name: str, *, ask: Callable[[str], Awaitable[JsonValue]], timeout: timedelta | None) -> JsonValue:
-        run = _current()
+        run = required_run()
         with names_of(run).step(f"{_agent_run.get()}/{name}") as key:
             token = json.dumps([run.workflow, key])
             if (answer := await run.step(f"{key}/ask", partial(_asked, ask, token), returns=object)) is not None:

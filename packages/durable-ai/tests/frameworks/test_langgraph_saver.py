@@ -19,6 +19,7 @@ import pytest
 from langchain_core.runnables import RunnableConfig
 from langgraph.checkpoint.base import CheckpointTuple, empty_checkpoint
 from langgraph.checkpoint.conformance import checkpointer_test, validate
+from langgraph.checkpoint.serde.encrypted import EncryptedSerializer
 from langgraph.graph import START, StateGraph
 from langgraph.types import Command, interrupt
 
@@ -26,6 +27,7 @@ import durable_core
 import durable_redis
 from durable_ai.langgraph_saver import DurableSaver, Overtaken
 from durable_conformance import servers
+from durable_conformance.memory import MemoryDurable
 from durable_conformance.servers.fixtures import (  # noqa: F401
     postgres_database,
     shared_postgres,
@@ -235,3 +237,26 @@ def test_a_killed_process_repeats_the_node_that_was_under_way(tmp_path: Path, ho
 
     assert "['quick', 'slow', 'last']" in second.stdout
     assert sorted(effects.read_text().split()) == ["last", "quick", "slow", "slow"]
+
+
+async def test_an_encrypting_serializer_gets_every_value() -> None:
+    """Also those that JSON has. A thread that began without it is still read."""
+
+    class Cipher:
+        def encrypt(self, plaintext: bytes) -> tuple[str, bytes]:
+            return "reversed", plaintext[::-1]
+
+        def decrypt(self, ciphername: str, ciphertext: bytes) -> bytes:
+            return ciphertext[::-1]
+
+    builder = StateGraph(dict).add_node("write", lambda state: {**state, "note": "secret"}).add_edge(START, "write")
+    config = {"configurable": {"thread_id": "1"}, "metadata": {"patient": "secret"}}
+    async with MemoryDurable() as store:
+        plain = StateGraph(dict).add_node("write", lambda state: state).add_edge(START, "write")
+        await plain.compile(checkpointer=DurableSaver(store)).ainvoke({"old": 1}, {"configurable": {"thread_id": "1"}})
+        graph = builder.compile(checkpointer=DurableSaver(store, serde=EncryptedSerializer(Cipher())))
+        assert (await graph.aget_state(config)).values == {"old": 1}
+        await graph.ainvoke({"asked": "secret"}, config)
+
+        assert (await graph.aget_state(config)).values == {"asked": "secret", "note": "secret"}
+        assert "secret" not in repr(dict(await store.checkpointer.load("langgraph/1")))

@@ -1,0 +1,85 @@
+"""Asks a model again when its recorded answer has made the workflow fail."""
+
+from __future__ import annotations
+
+from collections.abc import Generator
+from contextlib import contextmanager
+from typing import Never
+
+from durable_core.errors import DurableError
+from durable_core.run import Run
+
+
+class CutOff(ConnectionError):
+    """A Chat Completions stream ended without saying that the answer is complete."""
+
+    def __init__(self) -> None:
+        super().__init__(
+            "the model's stream ended without a finish reason, so its answer may be cut off, and is not recorded. For a provider "
+            "that never sends one, write Durability(requires_finish_reason=False)"
+        )
+
+
+class Answers:
+    """The answers of the model in one run of an agent.
+
+    A malformed answer is recorded like any other, because the body may catch the error and go on. If it makes the pass fail, it
+    is rejected, and the next pass asks under another key: `…/model`, then `…/model, attempt 2`.
+    """
+
+    def __init__(self, run: Run[Never]) -> None:
+        self._run = run
+        self._attempt = 1
+        self._last: str | None = None  # the key of the last answer
+        self._calls: set[str] = set()  # those of its calls that may have done something
+
+    @property
+    def suffix(self) -> str:
+        """Ends the keys of what follows from the last answer: the new answer may reuse the ids of the rejected one's calls."""
+        return "" if self._attempt == 1 else f", attempt {self._attempt}"
+
+    async def key_for(self, name: str) -> str:
+        """Returns the key of the first attempt that was not rejected."""
+        self._last = None
+        self._attempt = 1
+        while (key := name + self.suffix) in self._run.rejections:
+            await self._run.step(key, _is_recorded, returns=object)  # so that the engine does not miss it
+            self._attempt += 1
+        return key
+
+    def received(self, key: str) -> None:
+        """Notes that the framework has the answer that is recorded under this key."""
+        self._last = key
+        self._calls.clear()
+
+    def acts_on(self, call: str) -> None:
+        """Notes that a call of the last answer begins. Then the answer stays: after another, the tool would act twice."""
+        self._calls.add(call)
+
+    def refused(self, call: str) -> None:
+        """Notes that a call has done nothing, because the tool refused its arguments."""
+        self._calls.discard(call)
+
+    @contextmanager
+    def calling(self, call: str, refusal: type[Exception]) -> Generator[None]:
+        """Notes both for a block that raises `refusal` when the arguments are wrong."""
+        self.acts_on(call)
+        try:
+            yield
+        except refusal:
+            self.refused(call)
+            raise
+
+    @contextmanager
+    def rejected_on(self, *malformed: type[Exception]) -> Generator[None]:
+        """Rejects the last answer if the block raises one of these errors."""
+        try:
+            yield
+        except malformed:
+            if self._last is not None and not self._calls:
+                self._run.rejections.add(self._last, self._attempt)
+            raise
+
+
+async def _is_recorded() -> Never:
+    raise DurableError("the record of a rejected answer is missing")

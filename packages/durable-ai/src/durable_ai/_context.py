@@ -1,0 +1,260 @@
+"""Records what a step changes in an agent's context, and makes the same changes when the step is replayed.
+
+The changes are part of the step's own record, so a crash cannot separate them from its result.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import weakref
+from collections import OrderedDict
+from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping
+from contextlib import ExitStack, contextmanager, suppress
+from typing import Any, Never, NotRequired, TypeAlias, TypedDict, TypeVar  # noqa: TID251 # a record is what an adapter made
+
+from durable_ai._exact import is_scalar
+from durable_ai._snapshots import MAX_PARTS, Change, Differences, Snapshot, TooLarge, fits, holders_of, make_change, snapshot_of
+from durable_core.errors import DurableError
+from durable_core.events import log
+from durable_core.run import Run
+
+T = TypeVar("T")
+
+_TURNS_TO_BEGIN = 3  # turns of the event loop in which the other calls of a model's answer reach their steps
+_SECONDS_TO_BEGIN = 1.0  # how long those steps get to be replayed, or to begin
+_MAX_HELD = 1_024
+
+
+class Changes(TypedDict):
+    """What one step changed in one object."""
+
+    changes: list[Change]
+    beside: NotRequired[str]  # where steps ran at the same time: the key of the first one
+
+
+AllChanges: TypeAlias = dict[str, Changes]
+
+
+async def watched_step(
+    run: Run[Never],
+    key: str,
+    effect: Callable[[], Awaitable[T]],
+    watches: Mapping[str, Watch | None],
+    *,
+    write: Callable[[T, AllChanges], object],
+    read: Callable[[Any], AllChanges],
+    **options: Any,
+) -> Any:
+    """Runs a step that may change some objects, and returns its record.
+
+    Args:
+        run: The run of the workflow.
+        key: The name of the step.
+        effect: What the step does.
+        watches: The objects, each under a name that is recorded.
+        write: Makes the record from the effect's result and the changes.
+        read: Finds the changes in a record.
+        options: Those of `Run.step`.
+    """
+    active = {name: watch for name, watch in watches.items() if watch is not None}
+    has_run = False
+
+    async def watched() -> object:
+        nonlocal has_run
+        with ExitStack() as stack:
+            for watch in active.values():
+                await watch.wait_for_replays(key)
+                stack.enter_context(watch.running(key))
+            value = await effect()
+            found = {name: watch.collect(key) for name, watch in active.items()}
+        has_run = True
+        return write(value, {name: changes for name, changes in found.items() if changes is not None})
+
+    with ExitStack() as stack:
+        for watch in active.values():
+            stack.enter_context(watch.reached(key))
+        record = await run.step(key, watched, returns=object, **options)
+        if not has_run:
+            for name, changes in read(record).items():
+                if name in active:
+                    active[name].replay(key, changes)
+    return record
+
+
+class Watch:
+    """Watches one object during one pass. Steps that run at the same time share it: each records what is new when it ends."""
+
+    def __init__(self, run: Run[Never], root: object) -> None:
+        self._run = run
+        self._root = root
+        self._undecided: set[str] = set()  # steps that are neither replayed nor begun
+        self._all_decided = asyncio.Event()
+        self._running: set[str] = set()
+        self._first = ""  # the step that began when no other was running
+        self._has_overlapped = False
+        self._last: Snapshot | None = None
+        self._is_too_large = False
+        self._waiting: list[Change] = []  # replayed changes that follow one which is still to come
+        self._waiting_beside: str | None = None
+
+    @contextmanager
+    def reached(self, key: str) -> Generator[None]:
+        """Notes that the body is in a step."""
+        self._undecided.add(key)
+        self._all_decided.clear()
+        try:
+            yield
+        finally:
+            self._decide(key)
+
+    async def wait_for_replays(self, key: str) -> None:
+        """Lets the recorded steps beside this one make their changes first: they ended before this one runs again."""
+        self._decide(key)
+        for _ in range(_TURNS_TO_BEGIN):
+            await asyncio.sleep(0)
+        with suppress(TimeoutError):  # the other step may be held back until this one ends, as when the workflow is cancelled
+            async with asyncio.timeout(_SECONDS_TO_BEGIN):
+                await self._all_decided.wait()
+
+    def _decide(self, key: str) -> None:
+        self._undecided.discard(key)
+        if not self._undecided:
+            self._all_decided.set()
+
+    @contextmanager
+    def running(self, key: str) -> Generator[None]:
+        """Watches the object while the effect of a step runs."""
+        self._has_overlapped = bool(self._running)
+        if not self._running:
+            self._first = key
+            self._last = self._snapshot(key)
+        self._running.add(key)
+        try:
+            yield
+        finally:
+            self._running.remove(key)
+
+    def collect(self, key: str) -> Changes | None:
+        """Returns what has changed since it was last asked, or since the first of the running steps began."""
+        before, self._last = self._last, self._snapshot(key)
+        if before is None or self._last is None:
+            return None
+        found = Differences(before, self._last)
+        for lost in found.lost:
+            self._warn(key, lost)
+        if not found.changes:
+            return None
+        _changed.claim(found.holders, self._run)
+        return Changes(changes=found.changes, beside=self._first) if self._has_overlapped else Changes(changes=found.changes)
+
+    def _snapshot(self, key: str) -> Snapshot | None:
+        if self._is_too_large:
+            return None
+        try:
+            return snapshot_of(self._root)
+        except TooLarge:
+            self._is_too_large = True
+            self._warn(key, f"it has more than {MAX_PARTS} parts")
+            return None
+
+    def _warn(self, key: str, reason: str) -> None:
+        said = "%s: what step %r changes in its context or state is not recorded, and is gone after a wait or a crash: %s"
+        log.warning(said, self._run.workflow, key, reason)
+
+    def replay(self, key: str, recorded: Changes) -> None:
+        """Makes the changes that a step made on an earlier pass."""
+        beside = recorded.get("beside")
+        if beside is not None:
+            self._replay_in_any_order(recorded["changes"], beside)
+            return
+        for change in recorded["changes"]:
+            try:
+                self._make(change, only_if_it_fits=False)
+            except LookupError:
+                raise DurableError(
+                    f"step {key!r} of workflow {self._run.workflow!r} changed {change['at']} in its context or state, which has "
+                    "no such part on this pass: give the agent the same context on every pass"
+                ) from None
+
+    def _replay_in_any_order(self, changes: list[Change], beside: str) -> None:
+        """Makes each change once the object is as that change found it.
+
+        Steps that ran together need not return in the order in which they ended. And a hook that ran meanwhile makes its own
+        changes again, so those in the record never fit.
+        """
+        self._waiting = changes + (self._waiting if beside == self._waiting_beside else [])
+        self._waiting_beside = beside
+        count = len(self._waiting) + 1
+        while len(self._waiting) < count:
+            count = len(self._waiting)
+            self._waiting = [change for change in self._waiting if not self._try(change)]
+
+    def _try(self, change: Change) -> bool:
+        try:
+            return self._make(change, only_if_it_fits=True)
+        except LookupError:
+            return False
+
+    def _make(self, change: Change, *, only_if_it_fits: bool) -> bool:
+        """Makes a change, and returns whether it is dealt with. An object that outlives passes is left as it is."""
+        holders: list[object] = []
+        for holder in holders_of(self._root, change):
+            if _changed.by_another_pass(holder, self._run):
+                return True
+            holders.append(holder)
+        if only_if_it_fits and not fits(holders[-1], change):
+            return False
+        make_change(holders[-1], change)
+        _changed.claim(holders, self._run)
+        return True
+
+
+_watches: weakref.WeakValueDictionary[tuple[int, int], Watch] = weakref.WeakValueDictionary()
+
+
+def watch_of(run: Run[Never], context: object) -> Watch | None:
+    """Returns the watch that the agents of a pass share for a context, or `None` for one that cannot change.
+
+    Keep it for as long as the agent runs.
+    """
+    if is_scalar(context):
+        return None
+    return _watches.setdefault((id(run), id(context)), Watch(run, context))
+
+
+class _Changed:
+    """The objects that passes have changed in this process.
+
+    One that a second pass meets was not made by the body: it is the application's, such as a cache. It has the changes already,
+    and perhaps later ones of other workflows, which a replay must not undo.
+    """
+
+    def __init__(self) -> None:
+        self._passes: dict[int, weakref.ref[Run[Never]]] = {}  # the first pass that changed an object, by the object's id
+        self._held: OrderedDict[int, object] = OrderedDict()  # lists and dicts have no weak references; this keeps their ids
+
+    def claim(self, holders: Iterable[object], run: Run[Never]) -> None:
+        """Notes that a pass has changed these objects."""
+        for holder in holders:
+            if id(holder) in self._held:
+                self._held.move_to_end(id(holder))
+            if id(holder) not in self._passes:
+                self._passes[id(holder)] = weakref.ref(run)
+                self._forget_later(holder)
+
+    def _forget_later(self, holder: object) -> None:
+        try:
+            weakref.finalize(holder, self._passes.pop, id(holder), None)
+        except TypeError:
+            self._held[id(holder)] = holder
+        if len(self._held) > _MAX_HELD:
+            oldest, _ = self._held.popitem(last=False)
+            del self._passes[oldest]
+
+    def by_another_pass(self, holder: object, run: Run[Never]) -> bool:
+        """Says whether another pass has changed the object."""
+        first = self._passes.get(id(holder))
+        return first is not None and first() is not run
+
+
+_changed = _Changed()

@@ -1,0 +1,137 @@
+"""How the results of tools and guardrails are recorded.
+
+A record is the plain form that every release reads. Where that is not the whole truth, it carries a note under `NOTE`, in a place
+where the SDK ignores it: with the exact form of the result, and with what the step has changed in the context.
+"""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass
+from typing import Any, cast  # noqa: TID251 # their signatures have `Any`
+
+from agents import (
+    GuardrailFunctionOutput,
+    ToolOutputFileContent,
+    ToolOutputImage,
+    ToolOutputText,
+)
+from agents.tool import ValidToolOutputPydanticModelsTypeAdapter
+from pydantic import ValidationError
+from pydantic_core import to_json
+
+from durable_ai._classes import UnknownClass
+from durable_ai._context import AllChanges
+from durable_ai._exact import NOTE, NoExactForm, form_of, is_plain, value_of
+from durable_core.events import log
+
+
+@dataclass(frozen=True, slots=True)
+class ToolResult:
+    """What a tool gave. `is_error` says that it is the SDK's text for a failure, to which no output schema applies."""
+
+    output: object
+    is_error: bool = False
+
+
+def write_tool_result(result: ToolResult, changes: AllChanges) -> object:
+    """Returns the record of a tool's step."""
+    output = result.output
+    if is_plain(output) and not changes and not result.is_error and not _note_in(output):
+        return output
+    plain = _plain(output)
+    note = _note(output, changes) | {"is_error": result.is_error}
+    if "value" not in note:
+        note["plain"] = plain
+    match plain:
+        case [first, *rest] if all(map(_is_content, [first, *rest])):
+            return [first | {NOTE: note}, *rest]
+        case dict() if _is_content(plain):
+            return plain | {NOTE: note}
+        case _:
+            return {"type": "text", "text": str(output), NOTE: note}
+
+
+def read_tool_result(record: Any) -> ToolResult:
+    """Returns what the tool gave."""
+    note = _note_in(record)
+    if not note:
+        return ToolResult(record)
+    if "plain" in note:
+        return ToolResult(note["plain"])
+    try:
+        return ToolResult(value_of(note["value"]), note["is_error"])
+    except UnknownClass as unknown:  # the model is told the same either way
+        log.warning("the result of a tool is replayed as text: %s", unknown)
+        return ToolResult(record.get("text", record) if isinstance(record, dict) else record)
+
+
+def write_verdict(verdict: GuardrailFunctionOutput, changes: AllChanges) -> object:
+    """Returns the record of a guardrail's step."""
+    info = json.loads(to_json(verdict.output_info, fallback=str, bytes_mode="base64", inf_nan_mode="strings"))
+    if is_plain(verdict.output_info) and not changes and not _note_in([info]):
+        return [info, verdict.tripwire_triggered]
+    note = _note(verdict.output_info, changes) | {"plain": info}
+    fields = cast("dict[str, object]", info) if isinstance(info, dict) else {}
+    return [fields | {NOTE: note}, verdict.tripwire_triggered]
+
+
+def read_verdict(record: list[Any]) -> GuardrailFunctionOutput:
+    """Returns what the guardrail gave."""
+    info, is_triggered = record
+    if note := _note_in(record):
+        try:
+            info = value_of(note["value"]) if "value" in note else note["plain"]
+        except UnknownClass as unknown:
+            log.warning("the result of a guardrail is replayed as plain JSON: %s", unknown)
+            info = note["plain"]
+    return GuardrailFunctionOutput(info, is_triggered)
+
+
+def write_changes(_: None, changes: AllChanges) -> object:
+    """Returns the record of a step that has no result."""
+    return {NOTE: {"changes": changes}} if changes else None
+
+
+def changes_in(record: object) -> AllChanges:
+    """Returns what the step changed in the context."""
+    return cast("AllChanges", _note_in(record).get("changes", {}))
+
+
+def _note(value: object, changes: AllChanges) -> dict[str, object]:
+    note: dict[str, object] = {"changes": changes}
+    try:
+        note["value"] = form_of(value)
+    except NoExactForm as reason:
+        log.warning("the result of a tool or guardrail is recorded as text or plain JSON, because it holds %s", reason)
+    return note
+
+
+def _note_in(record: Any) -> dict[str, Any]:
+    match record:
+        case [dict() as holder, *_] | (dict() as holder) if NOTE in holder:
+            return cast("dict[str, Any]", holder[NOTE] or {"changes": {}})
+        case _:
+            return {}
+
+
+def _is_content(plain: object) -> bool:
+    """Says whether the SDK sends it to the model as a text, an image or a file."""
+    if not isinstance(plain, dict) or "type" not in plain:
+        return False
+    try:
+        ValidToolOutputPydanticModelsTypeAdapter.validate_python(plain)
+    except ValidationError:
+        return False
+    return True
+
+
+def _plain(output: Any) -> Any:
+    """Returns what a tool gave if JSON can carry it, and else the text that the model is told."""
+    content = (ToolOutputText, ToolOutputImage, ToolOutputFileContent)
+    if isinstance(output, content):
+        return output.model_dump()
+    plain = output
+    if isinstance(output, list | tuple) and any(isinstance(one, content) for one in cast("list[object]", output)):
+        plain = [_plain(one) for one in cast("list[object]", output)]
+    return plain if is_plain(plain) else str(cast("object", output))

@@ -1,0 +1,458 @@
+"""One run of an agent: copies of its models, tools, hand-offs, guardrails and session that are steps."""
+
+from __future__ import annotations
+
+import copy
+import json
+from collections import Counter
+from collections.abc import AsyncIterator, Awaitable, Callable, Generator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from dataclasses import fields, replace
+from functools import partial
+from inspect import isawaitable
+from typing import Any, Never, TypeVar, cast  # noqa: TID251 # their signatures have `Any`
+
+from agents import (
+    Agent,
+    ApplyPatchTool,
+    ComputerTool,
+    CustomTool,
+    FunctionTool,
+    GuardrailFunctionOutput,
+    Handoff,
+    InputGuardrail,
+    LocalShellTool,
+    Model,
+    ModelBehaviorError,
+    ModelRefusalError,
+    ModelResponse,
+    ModelTracing,
+    OutputGuardrail,
+    RunConfig,
+    RunContextWrapper,
+    RunResult,
+    RunState,
+    ShellTool,
+    Tool,
+    ToolOriginType,
+)
+from agents.items import TResponseStreamEvent
+from agents.mcp import MCPServer
+from agents.memory import Session, is_openai_responses_compaction_aware_session
+from agents.tool import (  # pyright: ignore[reportPrivateUsage]
+    _DEFAULT_FAILURE_HANDLED_ATTR,
+    _invoke_function_tool_with_metadata,
+    get_function_tool_origin,
+)
+from agents.tool_context import ToolContext
+from agents.tracing import Trace, function_span, get_current_trace, get_trace_provider, guardrail_span
+from agents.tracing.scope import Scope
+from mcp import Tool as MCPTool
+from pydantic import TypeAdapter
+from pydantic_core import to_json, to_jsonable_python
+
+from durable_ai._answers import Answers
+from durable_ai._context import AllChanges, Watch, watch_of, watched_step
+from durable_ai._names import calls_tool, names_of
+from durable_ai._openai import records, responses
+from durable_ai._openai.config import Durability
+from durable_ai._openai.stand_ins import like, original_of, replace_agents_in
+from durable_ai._provider_errors import classified
+from durable_ai._questions import ask, together
+from durable_core import tell
+from durable_core.current import current_run
+from durable_core.errors import Misconfigured
+from durable_core.run import Run
+
+T = TypeVar("T")
+GuardrailT = TypeVar("GuardrailT", InputGuardrail[Any], OutputGuardrail[Any])
+
+
+def begin(run: Run[Never], agent: Agent[Any], input: Any, options: dict[str, Any]) -> AgentRun:
+    """Returns the run that begins, and has its options record what they do."""
+    given: Any = options.get("run_config") or {}
+    if isinstance(given, RunConfig) and not isinstance(given, Durability):
+        given = {one.name: getattr(given, one.name) for one in fields(RunConfig) if one.init}
+    config = given if isinstance(given, Durability) else Durability(**given)
+    config = original_of(config)  # an agent that runs as a tool is given that of the outer run
+    if config.sandbox is not None:
+        raise Misconfigured("an agent with a sandbox cannot run in the body of a workflow: run it in a step")
+
+    outer = _current.get()
+    if outer is not None and outer.run is not run:
+        outer = None  # a tool of another workflow has started the worker that runs this one
+    if config.name is not None and outer is None:
+        name = names_of(run).of_branch(config.name)
+    else:
+        what = [one.call_id for one in input.get_interruptions()] if isinstance(input, RunState) else input
+        asked = to_json([outer and outer.place, what], fallback=lambda value: type(value).__name__)
+        name = names_of(run).of_run(agent.name, asked, "Runner.run(..., run_config=Durability(name=...))")
+    begun = AgentRun(run, name, config, outer)
+    if isinstance(input, RunState):
+        begun.resume(cast("RunState[Any]", input))
+    options["run_config"] = begun.recording_config()
+    if options.get("session") is not None:
+        options["session"] = begun.recording_session(options["session"])
+    return begun
+
+
+def keep_outer_answer() -> None:
+    """Notes that an agent runs inside a step of another: if its answer is malformed, that of the other agent is not."""
+    if (outer := _current.get()) is not None:
+        outer.answers.acts_on("another agent")
+
+
+class AgentRun:
+    """One run of an agent in one pass.
+
+    It hands the SDK copies of agents whose models, tools, hand-offs and guardrails are steps, and knows their names.
+    """
+
+    def __init__(self, run: Run[Never], name: str, config: Durability, outer: AgentRun | None) -> None:
+        self.run, self.name, self.config = run, name, config
+        self.place = name  # and the turn or the call of a tool, in which another agent may run
+        self.answers = Answers(run)
+        self._context: Watch | None = None
+        self._turn = 0
+        self._guardrails: Counter[str] = Counter()
+        self._agents: dict[int, Agent[Any]] = {}
+        self._outer_trace: Trace | None = outer.trace if outer else get_current_trace()
+        self.trace: Trace = self._outer_trace or get_trace_provider().create_trace(
+            config.workflow_name,
+            trace_id=config.trace_id or f"trace_{run.idempotency_key(name)[:32]}",
+            group_id=config.group_id,
+            metadata=config.trace_metadata,
+            disabled=config.tracing_disabled,
+            tracing=config.tracing,
+        )
+
+    def resume(self, state: RunState[Any]) -> None:
+        """Goes on from a state. It has the copies of an earlier run, or the application's agents if it was read from JSON."""
+        earlier: Answers | None = getattr(vars(state)["_current_agent"], "_answers", None)
+        if earlier is None:
+            replace_agents_in(state, self.agent)
+        else:
+            self.answers = earlier
+
+    def end(self, *_: object) -> None:
+        """Ends the trace, if anything was done that belongs into it."""
+        if self._outer_trace is None:
+            self.trace.finish()
+
+    @contextmanager
+    def current(self) -> Generator[None]:
+        """Lets the agents that run inside be named after this run."""
+        token = _current.set(self)
+        try:
+            yield
+        finally:
+            _current.reset(token)
+
+    async def _step(self, name: str, effect: Callable[[], Awaitable[object]]) -> Any:
+        """Does something once."""
+        if current_run() is None:  # in the effect of another step
+            return await effect()
+        with names_of(self.run).step(f"{self.name}/{name}") as key:
+            return await self.run.step(key, partial(self._traced, key, effect), returns=object)
+
+    async def _step_in_context(
+        self,
+        name: str,
+        effect: Callable[[], Awaitable[T]],
+        context: RunContextWrapper[Any],
+        write: Callable[[T, AllChanges], object],
+        **options: Any,
+    ) -> Any:
+        """Does something once that may change the context, and returns its record."""
+        if current_run() is None:  # in the effect of another step
+            return write(await effect(), {})
+        self._context = watch_of(self.run, context.context)
+        call = call_of(context) if isinstance(context, ToolContext) else None
+        with names_of(self.run).step(f"{self.name}/{name}") as key:
+            traced = partial(self._traced, key, effect, call)
+            watches = {"context": self._context}
+            return await watched_step(self.run, key, traced, watches, write=write, read=records.changes_in, **options)
+
+    async def _model_step(self, effect: Callable[[], Awaitable[object]]) -> Any:
+        """Asks the model for the answer of the next turn, and returns its record."""
+
+        async def ask_model() -> object:
+            with classified(from_model=True):
+                return await effect()
+
+        if current_run() is None:  # in the effect of another step
+            record = await ask_model()
+        else:
+            with names_of(self.run).step(f"{self.name}/{self._turn + 1}/model") as name:
+                key = await self.answers.key_for(name)
+                record = await self.run.step(key, partial(self._traced, key, ask_model), returns=object)
+            self.answers.received(key)
+        self._turn += 1
+        self.place = f"{self.name}/{self._turn}"
+        return record
+
+    async def _traced(self, key: str, effect: Callable[[], Awaitable[T]], call: object = None) -> T:
+        """Runs the effect of a step. Only that leaves spans: the SDK would make its own again on each pass."""
+        calls_tool(call, self.run.idempotency_key(key))
+        self.trace.start()
+        trace, span = Scope.set_current_trace(self.trace), Scope.set_current_span(None)
+        try:
+            return await effect()
+        finally:
+            Scope.reset_current_span(span)
+            Scope.reset_current_trace(trace)
+
+    @contextmanager
+    def failing(self) -> Generator[None]:
+        """Tells the worker what an error of the run means for a retry."""
+        with classified(), self.answers.rejected_on(ModelBehaviorError, ModelRefusalError):
+            yield
+
+    # What the SDK is handed
+
+    def recording_config(self) -> RunConfig:
+        """Returns the options of the run, with steps for what they do."""
+        config, models = self.config, self.config.model_provider
+
+        def get_model(name: str | None) -> Model:
+            return self._model(models.get_model(name))
+
+        made = replace(
+            config,
+            model=self._model(config.model) if isinstance(config.model, Model) else config.model,
+            model_provider=like(models, get_model=get_model),
+            input_guardrails=config.input_guardrails and [self._guardrail(one) for one in config.input_guardrails],
+            output_guardrails=config.output_guardrails and [self._guardrail(one) for one in config.output_guardrails],
+            tracing_disabled=True,
+        )
+        made.__dict__["_original"] = config
+        return made
+
+    def agent(self, agent: Agent[Any]) -> Agent[Any]:
+        """Returns a copy of an agent, with steps for what it does."""
+        agent = original_of(agent)
+        if (made := self._agents.get(id(agent))) is None:
+            made = self._agents[id(agent)] = copy.copy(agent)
+
+            async def get_all_tools(context: Any) -> list[Tool]:
+                return [self._tool(tool) for tool in await type(agent).get_all_tools(made, context)]
+
+            # The SDK files approvals under the public agent, so they hold for the original and for each copy.
+            made.__dict__.update(_original=agent, _agents_public_agent=agent, _answers=self.answers, get_all_tools=get_all_tools)
+            if isinstance(agent.model, Model):
+                made.model = self._model(agent.model)
+            made.handoffs = [self._handoff(one) if isinstance(one, Handoff) else self.agent(one) for one in agent.handoffs]
+            made.input_guardrails = [self._guardrail(one) for one in agent.input_guardrails]
+            made.output_guardrails = [self._guardrail(one) for one in agent.output_guardrails]
+            made.mcp_servers = [self._mcp_server(one) for one in agent.mcp_servers]
+        return made
+
+    def _model(self, model: Model) -> Model:
+        tracing = ModelTracing.ENABLED if self.config.trace_include_sensitive_data else ModelTracing.ENABLED_WITHOUT_DATA
+
+        def request_of(args: tuple[Any, ...], named: dict[str, Any]) -> dict[str, Any]:
+            request = named | dict(zip(_REQUEST, args, strict=False))
+            return request | {"tracing": ModelTracing.DISABLED if self.config.tracing_disabled else tracing}
+
+        stream = partial(responses.stream, model, requires_finish_reason=self.config.requires_finish_reason)
+
+        async def get_response(*args: Any, **named: Any) -> ModelResponse:
+            async def effect() -> object:
+                if self.config.tells:
+                    return responses.write_response(responses.response_of(await stream(request_of(args, named))))
+                return responses.write_response(await model.get_response(**request_of(args, named)))
+
+            return responses.read_response(await self._model_step(effect))
+
+        async def stream_response(*args: Any, **named: Any) -> AsyncIterator[TResponseStreamEvent]:
+            async def effect() -> object:
+                return responses.write_events(await stream(request_of(args, named)))
+
+            # The body may act on an event, so it gets none before the answer is recorded.
+            for event in responses.read_events(await self._model_step(effect)):
+                yield event
+
+        return like(model, get_response=get_response, stream_response=stream_response)
+
+    def _tool(self, tool: Tool) -> Tool:
+        if isinstance(tool, _LOCAL):
+            raise Misconfigured(
+                f"{type(tool).__name__} acts on this machine, and would do so again after a crash: make a function tool of it"
+            )
+        if not isinstance(tool, FunctionTool):
+            return tool  # the provider runs it
+        made = copy.copy(tool)
+        made.timeout_seconds = None  # it is for the effect, not for the record
+        made.on_invoke_tool = partial(self._call, tool)
+        if callable(tool.needs_approval):
+            made.needs_approval = partial(self._needs_approval, tool)
+        return made
+
+    def _name_of_call(self, tool: str | None, call_id: str | None) -> str:
+        return f"{self._turn}/{tool}/{call_id}{self.answers.suffix}"
+
+    async def _needs_approval(self, tool: FunctionTool, context: Any, arguments: dict[str, Any], call_id: str) -> bool:
+        """Asks the tool's policy, unless validation changes the arguments: then the SDK wants a person to approve.
+
+        The SDK makes that check only for its own `on_invoke_tool`. A call that has run without a question gets none on replay.
+        """
+        key = f"{self.name}/{self._name_of_call(tool.name, call_id)}"
+        recorded = self.run._records  # pyright: ignore[reportPrivateUsage]
+        has_run_unasked = key in recorded and f"{key}/approval/asked" not in recorded
+        prepare = getattr(tool.on_invoke_tool, "prepare_arguments", None)
+        prepared = None if prepare is None or has_run_unasked else prepare(json.dumps(arguments), tool.name)
+        if prepared is not None and not prepared.unchanged:
+            return True
+        verdict = cast(Any, tool.needs_approval)(context, arguments, call_id)
+        return bool(await verdict if isawaitable(verdict) else verdict)
+
+    async def _call(self, tool: FunctionTool, context: ToolContext[Any], arguments: str) -> object:
+        name = self._name_of_call(tool.name, context.tool_call_id)
+        shown = self.config.trace_include_sensitive_data
+
+        async def invoke() -> records.ToolResult:
+            given = await _invoke_function_tool_with_metadata(function_tool=tool, context=context, arguments=arguments)
+            return records.ToolResult(given.output, given.is_sdk_generated_error and tool.output_json_schema is not None)
+
+        async def effect() -> records.ToolResult:
+            if self.config.tells:
+                tell({"tool": tool.name, "arguments": _arguments(arguments)})
+            with function_span(tool.name, arguments if shown else None) as span:
+                result = await invoke()
+                span.span_data.output = result.output if shown else None
+                return result
+
+        origin = get_function_tool_origin(tool)
+        if origin is not None and origin.type is ToolOriginType.AGENT_AS_TOOL:
+            # Its agent has steps of its own. What it said is recorded as well: it may have been that something failed.
+            inner = copy.copy(self)
+            inner.place = f"{self.name}/{name}"
+            self.answers.acts_on(name)
+            with inner.current():
+                said = await invoke()
+            record = await self._step(name, partial(_same, records.write_tool_result(said, {})))
+        else:
+            options = self.config.steps.get(tool.name, {})
+            with self.answers.calling(name, ModelBehaviorError):
+                record = await self._step_in_context(name, effect, context, records.write_tool_result, **options)
+        result = records.read_tool_result(record)
+        setattr(context, _DEFAULT_FAILURE_HANDLED_ATTR, result.is_error)
+        return result.output
+
+    def _handoff(self, handoff: Handoff[Any, Any]) -> Handoff[Any, Any]:
+        invoke, target = handoff.on_invoke_handoff, getattr(handoff, "_agent_ref", None)
+
+        async def on_invoke_handoff(context: Any, arguments: str) -> Agent[Any]:
+            if target is None:  # made by hand, and only `invoke` knows which agent it is
+                return self.agent(await invoke(context, arguments))
+
+            async def effect() -> None:
+                await invoke(context, arguments)
+
+            name = f"{self._turn}/hand-off to {handoff.agent_name}"
+            with self.answers.calling(name, ModelBehaviorError):
+                await self._step_in_context(name, effect, context, records.write_changes)
+            return self.agent(cast("Agent[Any]", target()))
+
+        return replace(handoff, on_invoke_handoff=on_invoke_handoff)
+
+    def _guardrail(self, guardrail: GuardrailT) -> GuardrailT:
+        async def function(context: Any, agent: Any, subject: Any) -> GuardrailFunctionOutput:
+            async def effect() -> GuardrailFunctionOutput:
+                with guardrail_span(guardrail.get_name()) as span:
+                    output = cast(Any, guardrail.guardrail_function)(context, agent, subject)
+                    if isawaitable(output):
+                        output = await output
+                    span.span_data.triggered = output.tripwire_triggered
+                return cast("GuardrailFunctionOutput", output)
+
+            # Several run at once, and begin in their order.
+            name = f"guardrail {guardrail.get_name()}"
+            self._guardrails[name] += 1
+            count = self._guardrails[name]
+            numbered = name if count == 1 else f"{name} {count}"
+            return records.read_verdict(await self._step_in_context(numbered, effect, context, records.write_verdict))
+
+        return replace(guardrail, name=guardrail.get_name(), guardrail_function=function)
+
+    def _mcp_server(self, server: MCPServer) -> MCPServer:
+        async def list_tools(*args: Any) -> list[MCPTool]:
+            async def effect() -> object:
+                return _mcp_tools.dump_python(await server.list_tools(*args), mode="json", exclude_unset=True)
+
+            return _mcp_tools.validate_python(await self._step(f"{self._turn + 1}/tools of {server.name}", effect))
+
+        return like(server, list_tools=list_tools)
+
+    def recording_session(self, session: Session) -> Session:
+        """Returns a session whose reads and writes are steps. A write that is repeated after a crash finds out what is there."""
+        if is_openai_responses_compaction_aware_session(session):
+            raise Misconfigured("a session that compacts itself cannot be used in the body of a workflow")
+        known: list[Any] = []
+
+        async def get_items(limit: int | None = None) -> list[Any]:
+            async def effect() -> object:
+                return to_jsonable_python(await (session.get_items() if limit is None else session.get_items(limit)))
+
+            known[:] = await self._step("history", effect)
+            return list(known)
+
+        async def add_items(items: list[Any]) -> None:
+            now = known + to_jsonable_python(items)
+
+            async def effect() -> None:
+                if to_jsonable_python(await session.get_items(len(now))) != now:
+                    await session.add_items(items)
+
+            await self._step("history/add", effect)
+            known[:] = now
+
+        return like(session, get_items=get_items, add_items=add_items)
+
+    # Approvals
+
+    async def answered(self, result: RunResult) -> RunState[Any]:
+        """Returns the state with which the run goes on, once somebody has answered for each tool that needs approval."""
+        state, items = result.to_state(), result.interruptions
+        waits = [
+            ask(
+                self.run,
+                f"{self.name}/{self._name_of_call(item.name, item.call_id)}",
+                "approval",
+                item.name or "",
+                _arguments(item.arguments),
+                tells=self.config.tells,
+                waits=self.config.waits,
+            )
+            for item in items
+        ]
+        for item, answer in zip(items, await together(waits), strict=True):
+            if answer is True:
+                state.approve(item)
+            else:
+                state.reject(item, rejection_message=answer if isinstance(answer, str) else None)
+        return state
+
+
+def call_of(context: ToolContext[Any]) -> object:
+    """Returns what tells the call of a tool from all others."""
+    return context.tool_name, context.tool_call_id, context.tool_arguments
+
+
+_current: ContextVar[AgentRun | None] = ContextVar("durable_agents_run", default=None)
+_LOCAL = (ApplyPatchTool, ComputerTool, CustomTool, LocalShellTool, ShellTool)
+_REQUEST = ("system_instructions", "input", "model_settings", "tools", "output_schema", "handoffs", "tracing")
+_mcp_tools = TypeAdapter(list[MCPTool])
+
+
+def _arguments(given: str | None) -> object:
+    """Returns the arguments of a tool call, or what a model wrote in their place."""
+    try:
+        return json.loads(given or "{}")
+    except ValueError:
+        return given
+
+
+async def _same(value: object) -> object:
+    return value

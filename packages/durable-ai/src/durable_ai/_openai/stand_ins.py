@@ -1,0 +1,72 @@
+"""Objects that pass for those of the application, and the way back to the originals."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from typing import Any, TypeVar, cast  # noqa: TID251 # their signatures have `Any`
+
+from agents import (
+    Agent,
+    AgentUpdatedStreamEvent,
+    RunResult,
+    RunResultStreaming,
+    RunState,
+    StreamEvent,
+)
+
+T = TypeVar("T")
+
+
+class _Like:
+    """Stands in for an object, and does some things differently. It passes for one of the same class."""
+
+    def __init__(self, original: object, methods: Mapping[str, object]) -> None:
+        self.__dict__.update(methods, _original=original)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self.__dict__["_original"], name)
+
+    __class__ = property(lambda self: type(self._original))  # pyright: ignore
+
+
+def like(original: T, **methods: object) -> T:
+    """Returns a stand-in that has these methods in place of the original's."""
+    return cast(T, _Like(original, methods))
+
+
+def original_of(one: T) -> T:
+    """Returns the application's own agent or configuration for a copy."""
+    return cast("T", getattr(one, "_original", one))
+
+
+def with_original_agent(event: StreamEvent) -> StreamEvent:
+    """Returns the event as it is outside a workflow."""
+    return replace(event, new_agent=original_of(event.new_agent)) if isinstance(event, AgentUpdatedStreamEvent) else event
+
+
+def restore_agents(result: RunResult | RunResultStreaming) -> None:
+    """Puts the application's own agents into a result, so that `result.last_agent is billing` holds.
+
+    A result that has not ended keeps the copies, with which its state goes on.
+    """
+    if result.final_output is not None and not result.interruptions:
+        _replace_agents([result, *result.new_items], original_of)
+
+
+def replace_agents_in(state: RunState[Any], by: Callable[[Agent[Any]], Agent[Any]]) -> None:
+    """Replaces the agents with which a state goes on. The SDK has no public way to them."""
+    held = vars(state)
+    items = [*held["_generated_items"], *held["_session_items"], *state.get_interruptions()]
+    items += getattr(held["_current_step"], "interruptions", [])
+    items += getattr(held["_last_processed_response"], "new_items", [])
+    items += getattr(held["_last_processed_response"], "interruptions", [])
+    _replace_agents([state, *items], by)
+
+
+def _replace_agents(holders: list[object], by: Callable[[Agent[Any]], Agent[Any]]) -> None:
+    for holder in holders:
+        fields = vars(holder)
+        for name, value in list(fields.items()):
+            if isinstance(value, Agent):
+                fields[name] = by(cast("Agent[Any]", value))

@@ -1,0 +1,255 @@
+"""Pydantic AI: makes steps of an agent's operations, and records what the framework's own JSON leaves out."""
+
+from __future__ import annotations
+
+import copy
+import dataclasses
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from functools import partial
+from typing import Any, Generic, Literal, Never, TypeVar, cast  # noqa: TID251 # their signatures have `Any`
+from weakref import WeakValueDictionary
+
+from pydantic_ai import RunContext, ToolsetTool
+from pydantic_ai.durable_exec import (
+    BoundDurableOperation,
+    DurableOperation,
+    DurableOperationId,
+    EventStreamHandlerId,
+    JournalCallableOperationBackend,
+    ModelRequestId,
+    RoleBasedOperationConfig,
+    ToolsetCallToolId,
+    ToolsetGetInstructionsId,
+    ToolsetGetToolsId,
+    ToolsetValidateToolArgumentsId,
+    record_durable_unit,
+)
+from pydantic_ai.usage import RunUsage
+
+from durable_ai._answers import Answers
+from durable_ai._classes import UnknownClass
+from durable_ai._context import AllChanges, watch_of, watched_step
+from durable_ai._exact import NOTE, NoExactForm, form_of, is_same_form, value_of
+from durable_ai._names import StepOptions, calls_tool, names_of
+from durable_ai._provider_errors import classified
+from durable_ai._pydantic.streams import with_events
+from durable_core import tell
+from durable_core.current import current_run
+from durable_core.events import log
+from durable_core.run import Run
+
+ParamsT = TypeVar("ParamsT")
+WireT = TypeVar("WireT")
+ResultT = TypeVar("ResultT")
+
+
+class AgentRun:
+    """What the steps of one run of an agent share in one pass."""
+
+    def __init__(self, run: Run[Never], ctx: RunContext[Any]) -> None:
+        self.answers = Answers(run)
+        self.deps = watch_of(run, ctx.deps)
+
+    def tool_returned(self, ctx: RunContext[Any], record: dict[str, Any]) -> None:
+        """Takes from the record of a tool's step what the framework does not read."""
+        if record.get("kind") in ("model_retry", "validation_error"):
+            self.answers.refused(ctx.tool_call_id or "")
+        if used := _note_in(record).get("usage"):
+            ctx.usage.incr(value_of(used))
+
+
+_agent_runs: WeakValueDictionary[tuple[int, str | None], AgentRun] = WeakValueDictionary()
+
+
+def agent_run_of(run: Run[Never], ctx: RunContext[Any]) -> AgentRun:
+    """Returns the same object for as long as somebody keeps it."""
+    return _agent_runs.setdefault((id(run), ctx.run_id), AgentRun(run, ctx))
+
+
+def required_run() -> Run[Never]:
+    """Returns the run of the body that calls this."""
+    run = current_run()
+    assert run is not None, "only called in the body of a workflow"
+    return run
+
+
+def name_of_run(run: Run[Never], ctx: RunContext[Any]) -> str:
+    """Returns how the keys of an agent's run begin."""
+    return (ctx.run_id or "").removeprefix(f"{run.workflow}:")
+
+
+def call_of(ctx: RunContext[Any]) -> object:
+    """Returns what tells the call of a tool from all others."""
+    return ctx.run_id, ctx.tool_call_id
+
+
+class _Whole:
+    """Hands `execute` the parameters of an operation, which say whose it is."""
+
+    def project(self, params: object) -> tuple[object, ...]:
+        return (params,)
+
+
+class Steps(JournalCallableOperationBackend[StepOptions]):
+    """Runs each operation of an agent as a step."""
+
+    def __init__(self, agent: str, *, tells: bool, requires_finish_reason: bool) -> None:
+        none = StepOptions()
+        self._tells = tells
+        self._requires_finish_reason = requires_finish_reason
+        super().__init__(
+            agent_name=agent,
+            config=RoleBasedOperationConfig(model=none, event=none, capability=none, tool=none, resolve_tool=_options),
+        )
+
+    def bind(self, operation: DurableOperation[ParamsT, WireT, ResultT]) -> BoundDurableOperation[ParamsT, WireT, ResultT]:
+        """Returns what calls the operation."""
+        operation = replace(operation, cache_identity=_Whole())
+        if isinstance(operation.operation_id, ModelRequestId) and operation.operation_id.streaming:
+            handler = partial(with_events, operation.handler, operation.result_codec, self._requires_finish_reason)
+            operation = replace(operation, handler=cast("Callable[[ParamsT], Awaitable[ResultT]]", handler))
+        if isinstance(operation.operation_id, _RUN_APPLICATION_CODE):
+            operation = replace(operation, result_codec=_ExactCodec(operation.result_codec))
+        return super().bind(operation)
+
+    async def execute(
+        self,
+        *,
+        operation_id: DurableOperationId,
+        name: str,
+        body: Callable[[], Awaitable[object]],
+        cache_key: tuple[object, ...],
+        config: StepOptions,
+    ) -> object:
+        """Returns the record of the operation's step."""
+        if self._tells and isinstance(operation_id, EventStreamHandlerId):
+            return None  # only text is told, and a step would be recorded for each other event
+        run, params = required_run(), cast(Any, cache_key[0])
+        ctx: RunContext[Any] = params.ctx if hasattr(params, "ctx") else params.run_context
+        agent_run = agent_run_of(run, ctx)
+        is_model = isinstance(operation_id, ModelRequestId)
+        ran = False
+
+        async def effect() -> object:
+            nonlocal ran
+            ran = True
+            with classified(from_model=is_model):
+                if isinstance(operation_id, ToolsetCallToolId):
+                    return await self._call_tool(params, body, run.idempotency_key(key))
+                return await body()
+
+        what = _what(operation_id, name, params, ctx, agent_run.answers.suffix)
+        watches = {"context": agent_run.deps} if self._may_change_deps(operation_id) else {}
+        with names_of(run).step(f"{name_of_run(run, ctx)}/{ctx.run_step}/{what}") as key:
+            if is_model:
+                key = await agent_run.answers.key_for(key)
+            record = await watched_step(run, key, effect, watches, write=_with_changes, read=_changes_in, **config)
+        if is_model:
+            agent_run.answers.received(key)
+        if isinstance(operation_id, ToolsetCallToolId):
+            agent_run.tool_returned(ctx, record)
+        record_durable_unit(executed=ran)
+        return record
+
+    async def _call_tool(self, params: Any, body: Callable[[], Awaitable[object]], idempotency_key: str) -> object:
+        """Runs a tool. What an agent inside it adds to `ctx.usage` is recorded, and added on every pass."""
+        ctx: RunContext[Any] = params.ctx  # each call has its own
+        calls_tool(call_of(ctx), idempotency_key)
+        if self._tells:
+            tell({"tool": params.name, "arguments": params.tool_args})
+        shared = ctx.usage
+        before = copy.copy(shared)
+        own = ctx.usage = copy.copy(shared)
+        try:
+            payload = await body()
+        finally:
+            ctx.usage = shared
+        used: RunUsage = own - before
+        return payload if own == before else _noted(payload, usage=form_of(used))
+
+    def _may_change_deps(self, operation: DurableOperationId) -> bool:
+        if isinstance(operation, ModelRequestId):
+            return operation.streaming and not self._tells  # the application's handler of events runs in the step
+        return isinstance(operation, _RUN_APPLICATION_CODE)
+
+
+_RUN_APPLICATION_CODE = (ModelRequestId, ToolsetCallToolId, ToolsetValidateToolArgumentsId, EventStreamHandlerId)
+
+
+class _ExactCodec(Generic[ResultT]):
+    """Adds the exact form of each field that the framework's JSON would change, such as the model that a tool returns."""
+
+    def __init__(self, plain: Any) -> None:
+        self._plain = plain
+
+    def dump(self, value: ResultT) -> object:
+        payload = self._plain.dump(value)
+        if not dataclasses.is_dataclass(value):
+            return payload
+        loaded = self._plain.load(payload)
+        exact: dict[str, object] = {}
+        for field in dataclasses.fields(value):
+            try:
+                form = form_of(getattr(value, field.name))
+                if not is_same_form(form, form_of(getattr(loaded, field.name))):
+                    exact[field.name] = form
+            except NoExactForm as reason:
+                log.warning("the %s of an agent's step is recorded as plain JSON, because it holds %s", field.name, reason)
+        return _noted(payload, fields=exact) if exact else payload
+
+    def load(self, payload: object) -> ResultT:
+        note = _note_in(payload)
+        plain = {key: part for key, part in cast("dict[str, object]", payload).items() if key != NOTE} if note else payload
+        value = self._plain.load(plain or None)
+        for name, form in note.get("fields", {}).items():
+            try:
+                value = replace(value, **{name: value_of(form)})
+            except UnknownClass as unknown:  # the model is told the same either way
+                log.warning("the %s of an agent's step is replayed as plain JSON: %s", name, unknown)
+        return cast("ResultT", value)
+
+
+def _note_in(record: object) -> dict[str, Any]:
+    return cast("dict[str, Any]", record).get(NOTE, {}) if isinstance(record, dict) else {}
+
+
+def _noted(payload: Any, **more: object) -> object:
+    return {**(payload or {}), NOTE: _note_in(payload) | more}
+
+
+def _with_changes(payload: object, changes: AllChanges) -> object:
+    return _noted(payload, changes=changes) if changes else payload
+
+
+def _changes_in(record: object) -> AllChanges:
+    return cast("AllChanges", _note_in(record).get("changes", {}))
+
+
+def _what(operation: DurableOperationId, name: str, params: Any, ctx: RunContext[Any], suffix: str) -> str:
+    """Returns what a step does, in the words of whoever reads the workflow's records."""
+    match operation:
+        case ModelRequestId():  # whichever model answers, in one piece or word by word
+            return "model"
+        case ToolsetCallToolId():
+            return f"{params.name}/{ctx.tool_call_id}{suffix}"
+        case ToolsetValidateToolArgumentsId():
+            return f"{params.name}/{ctx.tool_call_id}{suffix}/arguments"
+        case ToolsetGetToolsId(toolset_id=toolset):
+            return f"tools of {toolset}"
+        case ToolsetGetInstructionsId(toolset_id=toolset):
+            return f"instructions of {toolset}"
+        case EventStreamHandlerId():
+            event = params.event
+            return (
+                "/".join(["event", event.event_kind, *([event.tool_call_id] if hasattr(event, "tool_call_id") else [])]) + suffix
+            )
+        case _:
+            return name.partition("__")[2] + (f"/{ctx.tool_call_id}{suffix}" if ctx.tool_call_id else "")
+
+
+def _options(operation: DurableOperationId, tool: object | None, name: str) -> StepOptions | Literal[False]:
+    """Returns what the tool's metadata says about its steps."""
+    metadata = cast("ToolsetTool[Any]", tool).tool_def.metadata if tool is not None else None
+    options = (metadata or {}).get("durable")
+    return StepOptions() if options is None else options

@@ -1,0 +1,78 @@
+"""Pydantic AI: records the events of a model's stream. By itself the framework replays each part of an answer in one piece."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable
+from contextvars import ContextVar
+from dataclasses import replace
+from typing import Any  # noqa: TID251 # their signatures have `Any`
+
+from pydantic_ai import RunContext
+from pydantic_ai.agent import EventStreamHandler
+from pydantic_ai.durable_exec._utils import StreamedActivityResult
+from pydantic_ai.messages import AgentStreamEvent, ModelResponse
+from pydantic_ai.models import CompletedStreamedResponse
+from pydantic_ai.models.fallback import FallbackModel
+from pydantic_ai.models.wrapper import WrapperModel
+
+from durable_ai._answers import CutOff
+from durable_core.errors import GiveUp
+
+_events: ContextVar[list[Any]] = ContextVar("durable_events")
+
+
+def collecting(handler: EventStreamHandler[Any] | None) -> EventStreamHandler[Any]:
+    """Returns a handler that keeps all events for `with_events`, and passes them on to the application's."""
+
+    async def collect(ctx: RunContext[Any], events: AsyncIterable[AgentStreamEvent]) -> None:
+        async def kept() -> AsyncIterator[AgentStreamEvent]:
+            async for event in events:
+                _events.get([]).append(event)
+                yield event
+
+        stream = kept()
+        if handler is not None:
+            await handler(ctx, stream)
+        async for _ in stream:  # what the handler has left
+            pass
+
+    return collect
+
+
+async def with_events(request: Callable[[Any], Awaitable[Any]], codec: Any, requires_finish_reason: bool, params: Any) -> object:
+    """Streams an answer, and returns it with its events if they add up to it. Raises: `CutOff`."""
+    events: list[Any] = []
+    _events.set(events)  # a step's effect is a task of its own
+    result = await request(params)
+    response: ModelResponse = getattr(result, "response", result)
+    if requires_finish_reason and not _has_ended(response) and _speaks_chat_completions(params.run_context.model):
+        raise CutOff
+    if result is not response:  # the framework has more to replay than the shape with events can hold
+        return result
+    candidate = StreamedActivityResult(response=response, events=[replace(event, origin=None) for event in events])
+    try:
+        recorded = codec.load(codec.dump(candidate))
+    except GiveUp:  # an event holds what JSON cannot
+        return response
+    replay = CompletedStreamedResponse(
+        recorded.response, model_request_parameters=params.model_request_parameters, replay_events=recorded.events
+    )
+    async for _ in replay:
+        pass
+    return candidate if replay.get() == recorded.response else response
+
+
+def _has_ended(response: ModelResponse) -> bool:
+    """Says whether a Chat Completions stream had a finish reason, or the usage that follows it."""
+    details = response.provider_details or {}
+    return "finish_reason" in details or "refusal" in details or response.usage.output_tokens > 0
+
+
+def _speaks_chat_completions(model: object) -> bool:
+    if isinstance(model, WrapperModel):
+        return _speaks_chat_completions(model.wrapped)
+    if isinstance(model, FallbackModel):
+        return all(map(_speaks_chat_completions, model.models))
+    openai = sys.modules.get("pydantic_ai.models.openai")  # it needs an optional dependency
+    return openai is not None and isinstance(model, openai.OpenAIChatModel)
