@@ -59,7 +59,8 @@ def add(surface: Surface, place: str, wanted: list[str]) -> None:
 
 
 def _add_object(surface: Surface, path: str, found: object) -> None:
-    surface.offers[path] = _arguments(found) if inspect.isroutine(found) or inspect.isclass(found) else None
+    is_type_alias = typing.get_origin(found) is not None
+    surface.offers[path] = _arguments(found) if callable(found) and not is_type_alias else None
     if typing.get_origin(found) is typing.Literal:
         surface.offers |= {f"{path}[{value!r}]": None for value in typing.get_args(found)}
 

@@ -56,7 +56,7 @@ def breaks(old: Surface, new: Surface) -> Iterator[tuple[str, str]]:
                 parameter: griffe.Parameter = breakage.old_value or breakage.new_value
                 yield f"{name}({parameter.name})", breakage.kind.value.lower()
         elif before is not None:
-            yield name, "is no longer a function or a class"
+            yield name, "cannot be called"
     for demand, owner in new.demands.items():
         if owner in old.offers and demand not in old.demands:
             yield demand, "is newly required of users: make it optional, or a protocol of its own"

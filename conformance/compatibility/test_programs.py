@@ -45,7 +45,7 @@ def test_the_documented_programs_of_a_release_pass(release, checkout):
 @pytest.mark.parametrize("release", [case(release, "example-store") for release in RELEASES.values()])
 def test_the_example_store_of_a_release_passes_the_conformance_suite(release, checkout, tmp_path):
     shutil.copytree(checkout(release).tree / "docs/how-to/example_store", tmp_path / "store")
-    assert passed(tmp_path / "store", "-n", "4") > 150
+    assert passed(tmp_path / "store", "-n", "4", *deselected(release)) > 150
 
 
 @pytest.mark.parametrize(

@@ -1,9 +1,9 @@
 """No name, argument, flag, route or extra of a release is gone, except those that `releases.toml` accepts."""
 
 import os
+import re
 import subprocess
 import sys
-from fnmatch import fnmatchcase
 
 import pytest
 
@@ -18,10 +18,6 @@ def output_of(environment, module, *arguments):
     return done.stdout
 
 
-def matches(name, pattern):
-    return fnmatchcase(name, pattern.replace("[", "[[]"))
-
-
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("release", [case(release, "surface") for release in RELEASES.values()])
 def test_the_surface_of_a_release_is_still_there(release, checkout, tmp_path):
@@ -32,8 +28,9 @@ def test_the_surface_of_a_release_is_still_there(release, checkout, tmp_path):
     found = dict(breaks(Surface.loads(saved.read_text()), Surface.loads(current)))
 
     patterns = [pattern for difference in release.accepted for pattern in difference["names"]]
-    problems = [f"{name}: {what}" for name, what in sorted(found.items()) if not any(matches(name, one) for one in patterns)]
-    unused = [pattern for pattern in patterns if not any(matches(name, pattern) for name in found)]
+    refused = sorted(name for name in found if not any(re.fullmatch(pattern, name) for pattern in patterns))
+    problems = [f"{name}: {found[name]}" for name in refused]
+    unused = [pattern for pattern in patterns if not any(re.fullmatch(pattern, name) for name in found)]
     problems += [f"{pattern}: accepted in releases.toml, but it matches no difference" for pattern in unused]
     if problems:
         pytest.fail("\n".join([f"against {release.commit}:", *problems]), pytrace=False)
