@@ -65,9 +65,9 @@ def _add_object(surface: Surface, path: str, found: object) -> None:
         surface.offers |= {f"{path}[{value!r}]": None for value in typing.get_args(found)}
 
 
-def _add_class(surface: Surface, path: str, kind: type, former: set[str]) -> None:
+def _add_class(surface: Surface, path: str, kind: type[object], former: set[str]) -> None:
     ours = [base for base in kind.__mro__ if base.__module__.startswith("durable_")]
-    if issubclass(kind, BaseException):
+    if BaseException in kind.__mro__:
         bases = [base.__name__ for base in kind.__mro__[1:] if not base.__name__.startswith("_")]
         surface.offers |= {f"{path} is caught as {base}": None for base in bases}
     attributes = {name for base in ours for name in _attributes(base) if not name.startswith("_") or name in _CALLED_BY_SYNTAX}

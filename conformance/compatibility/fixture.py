@@ -86,7 +86,7 @@ def checksum(file: Path) -> str:
 
 def migrations(tree: Path) -> dict[str, str]:
     """Returns the checksum of each migration file, by its path in the tree."""
-    files = sorted(tree.glob("packages/*/src/*/migrations/*"))
+    files = sorted(tree.glob("packages/*/src/**/*.sql"))
     return {file.relative_to(tree).as_posix(): checksum(file) for file in files}
 
 

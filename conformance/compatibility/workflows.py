@@ -21,6 +21,10 @@ CENTURY = timedelta(days=36_500)
 UNSORTED = ("m", "z", "a", "10", "9", "é", "B", "k:1", "y", "c", "x", "d")
 
 
+def _as_stored(value: object) -> object:
+    return value
+
+
 class Workflows:
     """The workflow functions, for the release that writes a fixture (`old`) or for the code that reads it.
 
@@ -70,7 +74,7 @@ class Workflows:
     async def finished(self, run: Run) -> object:
         for key in UNSORTED:
             await self._step(run, key)
-        return await run.input(dict)
+        return await run.input(_as_stored)
 
     async def failed(self, run: Run) -> object:
         first = await self._step(run, "first")
@@ -142,7 +146,7 @@ class Workflows:
     # From format 2 on
 
     async def parent(self, run: Run) -> object:
-        return [await run.child(name, f"plain/{name}-child", returns=list) for name in ("ended", "open")]
+        return [await run.child(name, f"plain/{name}-child", returns=list[str]) for name in ("ended", "open")]
 
     async def each(self, run: Run) -> object:
         results = await run.each("items", self._effect, [f"{run.workflow} {item}" for item in "abc"])

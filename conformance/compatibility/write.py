@@ -24,10 +24,9 @@ STARTED = [
     *("failed/1", "retrying/1", "sleeping/1", "overdue/1", "waiting/1", "expired/1"),
     *("inbox/1", "caught/1", "parallel/1"),
 ]
-CHILDREN: list[str] = []
+CHILDREN = [] if IS_FIRST_RELEASE else ["plain/ended-child", "plain/open-child"]
 if not IS_FIRST_RELEASE:
-    STARTED += ["parent/1", "each/1", "attempts/1", "cancelled/1"]
-    CHILDREN += ["plain/ended-child", "plain/open-child"]
+    STARTED.extend(["parent/1", "each/1", "attempts/1", "cancelled/1"])
 
 
 async def settle(durable: Durable) -> None:
