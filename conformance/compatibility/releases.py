@@ -33,7 +33,6 @@ class Release:
 
     commit: str
     format: int
-    pending: Sequence[str] = ()
     overwritten: Sequence[str] = ()
     accepted: Sequence[Accepted] = ()
     deselected: Sequence[Accepted] = ()
