@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 from typing import Literal
+from weakref import ref
 
 from durable_conformance.memory import MemoryEffect
 from durable_core.errors import DurableError
@@ -17,10 +18,16 @@ from durable_core.keys import AGAIN
 class Branch:
     """One task of a body, and the branch that started it."""
 
-    __slots__ = ("above", "task")
+    __slots__ = ("_task", "above")
 
     def __init__(self, task: asyncio.Task[object] | None, above: Branch | None) -> None:
-        self.task, self.above = task, above
+        self._task = None if task is None else ref(task)  # weak, as a task leads to the body's events and locks
+        self.above = above
+
+    @property
+    def task(self) -> asyncio.Task[object] | None:
+        """The task, unless it has been collected."""
+        return None if self._task is None else self._task()
 
     def contains(self, other: Branch | None) -> bool:
         """Says whether the other branch is this one, or was started below it."""
@@ -135,6 +142,7 @@ class RealEffects(Effects):
         try:
             yield attempt
             attempt.kind = "value"
+            attempt.effect = None  # it refers to the body's events and locks, which the engine would take for shared
         except asyncio.CancelledError:
             raise
         except BaseException as error:
