@@ -35,8 +35,10 @@ def shared_among(candidates: Collection[int], branches: Collection[Task]) -> set
     shared = {one for one in held if not issubclass(type(objects[one]), _NEVER_HELD)}
     unvisited = list(shared)
     while unvisited:
-        for target in edges.get(unvisited.pop(), ()):
-            if target not in shared and target not in roots:
+        holder = unvisited.pop()
+        is_timer = type(objects[holder]) is asyncio.TimerHandle  # it lends its callback, but not the context that it runs in
+        for target in edges.get(holder, ()):
+            if target not in shared and target not in roots and not (is_timer and type(objects[target]) is Context):
                 shared.add(target)
                 unvisited.append(target)
     return {one for one in candidates if one in shared or one not in objects}
