@@ -22,6 +22,7 @@ nav:
       - Typed values and pydantic: how-to/typed-values.md
       - FastAPI: how-to/fastapi.md
       - Graphs: how-to/run-a-graph.md
+      - Agents: how-to/agents.md
       - Testing: how-to/test-a-body.md
       - Deploying: how-to/deploying.md
       - Versioning workflows: how-to/versioning.md
