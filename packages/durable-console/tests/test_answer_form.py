@@ -66,9 +66,9 @@ async def test_the_form_shows_each_field_and_what_it_takes(store):
     ("wrong", "why"),
     [
         ({"field:until": "25.12.2026"}, "'until' has to be a date such as 2026-12-25"),
-        ({"field:amount": "ten"}, "'amount' has to be a whole number"),
-        ({"field:approved": ""}, "'approved' is missing"),
-        ({"field:other": "1"}, "does not wait for these fields"),
+        pytest.param({"field:amount": "ten"}, "'amount' has to be a whole number", marks=pytest.mark.slow),
+        pytest.param({"field:approved": ""}, "'approved' is missing", marks=pytest.mark.slow),
+        pytest.param({"field:other": "1"}, "does not wait for these fields", marks=pytest.mark.slow),
     ],
 )
 async def test_a_wrong_field_is_named_and_the_corrected_form_counts(store, wrong, why):

@@ -24,6 +24,7 @@ from typing_extensions import TypeAliasType, TypedDict
 
 from durable_conformance.memory import MemoryDurable
 from durable_core import Finished, JsonCodec, NotEncodable, StepFailed, Worker, result, revive, start, status, tell, told
+from durable_core._values import verification
 from durable_core.parsing import parsed
 
 if TYPE_CHECKING:
@@ -33,6 +34,12 @@ if TYPE_CHECKING:
 BERLIN = ZoneInfo("Europe/Berlin")
 NINE = datetime(2027, 3, 24, 9, tzinfo=BERLIN)
 T = TypeVar("T")
+
+
+@pytest.fixture(autouse=True)
+def nothing_was_warned_of():
+    """A process logs each warning once."""
+    verification._warnings_of.cache_clear()
 
 
 def returning(value, declared):

@@ -10,6 +10,7 @@ from durable_core._plain_form import is_same_value, plain
 from durable_core._values.aliases import needs_renaming, renamed
 from durable_core._values.classes import (
     fields_of,
+    is_mapping,
     is_model,
     is_named_tuple,
     is_root_model,
@@ -59,13 +60,13 @@ def _restore(read: object, stored: object) -> object:
         return restore_zone(read, stored)
     if fields_of(type(read)) is not None:
         _restore_fields(read, stored)
-    elif isinstance(read, MutableMapping) and isinstance(stored, NotedDict):
+    elif is_mapping(read) and hasattr(read, "__setitem__") and isinstance(stored, NotedDict):
         mapping = cast("MutableMapping[object, object]", read)
         for key, place in list(dict_places(mapping, stored)):
             mapping[key] = _restore(mapping[key], stored[str(place)])
     elif (is_sequence(read) or is_set(read)) and isinstance(stored, NotedList):
         return _restore_items(read, stored)
-    return read  # pyright: ignore[reportUnknownVariableType]
+    return read
 
 
 def _restore_fields(read: object, stored: Noted) -> None:

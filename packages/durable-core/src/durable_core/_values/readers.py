@@ -121,7 +121,7 @@ def _build_form(declared: object) -> Form:
     if origin in DICTS and (not parts or _is_text(parts[0])):
         return Form(partial(_values, _reader_of(parts[1] if parts else object)), dict)
     kind = hints.class_of(annotation)
-    if kind is annotation or _is_generic_value(kind):
+    if (kind is not object and get_origin(annotation) is None) or _is_generic_value(kind):
         return _of_class(kind, annotation)
     raise Misconfigured(f"{annotation!r} cannot be saved: {INSTEAD}")
 
