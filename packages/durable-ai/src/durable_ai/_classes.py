@@ -31,14 +31,14 @@ class UnknownClass(DurableError):
         )
 
 
-def is_data(kind: type) -> bool:
+def is_data(kind: type[Any]) -> bool:
     """Says whether instances are their attributes and nothing more: dataclasses, models and the application's plain classes."""
     if dataclasses.is_dataclass(kind) or issubclass(kind, BaseModel) or kind is SimpleNamespace or _is_struct(kind):
         return not hasattr(kind, "__del__")
     return is_plain_class(kind) and not is_installed(kind)
 
 
-def is_plain_class(kind: type) -> bool:
+def is_plain_class(kind: type[Any]) -> bool:
     """Says whether it is an ordinary class outside the standard library, and no connection, file or function."""
     if package_of(kind) in sys.stdlib_module_names or package_of(kind) == "durable_core":
         return False
@@ -47,23 +47,23 @@ def is_plain_class(kind: type) -> bool:
     return not any(name in vars(base) for base in kind.__mro__ for name in _OF_RESOURCES)
 
 
-def is_installed(kind: type) -> bool:
+def is_installed(kind: type[Any]) -> bool:
     """Says whether the class comes from an installed package."""
     file = getattr(sys.modules.get(kind.__module__), "__file__", None) or ""
     return "site-packages" in file or "dist-packages" in file
 
 
-def is_named_tuple(kind: type) -> bool:
+def is_named_tuple(kind: type[Any]) -> bool:
     """Says whether it is a named tuple."""
     return tuple in kind.__mro__ and hasattr(kind, "_fields")
 
 
-def package_of(kind: type) -> str:
+def package_of(kind: type[Any]) -> str:
     """Returns the top-level package that defines the class."""
     return str(kind.__module__).partition(".")[0]
 
 
-def name_of(kind: type) -> str:
+def name_of(kind: type[Any]) -> str:
     """Returns the name under which `find_class` finds a class."""
     return f"{kind.__module__}:{kind.__qualname__}"
 
@@ -76,7 +76,7 @@ def find_class(name: str) -> type[Any]:
     raise UnknownClass(name)
 
 
-def _loaded_classes(name: str) -> Iterator[type]:
+def _loaded_classes(name: str) -> Iterator[type[Any]]:
     """Yields the loaded classes that may have this name, the most likely one first."""
     module, _, qualified = name.partition(":")
     found: object = sys.modules.get(module)
@@ -90,11 +90,12 @@ def _loaded_classes(name: str) -> Iterator[type]:
     yield from (kind for kind in reversed(same_name) if "__main__" in (module, kind.__module__))
 
 
-def _all_classes() -> list[type]:
-    classes: list[type] = [object]
+def _all_classes() -> list[type[Any]]:
+    classes: list[type[Any]] = [object]
     seen: set[int] = set()
     for kind in classes:  # which grows meanwhile
-        new = [subclass for subclass in type.__subclasses__(kind) if id(subclass) not in seen]
+        subclasses: list[type[Any]] = type.__subclasses__(kind)
+        new = [subclass for subclass in subclasses if id(subclass) not in seen]
         seen.update(map(id, new))
         classes += new
     return classes
@@ -103,7 +104,7 @@ def _all_classes() -> list[type]:
 def attributes_of(instance: object) -> dict[str, object]:
     """Returns what an instance holds in its `__dict__` and its slots."""
     held: dict[str, object] = dict(getattr(instance, "__dict__", {}))
-    for name, slot in _slots_of(type(instance)).items():
+    for name, slot in _slots_of(instance).items():
         try:
             held[name] = slot.__get__(instance)
         except AttributeError:  # the slot is empty
@@ -113,7 +114,7 @@ def attributes_of(instance: object) -> dict[str, object]:
 
 def set_attribute(instance: object, name: str, value: object) -> None:
     """Sets an attribute without calling a validator or a property."""
-    slot = _slots_of(type(instance)).get(name)
+    slot = _slots_of(instance).get(name)
     if slot is None:
         vars(instance)[name] = value
     else:
@@ -122,7 +123,7 @@ def set_attribute(instance: object, name: str, value: object) -> None:
 
 def delete_attribute(instance: object, name: str) -> None:
     """Deletes an attribute, if the instance has it."""
-    slot = _slots_of(type(instance)).get(name)
+    slot = _slots_of(instance).get(name)
     if slot is None:
         vars(instance).pop(name, None)
     elif name in attributes_of(instance):
@@ -154,11 +155,16 @@ def _missing_defaults(kind: type[Any], attributes: Mapping[str, object]) -> dict
     return defaults
 
 
-def _is_struct(kind: type) -> bool:
+def _is_struct(kind: type[Any]) -> bool:
     return hasattr(kind, "__struct_fields__")
 
 
+def _slots_of(instance: object) -> dict[str, MemberDescriptorType]:
+    kind: Any = type(instance)
+    return _slots_of_class(kind)
+
+
 @lru_cache(maxsize=1024)
-def _slots_of(kind: type) -> dict[str, MemberDescriptorType]:
+def _slots_of_class(kind: type[Any]) -> dict[str, MemberDescriptorType]:
     members = (member for base in reversed(kind.__mro__) for member in vars(base).items())
     return {name: slot for name, slot in members if isinstance(slot, MemberDescriptorType) and name not in _NO_STATE}

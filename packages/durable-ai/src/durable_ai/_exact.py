@@ -14,10 +14,10 @@ from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from enum import Enum
 from fractions import Fraction
-from functools import cache
+from functools import cache, partial
 from ipaddress import IPv4Address, IPv6Address
 from pathlib import Path, PurePosixPath, PureWindowsPath
-from typing import Any  # noqa: TID251 # a form is what `form_of` made
+from typing import Any, cast  # noqa: TID251 # a form is what `form_of` made
 from uuid import UUID
 from zoneinfo import ZoneInfo
 
@@ -89,7 +89,7 @@ class Forms:
             case ["enum", str(name), value]:
                 return self._member_of(name, value)
             case ["namedtuple", str(name), items]:
-                return tuple.__new__(self._find_class(name), map(self.value_of, items))  # pyright: ignore[reportUnknownVariableType]
+                return cast(Any, tuple).__new__(self._find_class(name), map(self.value_of, items))
             case ["object", str(name), pairs]:
                 return make_instance(self._find_class(name), self._dict_of(pairs))
             case [str(tag), str(text), zone, fold] if tag in _MOMENTS:
@@ -127,12 +127,16 @@ def value_of(form: object) -> Any:
     return form if is_scalar(form) else Forms().value_of(form)
 
 
+def _fixed_zone(seconds: float, *name: str) -> timezone:
+    return timezone(timedelta(seconds=seconds), *name)
+
+
 _SIMPLE: dict[str, Callable[..., object]] = {
-    "int": lambda digits: int(digits, 16),
+    "int": partial(int, base=16),
     "str": json.loads,
     "date": date.fromisoformat,
     "timedelta": timedelta,
-    "timezone": lambda seconds, *name: timezone(timedelta(seconds=seconds), *name),
+    "timezone": _fixed_zone,
     "ZoneInfo": ZoneInfo,
     "TzInfo": TzInfo,
 }

@@ -105,7 +105,7 @@ def _parts_of(value: Any, shape: Shape) -> dict[Any, object]:
     if shape == "mapping":
         return dict(value)
     if shape == "sequence":
-        return dict(enumerate(value))
+        return dict(enumerate[object](value))
     if shape != "attributes":
         return {}
     attributes = attributes_of(value)

@@ -46,7 +46,7 @@ def write_tool_result(result: ToolResult, changes: AllChanges) -> object:
     match plain:
         case [first, *rest] if all(map(_is_content, [first, *rest])):
             return [first | {NOTE: note}, *rest]
-        case dict() if _is_content(plain):
+        case _ if _is_content(plain):
             return plain | {NOTE: note}
         case _:
             return {"type": "text", "text": str(output), NOTE: note}
@@ -63,7 +63,7 @@ def read_tool_result(record: Any) -> ToolResult:
         return ToolResult(value_of(note["value"]), note["is_error"])
     except UnknownClass as unknown:  # the model is told the same either way
         log.warning("the result of a tool is replayed as text: %s", unknown)
-        return ToolResult(record.get("text", record) if isinstance(record, dict) else record)
+        return ToolResult(_text_in(record))
 
 
 def write_verdict(verdict: GuardrailFunctionOutput, changes: AllChanges) -> object:
@@ -109,10 +109,18 @@ def _note(value: object, changes: AllChanges) -> dict[str, object]:
 
 def _note_in(record: Any) -> dict[str, Any]:
     match record:
-        case [dict() as holder, *_] | (dict() as holder) if NOTE in holder:
-            return cast("dict[str, Any]", holder[NOTE] or {"changes": {}})
+        case [{"durable:exact": note}, *_] | {"durable:exact": note}:  # a pattern cannot name `NOTE`
+            return cast("dict[str, Any]", note or {"changes": {}})
         case _:
             return {}
+
+
+def _text_in(record: Any) -> object:
+    match record:
+        case {"type": "text", "text": text}:
+            return text
+        case _:  # images or files
+            return record
 
 
 def _is_content(plain: object) -> bool:

@@ -40,9 +40,9 @@ from agents import (
 from agents.items import TResponseStreamEvent
 from agents.mcp import MCPServer
 from agents.memory import Session, is_openai_responses_compaction_aware_session
-from agents.tool import (  # pyright: ignore[reportPrivateUsage]
-    _DEFAULT_FAILURE_HANDLED_ATTR,
-    _invoke_function_tool_with_metadata,
+from agents.tool import (
+    _DEFAULT_FAILURE_HANDLED_ATTR,  # pyright: ignore[reportPrivateUsage]
+    _invoke_function_tool_with_metadata,  # pyright: ignore[reportPrivateUsage]
     get_function_tool_origin,
 )
 from agents.tool_context import ToolContext

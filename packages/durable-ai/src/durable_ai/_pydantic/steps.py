@@ -215,7 +215,8 @@ def _note_in(record: object) -> dict[str, Any]:
 
 
 def _noted(payload: Any, **more: object) -> object:
-    return {**(payload or {}), NOTE: _note_in(payload) | more}
+    fields: dict[str, object] = payload or {}
+    return {**fields, NOTE: _note_in(payload) | more}
 
 
 def _with_changes(payload: object, changes: AllChanges) -> object:
