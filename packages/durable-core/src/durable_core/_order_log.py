@@ -56,7 +56,11 @@ class Entry:
 
 
 class OrderLog(Generic[E_contra]):
-    """The order as earlier passes recorded it, and what this pass adds. `unnoted` gives open calls that no record names yet."""
+    """The order as earlier passes recorded it, and what this pass adds.
+
+    `known` are the calls that it names, `unnoted` those that have overlapped with others and are not among them yet, and
+    `skipped` those that this pass gave up waiting for.
+    """
 
     def __init__(self, records: Records[E_contra]) -> None:
         self._records = records
@@ -65,7 +69,9 @@ class OrderLog(Generic[E_contra]):
         self._pending: dict[Event, int] = {}  # how often each event is still to come
         self._notes = 0  # how many records there are
         self._unsent: list[object] = []
-        self._changes = self._required = self._saved = 0
+        self._changes = 0  # how many this pass has made
+        self.required = 0  # how many of them have to be recorded before the next effect
+        self.saved = 0
         self._writer: asyncio.Task[None] | None = None
         self._context = contextvars.copy_context()  # the writer is no branch of the body
         self.unnoted: dict[str, None] = {}
@@ -91,7 +97,7 @@ class OrderLog(Generic[E_contra]):
     @property
     def is_replaying(self) -> bool:
         """Whether something that an earlier pass recorded is still to happen."""
-        return (head := self.head) is not None and not head.change
+        return bool(self._pending) and (head := self.head) is not None and not head.change
 
     def expects(self, event: Event) -> bool:
         """Says whether an event is still to come."""
@@ -114,7 +120,7 @@ class OrderLog(Generic[E_contra]):
         entry = self._entries[self._position]
         self._position += 1
         self._forget(entry.event)
-        self._required = max(self._required, entry.change)
+        self.required = max(self.required, entry.change)
 
     def repeat_inline_cancellation(self, event: Event) -> bool:
         """Notes that a cancellation happens now, if it is among the inline ones that come next. Returns whether it is.
@@ -160,7 +166,7 @@ class OrderLog(Generic[E_contra]):
         """Makes the next `save` record the calls that are open, if no record names them yet."""
         if self.unnoted:
             self._changes += 1
-            self._required = self._changes
+            self.required = self._changes
 
     def _add(self, entry: Entry, index: int) -> None:
         self._changes += 1
@@ -176,7 +182,7 @@ class OrderLog(Generic[E_contra]):
         del self._entries[index]
         self._unsent.append({"skip": index})
         self._changes += 1
-        self._required = self._changes
+        self.required = self._changes
 
     def _forget(self, event: Event) -> None:
         if (left := self._pending.pop(event) - 1) > 0:
@@ -184,19 +190,18 @@ class OrderLog(Generic[E_contra]):
 
     # The store
 
-    @property
-    def is_unsaved(self) -> bool:
-        """Whether something has happened that is not recorded yet."""
-        return self._saved < self._required
-
     async def save(self) -> None:
         """Returns once all that has happened is recorded. Branches that ask at the same time share one write."""
-        required = self._required
-        while self._saved < required:
-            await asyncio.shield(self.begin_saving())
+        required = self.required
+        while self.saved < required:
+            await asyncio.shield(self._writing())
 
-    def begin_saving(self) -> asyncio.Task[None]:
-        """Starts to record the changes, unless that is under way. One that has failed stays: nothing may follow a gap."""
+    def save_soon(self) -> None:
+        """Starts to record the changes, without waiting for that."""
+        _ = self._writing()
+
+    def _writing(self) -> asyncio.Task[None]:
+        """Returns the task that records the changes, started if needed. One that has failed stays: nothing may follow a gap."""
         writer = self._writer
         if writer is None or (writer.done() and not writer.cancelled() and writer.exception() is None):
             writer = self._writer = asyncio.Task(self._write(), context=self._context)
@@ -211,7 +216,7 @@ class OrderLog(Generic[E_contra]):
         return writer
 
     async def _write(self) -> None:
-        while self._saved < self._changes:
+        while self.saved < self._changes:
             changes = self._changes
             note: dict[str, object] = {"order": self._unsent}
             self._unsent = []
@@ -221,7 +226,7 @@ class OrderLog(Generic[E_contra]):
                 self.unnoted.clear()
             await self._records.note(f"{keys.ORDER}{self._notes + 1}", note)
             self._notes += 1
-            self._saved = changes
+            self.saved = changes
 
     def _load(self) -> None:
         while (key := f"{keys.ORDER}{self._notes + 1}") in self._records:

@@ -11,6 +11,7 @@ from durable_core._branches import scope
 from durable_core._calls import Calls, until_done
 from durable_core._child import ending
 from durable_core._failure_report import is_group, leaves, step_of
+from durable_core._quiet import begin_body
 from durable_core._records import Records, last_attempt
 from durable_core._stream import current
 from durable_core.contract import Durable, E_contra, Failed, Finished, T, Wait
@@ -82,7 +83,8 @@ class ActivePass(Generic[E_contra]):
                 await until_done(calls.close(), calls.cancel)
             dead_ends = self._dead_ends(task)
             calls.suspended = calls.suspended or dead_ends
-            await self.run.save_order()
+            if self.run.order.is_unsaved and self._is_ending_final(task):
+                await self.run.order.save()
             if calls.suspended and not calls.lost:
                 await self.run.end_suspended()
             if self.records.stream.entries:
@@ -99,6 +101,15 @@ class ActivePass(Generic[E_contra]):
     def may_be_outdated(self) -> bool:
         """Whether another version of the body may have got further, and so knows better what a cancellation has to undo."""
         return self.waits_for_other_code and bool(self.run.unasked)
+
+    def _is_ending_final(self, task: asyncio.Task[T]) -> bool:
+        """Says whether a later pass has to end in the same way. A retry after any other error may go another way. [RUN-ORDER]"""
+        if self.calls.lost is not None or self.calls.aborted is not None:
+            return False
+        if self.calls.suspended or _has_returned(task):
+            return True
+        error = None if task.cancelled() else task.exception()
+        return error is not None and all(isinstance(leaf, (StepFailed, GiveUp, Cancelled)) for leaf in leaves(error))
 
     def _dead_ends(self, task: asyncio.Task[T]) -> tuple[Wait, ...]:
         """Returns the calls that make a cancelled body fail. It never gets past them, so it is told there. [RUN-CANCEL-FAILED]"""
@@ -117,6 +128,7 @@ class ActivePass(Generic[E_contra]):
     async def _called(self, body: Callable[[Run[E_contra]], Awaitable[T]]) -> T:
         scope.set(self.calls.mark)
         current.set(self.records.stream)
+        begin_body()
         running.set(ref(self.run))
         try:
             answer = body(self.run)

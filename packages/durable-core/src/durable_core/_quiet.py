@@ -5,20 +5,40 @@ from __future__ import annotations
 import asyncio
 import sys
 from collections import deque
+from collections.abc import Callable
+from contextvars import Context, ContextVar, copy_context
+from operator import attrgetter
 from typing import Protocol
 
-from durable_core._branches import scope
+from durable_core._branches import Task, scope
 from durable_core._stream import current
 
 _BLIND_TURNS = 40  # how long to wait on an event loop that does not show what it is about to run, such as uvloop
 _MOST_TURNS = 200  # a task that spins on `sleep(0)` must not hold up the others for ever
 _FEW_CALLBACKS = 16  # to look through more takes longer than to count references
 
+_is_effect: ContextVar[bool] = ContextVar("durable_is_effect", default=False)
+_context_of: Callable[[asyncio.Handle], Context] = attrgetter("_context")
+
+
+def context_for_effect() -> Context:
+    """Returns a copy of the current context, whose tasks do not keep the pass from being quiet: they run no code of the body."""
+    context = copy_context()
+    context.run(_is_effect.set, True)
+    return context
+
+
+def begin_body() -> None:
+    """Notes that the calling task runs a body, even if an effect of another workflow has called for that."""
+    if _is_effect.get():
+        _is_effect.set(False)
+
 
 class Marked(Protocol):
     """Has the mark of a pass, see `scope`. Nothing else may keep a reference to that."""
 
     mark: object
+    body: Task | None
 
 
 class Quiet:
@@ -28,10 +48,13 @@ class Quiet:
         self._marked, self._stream = marked, stream
         self._loop = asyncio.get_running_loop()
         self._ready: deque[asyncio.Handle] | None = getattr(self._loop, "_ready", None)
+        self._may_be_eager = self._loop.get_task_factory() is not None
         self._last_foreign: asyncio.Handle | None = None
 
     def now(self) -> bool:
         """Says whether nothing else of the pass will run once the calling task waits. If unsure, it says no."""
+        if self._may_be_eager and asyncio.current_task() is not self._marked.body:
+            return False  # it may run inside the task that made it, which goes on without being in the queue
         ready = self._ready
         if ready is None:
             return self._is_only_branch()
@@ -49,7 +72,7 @@ class Quiet:
         handle = None
         try:
             for handle in ready:
-                if handle._context.get(current) is self._stream:  # type: ignore[attr-defined] # pyright: ignore
+                if (context := _context_of(handle)).get(current) is self._stream and not context.get(_is_effect):
                     return False
         except RuntimeError:  # a thread has added to it
             return False

@@ -171,7 +171,8 @@ class Records(Generic[E_contra]):
         self._since[key] = recorded.value
         self.has_failures = self.has_failures or key.startswith((FAILED, AGAIN))
         self.is_new = self.is_new or recorded.first
-        self.tell("StepRecorded", key, recorded.first)
+        if self.observer is not None:
+            self.tell("StepRecorded", key, recorded.first)
 
     def tell(self, kind: Literal["StepBegan", "StepRaised", "StepRecorded", "StepReplayed"], key: str, *what: object) -> None:
         """Tells the observer something about a step: an event of this kind."""

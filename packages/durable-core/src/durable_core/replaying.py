@@ -109,8 +109,9 @@ async def replay(
     run = cast("_DryRun[E]", active.run)
     ending: object = None
     problems: list[str] = []
+    deadline = asyncio.timeout(timeout.total_seconds())
     try:
-        async with asyncio.timeout(timeout.total_seconds()) as deadline:
+        async with deadline:
             ending = await active.outcome(function)
     except Cancelled:
         pass
@@ -188,7 +189,7 @@ class _DryRun(Run[E]):
         if not call.key.startswith(keys.PATCH):
             await self._stop(call)
 
-    async def _stepped(self, call: Call, *_: object) -> Never:  # type: ignore[override]
+    async def _stepped(self, call: Call, *_: object) -> Never:
         await self._stop(call)
 
     async def _stop(self, call: Call) -> Never:

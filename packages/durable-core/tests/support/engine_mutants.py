@@ -443,7 +443,7 @@ def _(real, log):
     return None
 
 
-@breaks("RUN-ORDER", f"{ORDER}.save", "an effect begins before the order is recorded")
+@breaks("RUN-ORDER", f"{ORDER}.admit", "an effect begins before the order is recorded")
 async def _(real, order):
     return None
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import functools
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Coroutine
 from contextvars import ContextVar
 from datetime import timedelta
 from typing import TypeVar, TypeVarTuple
@@ -13,6 +13,7 @@ from weakref import ref
 from durable_conformance.memory import MemoryEffect
 from durable_conformance.testing._effects import Branch, Effects
 from durable_core._calls import Call
+from durable_core._order import Ticket
 from durable_core._run_steps import Effect
 from durable_core._step import Options
 from durable_core._thread import ReturnedLate
@@ -44,13 +45,11 @@ class ObservedRun(Run[MemoryEffect]):
         """As `Run.transact`."""
         return await super().transact(key, lambda data: self._effects.apply(key, effect, data), returns, within=within)
 
-    async def _in_order(
-        self, key: str, work: Coroutine[object, object, T], parts: Sequence[str] = (), *, is_wait: bool = False
-    ) -> T:
+    async def _with_ticket(self, ticket: Ticket | None, key: str, work: Coroutine[object, object, T]) -> T:
         try:
-            return await super()._in_order(key, work, parts, is_wait=is_wait)
+            return await super()._with_ticket(ticket, key, work)
         except asyncio.CancelledError:
-            self._effects.losers.update((key, *parts))
+            self._effects.losers.update((key, *(part for part in self._calls.together if self._calls.whole_of(part) == key)))
             raise
 
     async def _stepped(
