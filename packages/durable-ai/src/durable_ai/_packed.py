@@ -67,7 +67,7 @@ def _holds_data(module: str, name: str) -> bool:
     return issubclass(kind, Enum | PurePath | set | frozenset | deque)
 
 
-SERDE = DataSerializer()
+SERDE: JsonPlusSerializer = DataSerializer()
 
 
 def serialized(value: object, serde: SerializerProtocol) -> list[object]:

@@ -68,5 +68,5 @@ def _replace_agents(holders: list[object], by: Callable[[Agent[Any]], Agent[Any]
     for holder in holders:
         fields = vars(holder)
         for name, value in list(fields.items()):
-            if isinstance(value, Agent):
-                fields[name] = by(cast("Agent[Any]", value))
+            if issubclass(value.__class__, Agent):
+                fields[name] = by(value)
