@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+import time
 import uuid
 from datetime import timedelta
 
@@ -178,3 +179,21 @@ async def test_a_long_timeout_of_wait_around_an_answer_is_reported(probe, caplog
     """RUN-ORDER-TIMER: it ends with the pass."""
     await probe.advance(lambda run: by_wait(run.awaiting("paid", bool), NEVER))
     assert "timeout will never fire" in caplog.text
+
+
+@pytest.mark.parametrize("limited", [by_timeout, by_wait_for, by_sleep])
+async def test_timers_that_fired_at_the_same_moment_all_fire_again(probe, limited):
+    """RUN-ORDER-TIMER, RUN-ORDER-LOSER: none of the steps runs again."""
+
+    async def body(run, effect, delays):
+        calls = [limited(run.step(f"quote {n}", effect, returns=str), delay) for n, delay in enumerate(delays)]
+        ended = await asyncio.gather(*calls, return_exceptions=True)
+        await run.sleep("end", HOUR)
+        return [type(one).__name__ for one in ended]
+
+    asyncio.get_running_loop().call_later(SHORT / 2, time.sleep, 3 * SHORT)  # so that the timers fire in one turn
+    await probe.advance(lambda run: body(run, Held("quote"), [SHORT] * 3))
+    probe.clock.advance(HOUR)
+    quick = Effect("quote")
+    assert await probe.advance(lambda run: body(run, quick, [SHORT, 3 * SHORT, 5 * SHORT])) == Completed(["TimeoutError"] * 3)
+    assert quick.runs == 0

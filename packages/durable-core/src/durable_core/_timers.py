@@ -6,7 +6,7 @@ They are found in the frames of its tasks, which is the only place where asyncio
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 
 from durable_core._branches import Task, awaited_futures, frame_of, is_library, managers_of, running_in
@@ -48,13 +48,17 @@ def timers_in(task: Task) -> Iterator[Timer]:
             yield Timer(frame.f_locals["waiter"], frame.f_locals["timeout_handle"].when(), cancels=name == "wait_for")
 
 
-def timers_around(task: Task | None, branches: Collection[Task]) -> list[Timer]:
+def awaiters_among(branches: Collection[Task]) -> dict[object, Task]:
+    """Returns the branches by what they await."""
+    return {awaited: branch for branch in branches for awaited in awaited_futures(branch)}
+
+
+def timers_around(task: Task | None, awaiters: Mapping[object, Task]) -> list[Timer]:
     """Returns the timers that can cancel a task: those of the branches that await it, the outermost first, and its own."""
     if task is None:
         return []
-    awaiters = {awaited: branch for branch in branches for awaited in awaited_futures(branch)}
     chain = [task]
-    while (outer := awaiters.pop(chain[-1], None)) is not None:
+    while (outer := awaiters.get(chain[-1])) is not None and outer not in chain:
         chain.append(outer)
     return [timer for one in reversed(chain) for timer in timers_in(one) if timer.cancels]
 
