@@ -2,10 +2,10 @@
 
 import asyncio
 import time
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
-from durable_core._branches import Task, blocked_at, entered_by, waits_outside
+from durable_core._branches import Task, blocked_at, entered_by, is_parked, waits_outside
 from durable_core._sharing import collect_garbage, shared_among
 from durable_core._timers import timers_in
 
@@ -18,12 +18,13 @@ class Outside:
     """`tasks` are the branches to wait for.
 
     `at_shared` are branches at a primitive that other workflows may release. `timed` are those in an `asyncio.wait` whose timeout
-    is too long to wait for.
+    is too long to wait for. `is_contended` says that the replay may need a slot of a lock or semaphore that somebody else holds.
     """
 
     tasks: Collection[Task] = ()
     at_shared: Collection[Task] = ()
     timed: Collection[Task] = ()
+    is_contended: bool = False
 
 
 class Waiters:
@@ -39,8 +40,11 @@ class Waiters:
         self._since: float | None = None
         self._deadlines: dict[Task, float] = {}
 
-    def outside(self, branches: Collection[Task], known: Collection[Task], since: float) -> Outside:
-        """Returns the branches that wait outside. `known` are all tasks of the pass, which has been idle `since` then."""
+    def outside(self, branches: Collection[Task], known: Collection[Task], since: float, *, is_blocked: bool) -> Outside:
+        """Returns the branches that wait outside. `known` are all tasks of the pass, which has been idle `since` then.
+
+        `is_blocked` says that its replay waits for a call that the body has not made yet.
+        """
         if since != self._since:
             self._since = since
             self._deadlines = {task: timer.when for task in branches for timer in timers_in(task) if not timer.cancels}
@@ -58,7 +62,9 @@ class Waiters:
             self._doubted_since = None
         at_shared = self._at_shared(branches, known)
         tasks += [task for task, holds_a_slot in at_shared.items() if not holds_a_slot or now - since < _SLOT]
-        return Outside(tasks, at_shared, timed)
+        contended = _contended(at_shared, known) if is_blocked and at_shared else {}
+        tasks += [task for task, will_be_free in contended.items() if will_be_free]
+        return Outside(tasks, at_shared, timed, bool(contended))
 
     def forget(self) -> None:
         """Lets go of the tasks, whose frames refer to the pass."""
@@ -79,3 +85,22 @@ class Waiters:
             for task, primitive in blocked.items()
             if primitive.id in self._shared and not (primitive.kind == "Lock" and primitive.id in held)
         }
+
+
+def _contended(at_shared: Mapping[Task, bool], known: Collection[Task]) -> dict[Task, bool]:
+    """Returns the branches that wait for a slot which is held outside the pass, and whether it is worth waiting for.
+
+    It is not if all other holders are parked: they may be replays that wait for the slot of this one.
+    """
+    holders: dict[int, list[Task]] = {}
+    for task in asyncio.all_tasks().difference(known):
+        wanted = blocked_at(task)
+        for entered in entered_by(task):
+            if wanted is None or wanted.id != entered:
+                holders.setdefault(entered, []).append(task)
+    contended: dict[Task, bool] = {}
+    for task, holds_a_slot in at_shared.items():
+        primitive = blocked_at(task)
+        if primitive is not None and primitive.kind in ("Lock", "Semaphore") and (primitive.id in holders or not holds_a_slot):
+            contended[task] = not all(map(is_parked, holders.get(primitive.id, ())))
+    return contended

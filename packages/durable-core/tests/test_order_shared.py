@@ -1,0 +1,83 @@
+"""A replay whose branches wait at a lock or semaphore that other workflows hold."""
+
+import asyncio
+from datetime import timedelta
+
+import pytest
+
+from durable_conformance.passes import Completed, Sleeping
+from durable_core import _outside
+from probe import Effect, Held
+
+HOUR = timedelta(hours=1)
+
+
+@pytest.fixture(autouse=True)
+def short_wait_for_a_slot(monkeypatch):
+    monkeypatch.setattr(_outside, "_SLOT", 0.01)
+
+
+def quoting(slots, names=("slow", "quick", "last")):
+    """Returns a body in which `slow` takes a slot first, and returns last."""
+    slow = Held("slow")
+
+    async def body(run):
+        returned = []
+
+        async def quote(name):
+            async with slots:
+                await run.step(name, slow if name == "slow" else Effect(name), returns=str)
+            returned.append(name)
+            if name == "last":
+                slow.go.set()
+
+        await asyncio.gather(*map(quote, names))
+        await run.step(f"buy {returned[0]}", Effect("bought"), returns=str)
+        await run.sleep("end", HOUR)
+        return returned
+
+    return body
+
+
+async def test_a_replay_waits_for_the_slot_that_it_needs(probe):
+    """RUN-SUSPEND-SHARED, RUN-ORDER: with one slot the slow step would return first."""
+    slots = asyncio.Semaphore(2)
+    await probe.advance(quoting(slots))
+    probe.clock.advance(HOUR)
+
+    async def other_workflow():
+        async with slots:
+            await asyncio.sleep(0.1)
+
+    other = asyncio.create_task(other_workflow())
+    assert await probe.advance(quoting(slots)) == Completed(["quick", "last", "slow"])
+    await other
+
+
+async def test_a_replay_that_gets_no_slot_suspends_and_keeps_the_order(probe, caplog):
+    """RUN-SUSPEND-SHARED, RUN-ORDER: it gives its own slot back, and writes nothing."""
+    slots = asyncio.Semaphore(2)
+    await probe.advance(quoting(slots))
+    probe.clock.advance(HOUR)
+    before = list(await probe.inner.load("w"))
+
+    async def other_workflow():
+        async with slots:
+            await asyncio.Event().wait()
+
+    other = asyncio.create_task(other_workflow())
+    assert isinstance(await probe.advance(quoting(slots), alive=timedelta(seconds=0.05)), Sleeping)
+    assert "other workflows share" in caplog.text
+    assert list(await probe.inner.load("w")) == before
+    assert not slots.locked()
+    other.cancel()
+    await asyncio.wait([other])
+    assert await probe.advance(quoting(slots)) == Completed(["quick", "last", "slow"])
+
+
+async def test_a_removed_step_is_skipped_when_the_pass_holds_all_slots(probe):
+    """RUN-ORDER-CHANGED: nobody else could give a slot back."""
+    await probe.advance(quoting(asyncio.Semaphore(2)))
+    probe.clock.advance(HOUR)
+    slots = asyncio.Semaphore(1)
+    assert await probe.advance(quoting(slots, ("last", "slow"))) == Completed(["last", "slow"])
