@@ -311,3 +311,27 @@ async def test_cancel_does_not_hide_that_the_end_of_a_step_is_unknown() -> None:
     await Worker(durable).settle({"order": watched})
     assert seen == ["what the bank says"]
     assert await result(durable, "order/1") == Failed("changed my mind", cancelled=True)
+
+
+async def test_cancel_reaches_a_step_inside_an_asyncio_timeout() -> None:
+    """RUN-CANCEL, RUN-SUSPEND-TIMED: the step is no wait of the body, so the cleanup runs."""
+    shop = Shop()
+
+    async def order(run: Run) -> None:
+        await run.step("charge", shop.act, "charge")
+        try:
+            await run.sleep("pack", DAY)
+            async with asyncio.timeout(3600):
+                await run.step("ship", shop.act, "ship")
+        except Cancelled:
+            await run.step("refund", shop.act, "refund")
+            raise
+
+    shop.body = order
+    await start(shop.durable, "order/42")
+    await shop.run()
+    shop.clock.advance(DAY)
+    await cancel(shop.durable, "order/42")
+    await shop.run()
+    assert await result(shop.durable, "order/42") == Failed("", cancelled=True)
+    assert shop.ran == ["charge", "refund"]

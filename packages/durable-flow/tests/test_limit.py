@@ -194,3 +194,30 @@ async def test_steps_do_not_wait_for_one_before_them_that_was_cancelled() -> Non
         clock.advance(timedelta(seconds=5))
         await Worker(durable).settle(body)
     assert await result(durable, "doc/1", int) == Finished(1)
+
+
+async def test_a_step_that_loses_a_race_while_it_asks_for_a_place_blames_no_timer(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    """RUN-STEP-LIMIT, RUN-ORDER-TIMER: the body has cancelled it because another call returned."""
+    durable, service = MemoryDurable(), Service()
+    enter, lost = type(durable.checkpointer).enter, asyncio.Event()
+
+    async def slow_enter(*args, **options):
+        await lost.wait()
+        await asyncio.sleep(0.01)
+        return await enter(*args, **options)
+
+    async def body(run: Run) -> None:
+        limited = asyncio.ensure_future(scan(service, ALONE)(run))
+        await run.step("cache", service.read, 1)
+        limited.cancel()
+        lost.set()
+        await asyncio.wait([limited])
+
+    monkeypatch.setattr(type(durable.checkpointer), "enter", slow_enter)
+    await start(durable, "lost while asking/1")
+    await Worker(durable).settle(body)
+    assert await result(durable, "lost while asking/1") == Finished(None)
+    assert "timer" not in caplog.text
+    assert "interrupted" not in str(await durable.checkpointer.load("lost while asking/1"))

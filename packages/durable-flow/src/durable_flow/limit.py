@@ -93,7 +93,8 @@ class Entrance:
             return self._wait(call, _MINUTE)  # a fallback: normally `_tell_next` wakes it sooner
         asking = asyncio.create_task(self._claim.insist(call.key, partial(self._ask, call)))
         try:
-            await until_done(asking, lambda: None)  # a store may go on with what was cancelled, and give the place after `leave`
+            # A store may go on with what was cancelled, and give the place after `leave`.
+            await until_done(asking, call.interrupted)
             after = asking.result()
         except BaseException:  # the call was cancelled, or the store did not answer: it may have a place all the same
             self.stop_waiting(call)
