@@ -81,3 +81,22 @@ async def test_a_removed_step_is_skipped_when_the_pass_holds_all_slots(probe):
     probe.clock.advance(HOUR)
     slots = asyncio.Semaphore(1)
     assert await probe.advance(quoting(slots, ("last", "slow"))) == Completed(["last", "slow"])
+
+
+async def test_a_queue_stays_private_when_a_suspension_has_ended_its_consumers(probe, caplog):
+    """RUN-SUSPEND-SHARED: only their tracebacks refer to it, so the body is not waited for and nothing is logged."""
+
+    async def body(run):
+        queue = asyncio.Queue()
+        queue.put_nowait("approval")
+
+        async def consume():
+            await run.awaiting(await queue.get(), bool)
+            queue.task_done()
+
+        consumer = asyncio.create_task(consume())
+        await queue.join()
+        await consumer
+
+    await probe.advance(body)
+    assert "cut off" not in caplog.text

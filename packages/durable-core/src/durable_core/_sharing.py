@@ -86,4 +86,6 @@ def _is_followed(holder: object, held: object) -> bool:
         return False
     if issubclass(kind, asyncio.Task):
         return asyncio.Task.done(held)  # type: ignore[arg-type] # pyright: ignore # a branch is a root already
+    if issubclass(kind, BaseException):  # also a suspension: its traceback holds the frames of a branch that has ended
+        return True
     return not issubclass(kind, _NOT_FOLLOWED) and not str(kind.__module__).startswith("durable_core.")
