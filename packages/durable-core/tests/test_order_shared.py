@@ -100,3 +100,23 @@ async def test_a_queue_stays_private_when_a_suspension_has_ended_its_consumers(p
 
     await probe.advance(body)
     assert "cut off" not in caplog.text
+
+
+async def test_a_replay_that_goes_on_without_a_branch_says_so(probe, caplog):
+    """RUN-SUSPEND-SHARED: an event may never be set again, so the step behind it is taken for a removed one."""
+    ready = asyncio.Event()
+
+    async def body(run):
+        async def first():
+            await ready.wait()
+            await run.step("first", Effect("first"), returns=str)
+
+        tasks = [asyncio.create_task(first()), asyncio.ensure_future(run.awaiting("second", bool))]
+        await tasks[1]
+
+    ready.set()
+    await probe.advance(body)
+    ready.clear()
+    await probe.supply_now("second", True)
+    await probe.advance(body, alive=timedelta(seconds=0.05))
+    assert "may diverge" in caplog.text
