@@ -113,6 +113,7 @@ async def test_a_replay_that_goes_on_without_a_branch_says_so(probe, caplog):
 
         tasks = [asyncio.create_task(first()), asyncio.ensure_future(run.awaiting("second", bool))]
         await tasks[1]
+        tasks[0].cancel()
 
     ready.set()
     await probe.advance(body)
