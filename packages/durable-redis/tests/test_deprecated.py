@@ -6,6 +6,7 @@ import pytest
 from redis.asyncio.cluster import RedisCluster
 
 import durable_redis
+from durable_core.errors import Misconfigured
 from durable_redis import LuaEffect, RedisCheckpointer, RedisDurable, RedisScheduler, RedisStreamScheduler
 
 HOUR = timedelta(hours=1)
@@ -58,3 +59,15 @@ async def test_the_former_names_of_methods_and_states_work(durable):
         await durable.scheduler.bury(await durable.scheduler.next_ready(HOUR), "why")
         assert await durable.scheduler.buried("w") == "why"
         assert [one.state for one in await durable.workflows(state="buried")] == ["failed"]
+
+
+async def test_an_effect_is_refused_whose_key_has_the_arguments_in_the_old_order(client, namespace):
+    async with RedisDurable(client, namespace=namespace) as durable:
+        checkpointer = durable.checkpointer
+        holder = await checkpointer.claim("w", HOUR, HOUR)
+        swapped = checkpointer.hash_key("w", "ledger")
+        with pytest.raises(Misconfigured, match=r"write hash_key\('w', name='ledger'\)"):
+            await checkpointer.transact(holder, "a", LuaEffect(LEDGER, [swapped], ["piano", 1]))
+        assert not await client.exists(swapped)
+        for key in (checkpointer.hash_key("ledger", "w"), checkpointer.hash_key("w", "w")):
+            assert await checkpointer.transact(holder, str(key), LuaEffect(LEDGER, [key], ["piano", 1])) == 1

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import wraps
 from typing import TYPE_CHECKING, ParamSpec, TypeVar, cast
 
@@ -32,10 +32,14 @@ def accepts_declared(function: Callable[P, T]) -> Callable[P, T]:
 
 
 def accepts_workflow_first(hash_key: Callable[P, str]) -> Callable[P, str]:
-    """Lets the `hash_key` of a checkpointer take `(workflow, name=name)`."""
+    """Lets the `hash_key` of a checkpointer take `(workflow, name=name)`, and marks the key of two positional arguments."""
 
     @wraps(hash_key)
     def call(*args: P.args, **kwargs: P.kwargs) -> str:
+        if len(args) == 3 and not kwargs:  # `self`, and two that the releases take in opposite orders
+            from durable_redis._compat.arguments import AmbiguousKey
+
+            return AmbiguousKey.of(hash_key(*args, **kwargs), args[1], args[2])
         is_workflow_first = kwargs.keys() == {"name"} and bool(args[1:]) and not args[2:]
         if not is_workflow_first:
             return hash_key(*args, **kwargs)
@@ -45,6 +49,15 @@ def accepts_workflow_first(hash_key: Callable[P, str]) -> Callable[P, str]:
         return workflow_first(checkpointer, workflow, cast("str", kwargs["name"]))  # as that release declared it
 
     return call
+
+
+def check_argument_order(workflow: str, keys: Sequence[str | bytes]) -> None:
+    """Refuses an effect's key that came from `hash_key(workflow, name)`. Raises: `Misconfigured`."""
+    for key in keys:
+        if type(key) not in (str, bytes):
+            from durable_redis._compat.arguments import refuse_workflow_first
+
+            refuse_workflow_first(workflow, key)
 
 
 def partitions_of(half: object, client: Client, partitions: int | None) -> int | None:

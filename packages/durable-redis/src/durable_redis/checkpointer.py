@@ -31,7 +31,7 @@ from durable_core.keys import (
 from durable_redis import _places, effect
 from durable_redis._coding import RedisCodec, RedisCoding, micros, moment, number, parts
 from durable_redis._connection import Argument, Reply
-from durable_redis._deprecated import accepts_workflow_first, partitions_of
+from durable_redis._deprecated import accepts_workflow_first, check_argument_order, partitions_of
 from durable_redis._describe import describe, prepare
 from durable_redis._format import FormatCheck, with_readable_format
 from durable_redis._server import LISTENING, Client, Server, nonce
@@ -151,6 +151,7 @@ class RedisCheckpointer:
         workflow = holder.workflow
         check_key(workflow, key)
         effect.check(effect_)
+        check_argument_order(workflow, effect_.keys)
         keys = effect_.wire_keys()
         self._layout.check_effect_keys(workflow, keys)
         reply = await self._server.run(

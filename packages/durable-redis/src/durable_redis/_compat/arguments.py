@@ -1,7 +1,47 @@
 """Arguments that only the first release took."""
 
+import logging
+from functools import cache
+
 from durable_core.deprecation import warn
+from durable_core.errors import Misconfigured
 from durable_redis.checkpointer import RedisCheckpointer
+
+
+class AmbiguousKey(str):
+    """The key of `hash_key(name, workflow)`, which the first release read as `hash_key(workflow, name)`.
+
+    Only an effect shows which was meant, because its workflow is known. So the key carries the arguments there.
+    """
+
+    name: object
+    workflow: object
+
+    @classmethod
+    def of(cls, key: str, name: object, workflow: object) -> "AmbiguousKey":
+        """Returns the key with its arguments, and logs once that their order has changed."""
+        _log_argument_order()
+        made = cls(key)
+        made.name = name
+        made.workflow = workflow
+        return made
+
+
+@cache
+def _log_argument_order() -> None:
+    logging.getLogger("durable_redis").warning(
+        "RedisCheckpointer.hash_key takes (name, workflow), and the first release took (workflow, name). "
+        "Write hash_key(name, workflow=...) or hash_key(workflow, name=...) to say which you mean"
+    )
+
+
+def refuse_workflow_first(workflow: str, key: object) -> None:
+    """Raises: `Misconfigured` if the key is named after the effect's workflow, and placed with another one."""
+    if isinstance(key, AmbiguousKey) and key.name == workflow and key.workflow != workflow:
+        raise Misconfigured(
+            f"an effect of workflow {workflow!r} uses hash_key({workflow!r}, {key.workflow!r}), whose arguments are in the first "
+            f"release's order, so it would miss its data: write hash_key({workflow!r}, name={key.workflow!r})"
+        )
 
 
 def warn_of_declared() -> None:
