@@ -8,8 +8,9 @@ from dataclasses import replace
 import pytest
 
 import durable_conformance
-from durable_conformance import Harness, check
+from durable_conformance import Harness, check, gaps
 from durable_conformance.__main__ import main
+from durable_conformance._compat.cases import RENAMED
 from durable_conformance._compat.reports import contradiction
 from durable_conformance._compat.stores import first_cases
 from durable_conformance.case import cases
@@ -66,3 +67,12 @@ def test_json_is_written_and_a_run_is_compared_with_it(tmp_path, capsys, monkeyp
 def test_stores_is_a_generic_alias():
     with pytest.warns(DeprecationWarning, match="Stores is deprecated"):
         assert "Checkpointer[int]" in str(durable_conformance.Stores[int])
+
+
+@pytest.mark.parametrize("old", RENAMED)
+def test_a_gaps_file_names_a_case_as_the_first_release_did(tmp_path, old):
+    path = tmp_path / "gaps.toml"
+    path.write_text(f'[mine]\n{old} = "why"\n')
+    with pytest.warns(DeprecationWarning, match=RENAMED[old]):
+        assert gaps.read(path, "mine").reasons == {RENAMED[old]: "why"}
+    assert RENAMED[old] in {case.name for case in cases()}

@@ -6,6 +6,7 @@ import tomllib
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import cast
 
 from durable_conformance.case import cases
 from durable_conformance.clauses import clauses
@@ -45,9 +46,18 @@ def read(path: Path | None, store: str) -> Gaps:
     if not isinstance(table, dict):
         raise ValueError(f"{path}: {store!r} must be a table of reasons")
     known = {*clauses(), *(case.name for case in cases())}
-    for name, reason in table.items():  # pyright: ignore[reportUnknownVariableType]
-        if name not in known:
+    reasons: dict[str, str] = {}
+    for name, reason in cast("dict[str, object]", table).items():
+        current = name if name in known else _current_name(name)
+        if current is None:
             raise ValueError(f"{path}: [{store}] names {name!r}, which is no test and no clause")
         if not isinstance(reason, str) or not reason.strip():
             raise ValueError(f"{path}: [{store}] {name!r} gives no reason")
-    return Gaps(table)  # pyright: ignore[reportUnknownArgumentType]
+        reasons[current] = reason
+    return Gaps(reasons)
+
+
+def _current_name(name: str) -> str | None:
+    from durable_conformance._compat.cases import current_name
+
+    return current_name(name)
