@@ -196,3 +196,15 @@ async def test_a_cancellation_cuts_no_pass_short() -> None:
     await Worker(store).settle({"contract": contract})
     found = await told(store, "contract/1")
     assert (found.was_cancelled, [seen.was_cut for seen in found.passes]) == (True, [False] * 3)
+
+
+async def test_steps_of_format_1_with_reserved_prefixes_are_shown_as_they_were() -> None:
+    """Format 1 had no children and no cancellations, and its sleeps had no prefix."""
+    store = MemoryDurable()
+    old = {"input": None, "sleep:1": "well", "child:1": "Ada", "outcome:": {"cancelled:": "two orders"}, "life:format": 1}
+    for key, value in {**old, "sleep:2": "badly"}.items():
+        await store.checkpointer.supply("w", key, value)
+    seen = await told(store, "w")
+    assert [row.name for row in seen.rows] == ["sleep:1", "child:1", "sleep:2"]
+    assert not seen.children
+    assert not seen.was_cancelled

@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
-from itertools import pairwise
+from itertools import pairwise, takewhile
 from typing import Literal, TypeAlias
 
 from durable_console.signals import signals_as_answers
@@ -89,13 +89,14 @@ class Story:
     cancelled: Written | None
     parent: str
     failed_step: str
+    ended_in_format_1: bool = False
 
     @property
     def was_cancelled(self) -> bool:
         """Whether it ended as cancelled. A body that is asked to end may also go on and finish."""
         match self.outcome and self.outcome.value:
             case {keys.CANCELLED: str()}:
-                return True
+                return not self.ended_in_format_1  # which had no cancellations
             case _:
                 return False
 
@@ -108,7 +109,12 @@ class Story:
 def story(one: Listed, history: Mapping[str, Written], failure: Failure | None, now: datetime) -> Story:
     """Reads the story of a workflow out of its records."""
     history = signals_as_answers(history)
-    rows = [row for key, written in history.items() if (row := _row(key, written, history, now)) is not None]
+    of_format_1 = frozenset(takewhile(keys.FORMAT.__ne__, history) if keys.FORMAT in history else ())
+    found = (
+        _result(key, written, history) if key in of_format_1 and keys.is_former_name(key) else _row(key, written, history, now)
+        for key, written in history.items()
+    )
+    rows = [row for row in found if row is not None]
     messages = tuple(written for key, written in history.items() if key.startswith(keys.INBOX))
     tries = [attempt.due for row in rows for attempt in row.attempts]
     ends = [row.ended for row in rows if row.kind != "step"]
@@ -138,6 +144,7 @@ def story(one: Listed, history: Mapping[str, Written], failure: Failure | None, 
         cancelled=history.get(keys.CANCEL),
         parent=_parent(history),
         failed_step=failed_step,
+        ended_in_format_1=keys.OUTCOME in of_format_1,
     )
 
 
@@ -165,7 +172,10 @@ def _awaited(wait: Wait, history: Mapping[str, Written]) -> Row:
 def _row(key: str, written: Written, history: Mapping[str, Written], now: datetime) -> Row | None:
     """Returns the row that a record stands for, or `None` for one that belongs to another row."""
     if key.startswith(keys.SLEEP):
-        due = datetime.fromisoformat(str(written.value))
+        try:
+            due = datetime.fromisoformat(str(written.value))
+        except ValueError:  # a step with such a name, in a workflow that began in data format 1
+            return _result(key, written, history)
         return Row(key.removeprefix(keys.SLEEP), "sleep", written.at, due if due <= now else None, due, written)
     if key.startswith(keys.READ):
         name = key.removeprefix(keys.READ)
@@ -177,6 +187,12 @@ def _row(key: str, written: Written, history: Mapping[str, Written], now: dateti
     name = key.removeprefix(keys.FAILED)
     if keys.is_reserved(name) or name == keys.INPUT:
         return None
+    return _result(key, written, history)
+
+
+def _result(key: str, written: Written, history: Mapping[str, Written]) -> Row:
+    """Returns the row of an answer, or of a step's result or failure."""
+    name = key.removeprefix(keys.FAILED)
     asked = _written_at(keys.UNTIL + name, history)
     if asked is not None or written.token is None:
         return Row(name, "answer", asked, written.at, written=written)

@@ -9,7 +9,7 @@ from durable_core.codec import first_by_value
 from durable_core.contract import Durable, E_contra, Failed, Finished, Reviver
 from durable_core.deprecation import current_store
 from durable_core.errors import Misconfigured, NotAsked
-from durable_core.keys import BEGAN, CANCEL, CANCELLED, ENDED, INBOX, INPUT, ORDER, OUTCOME, PARENT
+from durable_core.keys import BEGAN, CANCEL, CANCELLED, ENDED, INBOX, INPUT, ORDER, OUTCOME, PARENT, check_workflow
 from durable_core.sealing import Sealer
 
 
@@ -63,6 +63,8 @@ async def cancel_children(durable: Durable[E_contra], records: Records[E_contra]
     """
     are_running = False
     for name, child in records.children().items():
+        if records.has_former_names and not await _is_child(durable, child, records.claim.holder.workflow):
+            continue
         end = f"{ENDED}{child}"
         if end not in records:
             are_running |= await _cancel_child(durable, str(child), reason)
@@ -72,6 +74,15 @@ async def cancel_children(durable: Durable[E_contra], records: Records[E_contra]
         if was_revived or (CANCEL in records and how_it_ended(records[end]) == "Failed"):
             await _cancel_child(durable, str(child), reason)  # it tells its end only once, so nobody can wait for a second one
     return are_running
+
+
+async def _is_child(durable: Durable[E_contra], child: object, parent: str) -> bool:
+    """Returns whether a record under `child:` names a child, and is not the result of a step with that name. [RUN-OLD-KEYS]"""
+    try:
+        check_workflow(cast("str", child))
+    except (TypeError, ValueError):
+        return False
+    return parent_of(await durable.checkpointer.load(str(child))) == parent
 
 
 async def _cancel_child(durable: Durable[E_contra], child: str, reason: str) -> bool:

@@ -51,10 +51,11 @@ class Records(Generic[E_contra]):
         self._looked, self._old = claim.monotonic(), claim.alive.total_seconds() / 20
         self.is_new: bool = False  # whether this pass recorded something
         self._former_names: FormerNames | None = None
-        if FORMAT in loaded:
+        if has_format_1:
             from durable_core._compat import histories
 
-            self._former_names = histories.FormerNames(claim.holder.workflow, self._of_format_1)
+            migrated = self._of_format_1 if FORMAT in loaded else frozenset[str]()
+            self._former_names = histories.FormerNames(claim.holder.workflow, migrated)
 
     def __contains__(self, key: str) -> bool:
         return key in self._since or key in self.loaded
@@ -74,10 +75,19 @@ class Records(Generic[E_contra]):
 
         A migration cannot rename these records: only the call shows that they are not the results of steps.
         """
-        if self._former_names is not None and type(name) is str:
-            self._former_names.reserve(prefix + name)
+        self.reserve(prefix, name)
         if self._of_format_1 and type(name) is str and name in self._of_format_1 and prefix + name not in self:
             self._since[prefix + name] = self.loaded[name]
+
+    def reserve(self, prefix: str, name: str) -> None:
+        """Takes a key for a call's record. Raises: `ReservedKey` if a call of data format 1 has that key for its name."""
+        if self._former_names is not None and type(name) is str:
+            self._former_names.reserve(prefix + name)
+
+    @property
+    def has_former_names(self) -> bool:
+        """Whether a key with a reserved prefix may be the name of a step. [RUN-OLD-KEYS]"""
+        return self._former_names is not None
 
     def allows_reserved(self, name: str) -> bool:
         """Returns whether a call may have a reserved name, as in a workflow that began in data format 1. [RUN-OLD-KEYS]"""

@@ -15,8 +15,8 @@ from durable_core._send_signal import keep_signal, waits_only_for
 from durable_core._stream import streams_of
 from durable_core.codec import first_by_value
 from durable_core.contract import Catalog, Client, Durable, E, Failed, Finished, Listed, Locator, Published, Recorded, Reviver, T
-from durable_core.deprecation import current_store, former_names
-from durable_core.errors import Misconfigured, NotAsked, NotEncodable, shortened
+from durable_core.deprecation import accepts_former_name, current_store, former_names
+from durable_core.errors import Misconfigured, NotAsked, NotEncodable, ReservedKey, shortened
 from durable_core.parsing import Parser, check_parser, parsed
 from durable_core.sealing import Sealer
 from durable_core.signalling import is_signal
@@ -95,9 +95,13 @@ async def signal(client: Client, workflow: str, key: str, value: object, /, *, o
     Example:
         await signal(store, "order/42", "paid", True, once=event_id)
     """
-    keys.check_open_key(workflow, key)
-    keys.check_once(once)
     client = current_store(client)
+    try:
+        keys.check_open_key(workflow, key)
+    except ReservedKey:
+        if not await accepts_former_name(client, workflow, key):
+            raise
+    keys.check_once(once)
     listed = await status(client, workflow) if isinstance(client, Catalog) else None
     check_answer(listed, key, value)
     if once is None and waits_only_for(listed, key):
@@ -177,7 +181,7 @@ async def result(
         if isinstance(ended, Failed) and wait and not has_waited:
             log.warning("%s had failed before, and does not run again until revive(store, %r)", workflow, workflow)
         if isinstance(ended, Finished):
-            ended = ending(ended.value)
+            ended = await _ending(durable, workflow, ended)
         if isinstance(ended, Finished):
             return Finished(parsed(workflow, keys.OUTCOME, parse, ended.value))
         left = until - monotonic()
@@ -185,6 +189,18 @@ async def result(
             return Sealer.of(durable).reveal(ended)
         has_waited = True
         await durable.watch(workflow, timedelta(seconds=min(left, _RECHECK) if _is_bound_to_queue(durable) else left))
+
+
+async def _ending(durable: Durable[E], workflow: str, stored: Finished[object]) -> Finished[object] | Failed:
+    """Returns what a stored outcome means. In data format 1 a body could return what marks a cancellation today."""
+    ended = ending(stored.value)
+    if isinstance(ended, Failed):
+        from durable_core._compat.histories import has_former_outcome
+
+        checkpointer = current_store(durable.checkpointer)
+        if has_former_outcome(checkpointer, await checkpointer.load(workflow)):
+            return stored
+    return ended
 
 
 def monotonic_of(store: object) -> Callable[[], float]:

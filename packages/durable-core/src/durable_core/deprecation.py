@@ -8,7 +8,8 @@ from importlib import import_module
 from types import FrameType
 from typing import TYPE_CHECKING, cast, get_args
 
-from durable_core.contract import State, T
+from durable_core.contract import Durable, State, T
+from durable_core.keys import is_former_name
 
 _STATES = get_args(State)
 _DISTRIBUTIONS = ("ai", "conformance", "console", "core", "flow", "postgres", "redis", "split", "sqlite")
@@ -78,6 +79,18 @@ def former_argument(old: str, new: str) -> Callable[[type[T]], type[T]]:
         return kind
 
     return decorate
+
+
+async def accepts_former_name(store: object, workflow: str, key: str) -> bool:
+    """Returns whether a client may answer under a reserved key, because the workflow began in data format 1. [RUN-OLD-KEYS]
+
+    A store asks this when its `arrive` would raise `ReservedKey`. A joined client cannot read, so the answer for it is no.
+    """
+    if not is_former_name(key) or not hasattr(store, "checkpointer"):
+        return False
+    from durable_core._compat.histories import may_be_of_format_1
+
+    return await may_be_of_format_1(cast("Durable[object]", store).checkpointer, workflow)
 
 
 def current_store(store: T) -> T:

@@ -26,6 +26,7 @@ from durable_core import (
     start,
     status,
 )
+from durable_core.deprecation import current_store
 from durable_core.errors import Misconfigured
 from durable_core.execution import ALIVE, BUDGET
 from durable_flow.fork import fork
@@ -208,3 +209,22 @@ async def test_status_has_the_current_name_of_the_state():
     await store.arrive("w", "input", None)
     with pytest.warns(DeprecationWarning, match="contract, which FormerDurable has, is deprecated"):
         assert (await status(store, "w")).state == "due"
+
+
+async def test_names_that_are_reserved_since_go_on(store):
+    await start(store, "w")
+    await store.checkpointer.supply("w", "read:1", 0)
+
+    async def body(run: Run):
+        steps = [await run.step(name, double, 1) for name in ("read:1", "sleep:1", "child:1")]
+        return [*steps, await run.awaiting("parent:consent", int)]
+
+    await Worker(store).settle(body)
+    await current_store(store).arrive("w", "parent:consent", 3)
+    await Worker(store).settle(body)
+    assert await result(store, "w") == Finished([0, 2, 2, 3])
+
+
+async def test_an_old_result_is_no_cancellation(store):
+    await store.checkpointer.supply("w", "outcome:", {"cancelled:": "three orders"})
+    assert await result(store, "w") == Finished({"cancelled:": "three orders"})

@@ -6,9 +6,9 @@ from datetime import timedelta
 import pytest
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import Finished, Worker, answer, keys, start
+from durable_core import Failed, Finished, Worker, answer, cancel, keys, result, signal, start
 from durable_core.codec import Coding
-from durable_core.errors import NotAsked, NotParsed
+from durable_core.errors import NotAsked, NotParsed, ReservedKey
 from durable_flow.fork import fork
 
 
@@ -40,7 +40,9 @@ def test_the_mark_is_readable_under_any_codec():
         coding.decode("w", "a", "1")
 
 
-@pytest.mark.parametrize("word", ["read", "sleep", "clock", "cancel", "cancelled", "parent", "began", "ended"])
+@pytest.mark.parametrize(
+    "word", ["read", "sleep", "clock", "cancel", "cancelled", "parent", "began", "ended", "child", "again", "life"]
+)
 async def test_a_name_that_became_reserved_is_replayed_and_recorded(word):
     store = await migrated({f"{word}:1": "old"})
 
@@ -60,7 +62,7 @@ async def test_a_step_named_like_a_child_is_no_child():
     assert await store.checkpointer.load("bystander") == {"input": None}
 
 
-@pytest.mark.parametrize("name", ["child:2", "again:1:x", "life:x", "cancel:", "failed:x", "inbox:x"])
+@pytest.mark.parametrize("name", ["again:1:x", "life:order:1", "cancel:", "failed:x", "inbox:x"])
 async def test_a_name_that_the_engine_would_misread_stays_refused(name):
     assert "is reserved" in (await ended(await migrated({}), lambda run: run.step(name, new))).reason
 
@@ -100,3 +102,64 @@ async def test_a_fork_does_not_sleep_again(before):
 
     await fork(store, "w", "copy", before=before)
     assert await ended(store, body, "copy") == Finished("new")
+
+
+@pytest.mark.parametrize("value", ["bystander", "", None, {"id": 1}])
+async def test_a_new_step_named_like_a_child_cancels_nobody(value):
+    store = await migrated({})
+    await store.checkpointer.supply("bystander", "input", None)
+
+    async def effect() -> object:
+        return value
+
+    assert await ended(store, lambda run: run.step("child:1", effect)) == Finished(value)
+    assert await store.checkpointer.load("bystander") == {"input": None}
+
+
+async def test_a_migrated_workflow_cancels_its_real_child():
+    store = await migrated({})
+
+    async def body(run):
+        return await (run.child("help", "helper", returns=str) if run.workflow == "w" else run.awaiting("never", str))
+
+    await ended(store, body)
+    await cancel(store, "w", "why")
+    await Worker(store).settle(body)
+    assert await result(store, "helper") == await result(store, "w") == Failed("why", cancelled=True)
+
+
+@pytest.mark.parametrize("name", ["cancel:", "cancelled:", "parent:", "life:"])
+async def test_an_old_step_with_a_key_of_the_engine_fails_the_workflow_by_name(name):
+    store = await migrated({name: "old"})
+    failed = await ended(store, lambda run: run.step(name, new))
+    assert f"{name!r} of workflow 'w' is reserved" in failed.reason
+    assert keys.OUTCOME not in await store.checkpointer.load("w")
+
+
+async def test_an_old_result_is_no_cancellation():
+    store = await migrated({keys.OUTCOME: {"cancelled:": "three orders"}})
+    assert await result(store, "w") == Finished({"cancelled:": "three orders"})
+
+
+@pytest.mark.parametrize("give", [answer, signal, MemoryDurable.arrive])
+async def test_a_client_answers_under_a_name_that_became_reserved(give):
+    store = await migrated({})
+    assert await ended(store, lambda run: run.awaiting("parent:consent", str)) is None
+    await give(store, "w", "parent:consent", "yes")
+    assert await ended(store, lambda run: run.awaiting("parent:consent", str)) == Finished("yes")
+    await start(store, "fresh")
+    for workflow, key in (("fresh", "parent:consent"), ("w", "parent:"), ("w", "failed:x")):
+        with pytest.raises(ReservedKey):
+            await give(store, workflow, key, "yes")
+
+
+async def test_a_fork_keeps_a_later_step_with_a_name_that_became_reserved():
+    store = await migrated({})
+    await store.checkpointer.supply("w", "cancel:order", "old")
+    await store.checkpointer.supply("w", "last", "old")
+
+    async def body(run):
+        return [await run.step("cancel:order", new), await run.step("last", new)]
+
+    await fork(store, "w", "copy", before="last")
+    assert await ended(store, body, "copy") == Finished(["old", "new"])

@@ -74,6 +74,8 @@ def copied_before(source: str, records: Mapping[str, object], before: str, prece
     taken = {key: records[key] for key in _taken(records, _cut(source, records, before), frozenset(preceding))}
     of_format_1 = takewhile(keys.FORMAT.__ne__, records) if keys.FORMAT in records else ()
     old_steps = {key for key in of_format_1 if key.startswith(_RESERVED_LATER)}
+    if keys.FORMAT in records:  # and those that it has run since
+        old_steps |= {key for key in taken if key.startswith(_RESERVED_LATER) and _is_later_step(key)}
     copied = {key: value for key, value in taken.items() if key in old_steps or _is_copied(key, taken)}
     for key, value in copied.items():
         if isinstance(value, Torn):
@@ -83,6 +85,11 @@ def copied_before(source: str, records: Mapping[str, object], before: str, prece
     if keys.FORMAT in records:  # if it lies behind the cut, all copies are of the old format
         copied.setdefault(keys.FORMAT, records[keys.FORMAT])
     return copied
+
+
+def _is_later_step(key: str) -> bool:
+    """Says whether a key behind the mark of a migration can only be the name of a step, although its prefix is reserved."""
+    return keys.is_former_name(key) and not key.startswith(keys.CHILD)
 
 
 def _results(call: str, records: Mapping[str, object]) -> set[str]:

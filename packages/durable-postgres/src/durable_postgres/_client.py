@@ -8,7 +8,8 @@ import psycopg
 from psycopg.pq import TransactionStatus
 
 from durable_core.contract import Client, Entry, Recorded
-from durable_core.errors import Misconfigured
+from durable_core.deprecation import accepts_former_name
+from durable_core.errors import Misconfigured, ReservedKey
 from durable_core.keys import INBOX, check_ahead, check_once, check_open_key, check_workflow
 from durable_postgres import sql
 from durable_postgres._coding import number, span
@@ -37,7 +38,11 @@ class PostgresClient:
 
         Raises: `ReservedKey`, `NotEncodable`, `NotAsked`.
         """
-        check_open_key(workflow, key, allow_input=True)
+        try:
+            check_open_key(workflow, key, allow_input=True)
+        except ReservedKey:
+            if not await accepts_former_name(self, workflow, key):
+                raise
         check_ahead(ahead)
         stored, value = self._checkpointer.coding.encode(workflow, key, value)
         params = workflow, self._queue, key, stored, None, asked, span(ahead), self._alone

@@ -23,7 +23,8 @@ from durable_core.contract import (
     Turn,
     Wait,
 )
-from durable_core.errors import Fenced, Unread
+from durable_core.deprecation import accepts_former_name
+from durable_core.errors import Fenced, ReservedKey, Unread
 from durable_core.home import Opened
 from durable_core.keys import (
     INBOX,
@@ -163,7 +164,11 @@ class RedisDurable(Opened, RedisCatalog):
 
         Raises: `ReservedKey`, `NotEncodable`, `EffectTorn`, `NotAsked`.
         """
-        check_open_key(workflow, key, allow_input=True)
+        try:
+            check_open_key(workflow, key, allow_input=True)
+        except ReservedKey:
+            if not await accepts_former_name(self, workflow, key):
+                raise
         check_ahead(ahead)
         mine = self._coding.encode(workflow, key, value)
         needs = "" if not asked else "known" if is_for_engine(key) else "waited for"

@@ -26,8 +26,8 @@ from durable_core.contract import (
     Wait,
     Word,
 )
-from durable_core.deprecation import current_store
-from durable_core.errors import Fenced, Misconfigured, NotAsked, NotEncodable, Unread
+from durable_core.deprecation import accepts_former_name, current_store
+from durable_core.errors import Fenced, Misconfigured, NotAsked, NotEncodable, ReservedKey, Unread
 from durable_core.sealing import reveals
 from durable_split._readable import load_readable
 
@@ -106,7 +106,11 @@ class SplitDurable(Generic[E_contra]):
 
         Raises: `Misconfigured` with `asked`.
         """
-        keys.check_open_key(workflow, key, allow_input=True)
+        try:
+            keys.check_open_key(workflow, key, allow_input=True)
+        except ReservedKey:
+            if not await accepts_former_name(self, workflow, key):
+                raise
         keys.check_ahead(ahead)
         if asked and keys.is_for_engine(key):
             await self._check_asked(workflow, key)

@@ -9,7 +9,8 @@ from datetime import timedelta
 from typing import TypeVar, TypeVarTuple
 
 from durable_core.contract import Client, Entry, Recorded
-from durable_core.errors import Misconfigured
+from durable_core.deprecation import accepts_former_name
+from durable_core.errors import Misconfigured, ReservedKey
 from durable_core.keys import INBOX, check_ahead, check_once, check_open_key, check_workflow
 from durable_sqlite import _turns, schema, sql
 from durable_sqlite._coding import SqliteCoding
@@ -36,7 +37,11 @@ class ClientHalf:
 
         Raises: `ReservedKey`, `NotEncodable`, `NotAsked`.
         """
-        check_open_key(workflow, key, allow_input=True)
+        try:
+            check_open_key(workflow, key, allow_input=True)
+        except ReservedKey:
+            if not await accepts_former_name(self, workflow, key):
+                raise
         check_ahead(ahead)
         stored, loaded = self._coding.encode(workflow, key, value)
         other = await self._write(_turns.arrive, self._queue, workflow, key, stored, asked, micros(ahead))

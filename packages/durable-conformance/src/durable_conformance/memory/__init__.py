@@ -32,8 +32,8 @@ from durable_core.contract import (
     Wait,
     WorkerSeen,
 )
-from durable_core.deprecation import current_state
-from durable_core.errors import Fenced, Misconfigured, NotAsked
+from durable_core.deprecation import accepts_former_name, current_state
+from durable_core.errors import Fenced, Misconfigured, NotAsked, ReservedKey
 from durable_core.home import Home
 from durable_core.keys import (
     INBOX,
@@ -124,7 +124,11 @@ class MemoryDurable:
         self, workflow: str, key: str, value: object, /, *, asked: bool = False, ahead: timedelta = timedelta(0)
     ) -> Recorded:
         """Records a value and lets the workflow run. [DUR-ARRIVE] [DUR-ARRIVE-ASKED] [DUR-ARRIVE-QUEUE] [DUR-ARRIVE-AHEAD]"""
-        check_open_key(workflow, key, allow_input=True)
+        try:
+            check_open_key(workflow, key, allow_input=True)
+        except ReservedKey:
+            if not await accepts_former_name(self, workflow, key):
+                raise
         check_ahead(ahead)
         encoded = self._checkpointer.encoded(workflow, key, value)
         await entered(self._home)

@@ -1,25 +1,27 @@
-"""What a history that was migrated from data format 1 needs besides `Records.adopt`. [RUN-OLD-KEYS]"""
+"""What a history of data format 1 needs besides `Records.adopt`: migrated, or in a store of that release. [RUN-OLD-KEYS]"""
 
-from collections.abc import Set
+from collections.abc import Mapping, Set
+from itertools import takewhile
 
 from durable_core import keys
 from durable_core.contract import Checkpointer, Client, Listed
 from durable_core.errors import ReservedKey
 
-# Format 1 did not reserve these prefixes. The engine does not act on a longer name with one of the first group. A name with one
-# of the second collides only with the sleep, clock or read that its rest names. A new record in the third would be misread.
-_UNUSED = (keys.CANCEL, keys.CANCELLED, keys.PARENT, keys.BEGAN, keys.ENDED)
-_OF_CALLS = (keys.SLEEP, keys.CLOCK, keys.READ)
-_MISREAD = (keys.CHILD, keys.AGAIN, keys.LIFE)
+_MISREAD = (keys.CANCEL, keys.CANCELLED, keys.PARENT, keys.LIFE)  # the engine acts on a record with exactly this key
 
 
 class FormerNames:
-    """Lets one pass of a migrated workflow use names that format 1 allowed and that are reserved since.
+    """Lets one pass of a workflow use names that format 1 allowed and that are reserved since.
 
-    `recorded` are the keys from before the migration.
+    `recorded` are the keys that are known to be of format 1: those from before the migration.
+
+    Raises: `ReservedKey` if the engine would take one of these for its own, as for a cancellation.
     """
 
     def __init__(self, workflow: str, recorded: Set[str]) -> None:
+        for key in _MISREAD:
+            if key in recorded:
+                raise ReservedKey(workflow, key)
         self._workflow = workflow
         self._recorded = recorded
         self._names: set[str] = set()
@@ -27,19 +29,29 @@ class FormerNames:
 
     def allow(self, name: str) -> bool:
         """Returns whether a call may have a reserved name, and notes that it has."""
-        word, colon, rest = name.partition(":")
-        prefix = word + colon
-        is_usable = prefix in _UNUSED or prefix in _OF_CALLS or (prefix in _MISREAD and name in self._recorded)
-        if not rest or not is_usable or name in self._engine_keys:
+        is_replayed = name in self._recorded and name.startswith((keys.AGAIN, keys.LIFE))
+        if not (is_replayed or keys.is_former_name(name)) or name in self._engine_keys:
             return False
         self._names.add(name)
         return True
 
     def reserve(self, key: str) -> None:
-        """Takes the key for the record of a sleep, a clock or a read. Raises: `ReservedKey` if it is another call's name."""
+        """Takes the key for the record of a sleep, clock, read or child. Raises: `ReservedKey` if it is another call's name."""
         if key in self._recorded or key in self._names:
             raise ReservedKey(self._workflow, key)
         self._engine_keys.add(key)
+
+
+async def may_be_of_format_1(checkpointer: Checkpointer[object], workflow: str) -> bool:
+    """Returns whether a workflow was migrated, or is in a store that cannot be."""
+    return hasattr(checkpointer, "has_plain_names") or keys.FORMAT in await checkpointer.load(workflow)
+
+
+def has_former_outcome(checkpointer: object, records: Mapping[str, object]) -> bool:
+    """Returns whether an outcome that looks like a cancellation is what a body returned in format 1, which had none."""
+    if keys.FORMAT in records:
+        return keys.OUTCOME in takewhile(keys.FORMAT.__ne__, records)
+    return hasattr(checkpointer, "has_plain_names") and keys.OUTCOME in records and keys.CANCEL not in records
 
 
 async def has_unknown_waits(client: Client, listed: Listed | None) -> bool:

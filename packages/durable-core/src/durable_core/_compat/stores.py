@@ -21,11 +21,12 @@ from durable_core.contract import (
     Listed,
     Pass,
     Recorded,
+    Scheduler,
     State,
     Turn,
     Wait,
 )
-from durable_core.errors import Misconfigured, NotAsked
+from durable_core.errors import Misconfigured, NotAsked, ReservedKey
 
 _ZERO = timedelta(0)
 _FORMER_METHODS = {current: former for former, current in SCHEDULER_METHODS.items()}
@@ -148,6 +149,19 @@ class FormerDurable(FormerClient):
         self._durable = cast("Durable", store)
         self.checkpointer = adapter_for(self._durable.checkpointer) or self._durable.checkpointer
         self.scheduler = adapter_for(self._durable.scheduler) or self._durable.scheduler
+
+    async def arrive(
+        self, workflow: str, key: str, value: object, /, *, asked: bool = False, ahead: timedelta = _ZERO
+    ) -> Recorded:
+        """Records a value and lets the workflow run. Under a key that is reserved since, that takes two commits."""
+        try:
+            return await super().arrive(workflow, key, value, asked=asked, ahead=ahead)
+        except ReservedKey:  # the store checks its keys with the current core
+            if not keys.is_former_name(key):
+                raise
+        recorded = await self._durable.checkpointer.supply(workflow, key, value)
+        await cast("Scheduler", self.scheduler).make_due(workflow)
+        return recorded
 
     async def begin(self, wait: timedelta, budget: timedelta, /, *, limit: int = 1, worker: str = "") -> Sequence[Turn]:
         """Takes turns, without the name of the worker."""
