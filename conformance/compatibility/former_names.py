@@ -6,6 +6,7 @@ python -m conformance.compatibility.former_names LAYOUT URL
 import asyncio
 import sys
 from collections.abc import Awaitable, Callable
+from typing import cast
 
 from conformance.compatibility.layouts import IS_FIRST_RELEASE, LAYOUTS
 from durable_core import Run, start
@@ -22,7 +23,7 @@ async def release() -> str:
 
 async def names(run: Run) -> list[str]:
     """Runs a step with each prefix before and after two waits."""
-    step: Callable[..., Awaitable[str]] = run.step  # with the parser in the first release's position
+    step = cast("Callable[..., Awaitable[str]]", run.step)  # with the parser in the first release's position
     before = [await step(f"{word}:before", release, str) for word in WORDS]
     answers = [await run.awaiting("parent:consent", str), await run.awaiting("read:receipt", str)]
     after = [await step(f"{word}:after", release, str) for word in WORDS]

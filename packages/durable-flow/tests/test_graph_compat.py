@@ -43,3 +43,12 @@ async def test_a_graph_takes_an_input_for_each_source():
 def test_what_is_no_graph_is_refused(output, said):
     with pytest.raises(ValueError, match=said):
         Graph(output)
+
+
+async def test_a_migrated_graph_keeps_names_that_are_reserved_since():
+    checkpointer = MemoryCheckpointer()
+    await checkpointer.supply("w", "read:a", 10)
+    await checkpointer.supply("w", "life:format", 1)
+    holder = await checkpointer.claim("w", BUDGET, ALIVE)
+    graph = Graph(Node("read:b", add, Node("read:a", add, number), number), number)
+    assert await run_durably(graph, checkpointer, holder, 2) == 12

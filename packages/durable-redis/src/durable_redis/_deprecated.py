@@ -36,11 +36,12 @@ def accepts_workflow_first(hash_key: Callable[P, str]) -> Callable[P, str]:
 
     @wraps(hash_key)
     def call(*args: P.args, **kwargs: P.kwargs) -> str:
-        if len(args) == 3 and not kwargs:  # `self`, and two that the releases take in opposite orders
+        is_ambiguous = bool(args[2:])  # after `self`, two that the releases take in opposite orders
+        if is_ambiguous:
             from durable_redis._compat.arguments import AmbiguousKey
 
-            return AmbiguousKey.of(hash_key(*args, **kwargs), args[1], args[2])
-        is_workflow_first = kwargs.keys() == {"name"} and bool(args[1:]) and not args[2:]
+            return AmbiguousKey.of(hash_key(*args, **kwargs), *args[1:])
+        is_workflow_first = kwargs.keys() == {"name"} and bool(args[1:])
         if not is_workflow_first:
             return hash_key(*args, **kwargs)
         from durable_redis._compat.arguments import workflow_first

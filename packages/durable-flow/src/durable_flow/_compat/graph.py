@@ -29,7 +29,7 @@ class Node(Generic[T_co]):
         self, name: str, function: Callable[..., Awaitable[T_co]], /, *depends: Handle[object], after: Sequence[After] = ()
     ) -> None:
         keys.check_name(name, "the name of a node")
-        if keys.is_reserved(name) or name == keys.INPUT:
+        if (keys.is_reserved(name) and not keys.is_former_name(name)) or name == keys.INPUT:
             raise ValueError(f"the name of node {name!r} is reserved")
         self.name = name
         self.function = function
