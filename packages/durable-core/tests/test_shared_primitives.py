@@ -1,6 +1,7 @@
 """A branch that waits at a lock, semaphore, queue or event which other workflows use too."""
 
 import asyncio
+import contextvars
 import functools
 from datetime import timedelta
 from types import SimpleNamespace
@@ -116,7 +117,7 @@ async def test_a_branch_that_a_returning_body_leaves_at_a_shared_primitive_is_lo
 async def test_garbage_does_not_make_a_queue_shared(probe, caplog, monkeypatch):
     """RUN-SUSPEND-SHARED: the frames of an exception that was handled may refer to it until they are collected."""
     monkeypatch.setattr("durable_core._sharing._COLLECT_EVERY", 0)
-    monkeypatch.setattr("durable_core._outside._DOUBT", 0)
+    monkeypatch.setattr("durable_core._outside._COLLECT", 0)
 
     async def body(run):
         queue = asyncio.Queue()
@@ -128,3 +129,31 @@ async def test_garbage_does_not_make_a_queue_shared(probe, caplog, monkeypatch):
     async with asyncio.timeout(30):
         assert await probe.advance(body) == Waiting(("approved",), ())
     assert not caplog.records
+
+
+SERVICES = contextvars.ContextVar("services")
+
+
+async def test_copies_of_the_bodys_context_do_not_make_an_event_shared(probe, caplog):
+    """RUN-SUSPEND-SHARED: agent frameworks keep their state in context variables, and every thread has a copy of those."""
+    copies = []
+
+    async def body(run):
+        state = SimpleNamespace(event=asyncio.Event())
+        token = SERVICES.set(state)
+        copies.append(contextvars.copy_context())
+        SERVICES.reset(token)
+        await asking(lambda: state.event.wait(), Effect("sent"))(run)
+
+    async with asyncio.timeout(30):
+        assert await probe.advance(body) == Waiting(("approved",), ())
+    assert not caplog.records
+
+
+async def test_an_event_in_the_workers_context_is_shared(probe):
+    """RUN-SUSPEND-SHARED: although only contexts refer to it."""
+    SERVICES.set(SimpleNamespace(event=asyncio.Event()))
+    asyncio.get_running_loop().call_later(0.1, lambda: SERVICES.get().event.set())
+    mail = Effect("sent")
+    await probe.advance(asking(lambda: SERVICES.get().event.wait(), mail))
+    assert mail.runs == 1

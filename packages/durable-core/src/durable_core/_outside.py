@@ -3,13 +3,16 @@
 import asyncio
 import time
 from collections.abc import Collection, Mapping
+from contextvars import copy_context
 from dataclasses import dataclass
 
 from durable_core._branches import Task, blocked_at, entered_by, is_parked, waits_outside
 from durable_core._sharing import collect_garbage, shared_among
 from durable_core._timers import timers_in
 
-_DOUBT = 0.5  # seconds to wait at a shared primitive before it is worth a garbage collection to be sure
+# Seconds to wait at a primitive that seems shared, before it is worth a search of the heap, and a garbage collection.
+_SEARCH = 0.02
+_COLLECT = 0.5
 _SLOT = 1.0  # seconds to wait for a slot of a shared semaphore of which the pass itself holds another
 
 
@@ -35,6 +38,8 @@ class Waiters:
 
     def __init__(self, patience: float) -> None:
         self._patience = patience
+        self._inherited = copy_context()
+        self._is_thorough = False
         self._shared: set[int] = set()
         self._doubted_since: float | None = None  # when one was found to be shared, perhaps only with garbage
         self._since: float | None = None
@@ -56,11 +61,7 @@ class Waiters:
                 timed.append(task)
             elif any(timer.when == deadline for timer in timers_in(task)):
                 tasks.append(task)
-        if self._doubted_since is not None and now - since >= _DOUBT and collect_garbage(self._doubted_since):
-            self._shared.clear()
-            self._at_shared(branches, known)
-            self._doubted_since = None
-        at_shared = self._at_shared(branches, known)
+        at_shared = self._at_shared(branches, known, now - since)
         tasks += [task for task, holds_a_slot in at_shared.items() if not holds_a_slot or now - since < _SLOT]
         contended = _contended(at_shared, known) if is_blocked and at_shared else {}
         tasks += [task for task, will_be_free in contended.items() if will_be_free]
@@ -70,21 +71,31 @@ class Waiters:
         """Lets go of the tasks, whose frames refer to the pass."""
         self._deadlines = {}
 
-    def _at_shared(self, branches: Collection[Task], known: Collection[Task]) -> dict[Task, bool]:
+    def _at_shared(self, branches: Collection[Task], known: Collection[Task], waited: float) -> dict[Task, bool]:
         """Returns the branches that wait at a shared primitive, and whether another branch holds a slot of it."""
         blocked = {task: primitive for task in branches if (primitive := blocked_at(task)) is not None}
         if not blocked:
             return {}
-        unknown = {primitive.id for primitive in blocked.values()} - self._shared
-        if unknown and (shared := shared_among(unknown, known)):
-            self._shared |= shared
-            self._doubted_since = time.monotonic()
+        self._judge({primitive.id for primitive in blocked.values()}, known, waited)
         held = {one for task in known for one in entered_by(task) if task not in blocked or blocked[task].id != one}
         return {
             task: primitive.id in held
             for task, primitive in blocked.items()
             if primitive.id in self._shared and not (primitive.kind == "Lock" and primitive.id in held)
         }
+
+    def _judge(self, primitives: set[int], known: Collection[Task], waited: float) -> None:
+        """Finds out which primitives are shared. The longer the pass waits for them, the more it spends on being sure."""
+        if waited >= _SEARCH and not self._is_thorough and self._shared:
+            self._is_thorough = True
+            self._shared.clear()
+        elif waited >= _COLLECT and self._doubted_since is not None and collect_garbage(self._doubted_since):
+            self._doubted_since = None
+            self._shared = shared_among(primitives, known, self._inherited, thorough=True)
+        unknown = primitives - self._shared
+        if unknown and (shared := shared_among(unknown, known, self._inherited, thorough=self._is_thorough)):
+            self._shared |= shared
+            self._doubted_since = time.monotonic()
 
 
 def _contended(at_shared: Mapping[Task, bool], known: Collection[Task]) -> dict[Task, bool]:

@@ -3,6 +3,9 @@
 Nothing tells the engine who has made an object. So this does what the garbage collector does: it counts the references among the
 objects that the branches can reach. An object with more references than that is also held from elsewhere, and so is all that it
 leads to. Any reference that is missed makes an object count as shared, which only costs time.
+
+Contexts are the exception. Every task, timer and thread that a body starts has a copy of its context, so a reference from a
+context says nothing. Only what the pass found in its context when it began is shared for that reason.
 """
 
 import asyncio
@@ -10,38 +13,81 @@ import gc
 import math
 import sys
 import time
-from collections import Counter, deque
-from collections.abc import Collection, Iterator
-from contextvars import Context
+from collections import Counter, defaultdict, deque
+from collections.abc import Collection, Container, Iterator, Mapping
+from contextlib import suppress
+from contextvars import Context, Token
 from types import CodeType, FrameType, FunctionType, ModuleType
+from weakref import WeakValueDictionary
 
 from durable_core._branches import Task, context_of, running, running_in
 
 _MOST_OBJECTS = 50_000
 _COLLECT_EVERY = 10.0  # seconds; a collection stops the whole process for a moment
 _NOT_FOLLOWED = (type, ModuleType, CodeType, asyncio.AbstractEventLoop)
-_NEVER_HELD = (asyncio.Future, Context, FrameType)  # the event loop holds these, and lends nothing out of them
+_NEVER_HELD = (asyncio.Future, FrameType)  # the event loop holds these, and lends nothing out of them
 
 _collected = -math.inf
+_confirmed: WeakValueDictionary[int, object] = WeakValueDictionary()
 
 
-def shared_among(candidates: Collection[int], branches: Collection[Task]) -> set[int]:
-    """Returns which of some objects, given by their ids, something outside the branches refers to."""
+def shared_among(candidates: Collection[int], branches: Collection[Task], inherited: Context, *, thorough: bool) -> set[int]:
+    """Returns which of some objects, given by their ids, something outside the branches refers to.
+
+    `inherited` is the context in which the pass began. With `thorough` it searches the whole heap for other contexts, unless an
+    earlier search has found the object to be shared.
+    """
     roots = {id(root): root for root in _roots(branches)}
     objects, edges = _reachable(roots)
     references = Counter(target for targets in edges.values() for target in targets)
-    own = 2  # the dict of objects, and the argument of `getrefcount`
-    held = [one for one in objects if sys.getrefcount(objects[one]) > references[one] + own]
-    shared = {one for one in held if not issubclass(type(objects[one]), _NEVER_HELD)}
-    unvisited = list(shared)
+    holders: defaultdict[int, list[int]] = defaultdict(list)
+    for holder, targets in edges.items():
+        for target in targets if holder in objects and not _is_part_of_context(objects[holder]) else ():
+            holders[target].append(holder)
+    shared: set[int] = set()
+    for candidate in candidates:
+        if candidate not in objects or candidate in _confirmed:
+            shared.add(candidate)
+            continue
+        leading = _leading_to(candidate, holders)
+        held = {one: extra for one in leading if (extra := _extra_references(objects, one, references[one])) > 0}
+        if held and thorough:
+            in_contexts = _references_from_contexts([objects[one] for one in held], edges)
+            held = {one: extra for one, extra in held.items() if extra > in_contexts[one]}
+        if held or not leading.isdisjoint(map(id, inherited.values())):
+            shared.add(candidate)
+            if thorough:
+                with suppress(TypeError):  # some classes allow no weak references
+                    _confirmed[candidate] = objects[candidate]
+    return shared
+
+
+def _leading_to(target: int, holders: Mapping[int, list[int]]) -> set[int]:
+    """Returns an object, and all from which references lead to it."""
+    found, unvisited = {target}, [target]
     while unvisited:
-        holder = unvisited.pop()
-        is_timer = type(objects[holder]) is asyncio.TimerHandle  # it lends its callback, but not the context that it runs in
-        for target in edges.get(holder, ()):
-            if target not in shared and target not in roots and not (is_timer and type(objects[target]) is Context):
-                shared.add(target)
-                unvisited.append(target)
-    return {one for one in candidates if one in shared or one not in objects}
+        new = set(holders.get(unvisited.pop(), ())) - found
+        found |= new
+        unvisited += new
+    return found
+
+
+def _extra_references(objects: Mapping[int, object], one: int, counted: int) -> int:
+    """Returns how many references to an object are not among those that were counted."""
+    if issubclass(type(objects[one]), _NEVER_HELD):
+        return 0
+    return sys.getrefcount(objects[one]) - counted - 2  # the dict of objects, and the argument of `getrefcount`
+
+
+def _references_from_contexts(targets: list[object], counted: Container[int]) -> Counter[int]:
+    """Returns how often each of some objects is in a context that was not counted yet."""
+    parts = [holder for holder in gc.get_referrers(*targets) if _is_part_of_context(holder) and id(holder) not in counted]
+    return Counter(map(id, gc.get_referents(*parts)))
+
+
+def _is_part_of_context(one: object) -> bool:
+    kind = type(one)
+    return kind in (Context, Token) or (kind.__module__ == "builtins" and kind.__name__.startswith("hamt"))
 
 
 def collect_garbage(since: float) -> bool:
@@ -49,6 +95,7 @@ def collect_garbage(since: float) -> bool:
     global _collected
     if time.monotonic() - _collected >= _COLLECT_EVERY:
         gc.collect()
+        _confirmed.clear()
         _collected = time.monotonic()
     return _collected >= since
 

@@ -486,7 +486,7 @@ def _(real, order):
 
 
 @breaks("RUN-SUSPEND-SHARED", "durable_core._sharing:shared_among", "every lock counts as the body's own")
-def _(real, *arguments):
+def _(real, *arguments, **options):
     return set()
 
 
