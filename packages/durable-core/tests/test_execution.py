@@ -121,3 +121,16 @@ def test_the_kit_s_waiting_equals_blocked():
     waiting = passes.Waiting(("a",), ())
     assert waiting == Blocked(("a",), ()) == waiting != Blocked((), ("a",))
     assert repr(waiting) == "Waiting(waiting=('a',), listening=())"
+
+
+async def test_a_completed_workflow_does_not_read_a_later_message():
+    """RUN-RECEIVE-NONE: a queue may deliver the id again after `Completed`, and that pass has to end in the same way."""
+    checkpointer = MemoryDurable().checkpointer
+
+    async def body(run):
+        return [entry.value for entry in await run.pending("stop?", str, after=None)]
+
+    holder = await checkpointer.claim("w", BUDGET, ALIVE)
+    assert await resume(checkpointer, holder, body) == Completed([])
+    await checkpointer.append("w", "late")
+    assert await resume(checkpointer, holder, body) == Completed([])

@@ -120,6 +120,8 @@ async def resume(
     if isinstance(value, Again) and not inspect_only:
         await checkpointer.restart(holder, cast("Again[object]", value).value, after=active.run.seen)
         return Sleeping(INPUT, claim.now(), (), ())
+    if not inspect_only:  # no outcome is recorded here, and another delivery must not read a message that came since
+        await active.run.record_looks()
     return Completed(ended.value)
 
 
