@@ -168,3 +168,14 @@ async def test_the_graph_of_a_cancelled_workflow_does_not_run(checkpointer, hold
     await checkpointer.supply("w", "cancel:", "why")
     with pytest.raises(DurableError, match="was cancelled"):
         await run_durably(Node("one", same, 1), checkpointer, holder)
+
+
+async def test_a_failure_names_its_node():
+    async def refuse():
+        raise ConnectionError("no bank")
+
+    checkpointer = MemoryCheckpointer()
+    holder = await checkpointer.claim("w", BUDGET, ALIVE)
+    with pytest.raises(ConnectionError) as raised:
+        await run_durably(Node("charge", refuse), checkpointer, holder)
+    assert raised.value.__notes__ == ["in node 'charge' of workflow 'w'"]

@@ -123,7 +123,7 @@ async def run_durably(
         Fenced: Another pass has taken the workflow.
         Contended: Another pass recorded a node first.
         NotEncodable: A result does not survive the codec.
-        Exception: What the first node that failed raised. The others are cancelled.
+        Exception: What the first node that failed raised, with a note that names it. The others are cancelled.
 
     Example:
         ```python
@@ -140,7 +140,11 @@ async def run_durably(
             verifying.nodes.add(node.name)
             pairs = zip(node.arguments, arguments, strict=True)
             copies = [checkpointer.roundtrip(value) if _is_node(given) else value for given, value in pairs]
-            return await run.step(node.name, node.effect, *copies, returns=object)
+            try:
+                return await run.step(node.name, node.effect, *copies, returns=object)
+            except Exception as error:
+                error.add_note(f"in node {node.name!r} of workflow {holder.workflow!r}")
+                raise
 
         values.append(await _value_of(output, step, limit))
 
