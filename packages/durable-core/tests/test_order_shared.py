@@ -121,3 +121,73 @@ async def test_a_replay_that_goes_on_without_a_branch_says_so(probe, caplog):
     await probe.supply_now("second", True)
     await probe.advance(body, alive=timedelta(seconds=0.05))
     assert "may diverge" in caplog.text
+
+
+def taking_turns(slots, traces, names=("a", "b"), effect=None):
+    async def body(run):
+        traces.append(trace := [])
+
+        async def branch(name):
+            for key in (f"{name} 1", f"{name} 2"):
+                async with slots:
+                    await run.step(key, effect or Effect(key), key, returns=str)
+                trace.append(key)
+
+        await asyncio.gather(*map(branch, names))
+        await run.sleep("end", HOUR)
+
+    return body
+
+
+async def hold(slots):
+    async with slots:
+        await asyncio.sleep(0.01)
+
+
+@pytest.mark.parametrize("is_taken", [False, True])
+async def test_branches_that_take_turns_at_a_lock_do_so_again(probe, is_taken):
+    """RUN-ORDER-ALONE: no two steps overlap, and yet the first branch must not get ahead on replay."""
+    lock, traces = asyncio.Lock(), []
+    others = [asyncio.create_task(hold(lock))] if is_taken else []
+    for _ in range(3):
+        await probe.advance(taking_turns(lock, traces))
+    await asyncio.gather(*others)
+    assert traces == [["a 1", "b 1", "a 2", "b 2"]] * 3
+
+
+async def test_a_branch_without_calls_runs_during_a_recorded_step_too(probe):
+    """RUN-ORDER-ALONE: the step returns only when that branch has had its turn."""
+    seen = []
+
+    async def body(run):
+        prepared = []
+
+        async def prepare():
+            prepared.append(True)
+
+        task = asyncio.create_task(prepare())
+        await run.step("a", Effect("a"), returns=str)
+        seen.append(bool(prepared))
+        await task
+        await run.sleep("end", HOUR)
+
+    for _ in range(3):
+        await probe.advance(body)
+    assert seen == [True] * 3
+
+
+async def test_a_step_that_ran_alone_for_lack_of_slots_keeps_its_place(probe):
+    """RUN-ORDER: on replay there are slots for all, and only the later steps have places in the order."""
+    slots, traces = asyncio.Semaphore(1), []
+
+    async def effect(key):
+        if key == "b 1":
+            slots.release()  # as another workflow would
+            slots.release()
+            await asyncio.sleep(0.01)
+        return key
+
+    for _ in range(3):
+        await probe.advance(taking_turns(slots, traces, "abc", effect))
+    assert traces[0][0] == "a 1"
+    assert traces == [traces[0]] * 3

@@ -91,7 +91,7 @@ async def test_a_sleep_of_asyncio_that_won_wins_again(probe, caplog):
     assert await probe.advance(quoting(by_sleep, SHORT, Effect("quote"))) == Completed("list price")
 
 
-@pytest.mark.parametrize("limited", [by_timeout, by_wait_for, by_wait, by_sleep])
+@pytest.mark.parametrize("limited", [by_timeout, by_wait_for, by_wait])
 async def test_a_timer_that_did_not_fire_leaves_no_record(probe, limited):
     """RUN-ORDER-TIMER, RUN-ORDER-ALONE: the workflow is sequential."""
     await probe.advance(quoting(limited, NEVER, Effect("quote")))

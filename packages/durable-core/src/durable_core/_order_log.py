@@ -168,6 +168,12 @@ class OrderLog(Generic[E_contra]):
             self._changes += 1
             self.required = self._changes
 
+    def require_existence(self) -> None:
+        """Makes the next `save` write a record, even an empty one, if the history has none."""
+        if not self._notes and not self.required:
+            self._changes += 1
+            self.required = self._changes
+
     def _add(self, entry: Entry, index: int) -> None:
         self._changes += 1
         entry.change = self._changes

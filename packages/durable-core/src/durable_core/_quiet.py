@@ -57,10 +57,10 @@ class Quiet:
             return False  # it may run inside the task that made it, which goes on without being in the queue
         ready = self._ready
         if ready is None:
-            return self._is_only_branch()
+            return self.is_only_branch()
         if not ready or ready[-1] is self._last_foreign:  # nothing was added since the last look
             return True
-        return (len(ready) > _FEW_CALLBACKS and self._is_only_branch()) or self._has_no_callback(ready)
+        return (len(ready) > _FEW_CALLBACKS and self.is_only_branch()) or self._has_no_callback(ready)
 
     def after(self, turns: int) -> bool:
         """Says whether the pass is quiet, to a callback that has waited for so many turns of the event loop."""
@@ -79,7 +79,7 @@ class Quiet:
         self._last_foreign = handle
         return True
 
-    def _is_only_branch(self) -> bool:
+    def is_only_branch(self) -> bool:
         """Says whether the calling task is the only branch of the body: any other one refers to the mark."""
         token = scope.set(None)
         try:
