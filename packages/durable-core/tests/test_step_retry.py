@@ -209,7 +209,7 @@ async def test_a_fork_has_the_attempts_of_steps_that_ended() -> None:
     await start(durable, "doc/1")
     assert isinstance(await worked(durable, clock, body), Failed)
     await fork(durable, "doc/1", "doc/2", before="index")
-    assert list(await durable.checkpointer.load("doc/2")) == ["input", "again:1:ocr", "by hand"]
+    assert list(await durable.checkpointer.load("doc/2")) == ["input", "again:1:ocr", "by hand", "life:fork"]
     await fork(durable, "doc/1", "doc/3", before="ocr")
     assert list(await durable.checkpointer.load("doc/3")) == ["input"]
 
