@@ -259,7 +259,7 @@ async def _(real: Real, run: object, key: str, effect: Effect, *rest: object, **
 
 
 @breaks(
-    "RUN-SUSPEND-OUTSIDE", "durable_core._calls:waits_outside", "a branch that waits for something outside the run is cut off"
+    "RUN-SUSPEND-OUTSIDE", "durable_core._outside:waits_outside", "a branch that waits for something outside the run is cut off"
 )
 def _(_real: object, *_arguments: object) -> bool:
     return False
