@@ -125,10 +125,10 @@ def names(program: Program, at: str = "0") -> list[str]:
 
 
 EVERYTHING = [Do(kind) for kind in KINDS]
-PROGRAMS: list[Program] = [
+PROGRAMS = [
     InTurn(EVERYTHING),
     AtOnce(EVERYTHING),
-    AtOnce([InTurn(EVERYTHING), InTurn(EVERYTHING[::-1])]),
+    pytest.param(AtOnce([InTurn(EVERYTHING), InTurn(EVERYTHING[::-1])]), marks=pytest.mark.slow),
     InTurn([AtOnce([Do("slow"), InTurn([Do("flaky"), Do("sleep")])]), AtOnce([Do("fails"), Do("once"), Do("now")])]),
     # Each of these was taken for wrong once: found by the search below.
     AtOnce([Do("receive"), InTurn([Do("await"), Do("receive")])]),

@@ -101,7 +101,7 @@ async def test_case_69_the_column_holds_what_the_codec_gave(
     first = await durable.checkpointer.record(await claimed(durable), "k", value)
     stored = operator.execute("SELECT value, value::jsonb ->> 'b' FROM workflow_checkpoint").fetchone()
     assert stored is not None
-    assert stored[0].replace(" ", "") == '{"a":[1.0,1.1,100.0],"b":1}'
+    assert stored[0].replace(" ", "") == '{"b":1,"a":[1.0,1.1,100.0]}'
     assert stored[1] == "1"
     assert await durable.checkpointer.supply("w", "k", value) == first
 

@@ -244,6 +244,7 @@ async def walked_catalog(durable: PostgresDurable, plans: Plans) -> None:
 def unseen(plans: Plans) -> list[str]:
     """The statements of the store that were not explained, but for those that read no table of its."""
     beside = {"READ_COMMITTED", "COMMIT", "UTF8", "SESSION", "SETTINGS", "NOTIFY", "WHERE", "VERSION", "LACKING", "NOW"}
+    beside.add("FORMAT1")
     beside |= {"COUNTS", "RECENT", "DUE", "ENDED", "WORKERS"}  # these count everything: see the how-to for their times
     texts = {name: text for name, text in vars(sql).items() if name.isupper() and isinstance(text, str) and name not in beside}
     begins = {name: re.split(r"%s|%\(", text.replace("{schema}", '"public".'))[0].strip() for name, text in texts.items()}

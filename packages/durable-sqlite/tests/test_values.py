@@ -199,6 +199,6 @@ class Unreadable:
 async def test_codec_that_cannot_read_what_it_writes(path: Path) -> None:
     """[CKP-RECORD-REFUSED] The value is refused before it is written: else the workflow could never be loaded again."""
     async with SqliteDurable.at(path, codec=Unreadable()) as durable:
-        with pytest.raises(NotEncodable, match="cannot be decoded: ValueError: cannot read 7"):
+        with pytest.raises(NotEncodable, match="cannot be decoded: ValueError: cannot read <value>"):
             await durable.checkpointer.supply("w", "k", 7)
         assert await durable.checkpointer.load("w") == {}

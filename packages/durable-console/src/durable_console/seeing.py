@@ -194,4 +194,5 @@ def schema(store: str, arguments: tuple[str, ...]) -> None:
     if not module or find_spec(f"{module}.__main__") is None:
         raise Trouble(f"{store} is not installed, or has no schema: the names are sqlite and postgresql")
     sys.argv = [module, "schema", *arguments]
+    sys.modules.pop(f"{module}.__main__", None)  # `runpy` warns of a module that is imported already
     runpy.run_module(module, run_name="__main__")
