@@ -70,8 +70,8 @@ class OrderLog(Generic[E_contra]):
         self._notes = 0  # how many records there are
         self._unsent: list[object] = []
         self._changes = 0  # how many this pass has made
-        self.required = 0  # how many of them have to be recorded before the next effect
-        self.saved = 0
+        self.required: int = 0  # how many of them have to be recorded before the next effect
+        self.saved: int = 0
         self._writer: asyncio.Task[None] | None = None
         self._context = contextvars.copy_context()  # the writer is no branch of the body
         self.unnoted: dict[str, None] = {}

@@ -9,6 +9,7 @@ context says nothing. Only what the pass found in its context when it began is s
 """
 
 import asyncio
+import builtins
 import gc
 import math
 import sys
@@ -129,7 +130,7 @@ def _reachable(roots: dict[int, object]) -> tuple[dict[int, object], dict[int, l
 
 def _is_followed(holder: object, held: object) -> bool:
     kind = type(held)  # `isinstance` would ask a proxy for its `__class__`
-    if type(holder) is FunctionType and (held is holder.__globals__ or held is holder.__builtins__):
+    if type(holder) is FunctionType and (held is holder.__globals__ or held is vars(builtins)):
         return False
     if issubclass(kind, asyncio.Task):
         return asyncio.Task.done(held)  # type: ignore[arg-type] # pyright: ignore # a branch is a root already
