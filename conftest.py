@@ -1,4 +1,6 @@
-"""What all tests of the repository share: documents run, and hypothesis draws the same examples every time."""
+"""What all tests of the repository share: documents run, and hypothesis draws the same examples
+every time.
+"""
 
 import gc
 import os
@@ -17,10 +19,12 @@ from hypothesis.internal.constants_ast import Constants
 from sybil import Sybil
 from sybil.parsers.markdown import PythonCodeBlockParser, SkipParser
 
-# To look for garbage among all modules and tests, again and again, takes longer than many a test: see `pytest_collection_finish`.
+# To look for garbage among all modules and tests, again and again, takes longer than many a test:
+# see `pytest_collection_finish`.
 gc.disable()
 
-# The one server that no wheel brings; where it is not installed, the report names the tests that went without.
+# The one server that no wheel brings; where it is not installed, the report names the tests that
+# went without.
 os.environ.setdefault("DURABLE_TEST_ALLOW_MISSING", "pgbouncer")
 
 # The OpenAI Agents SDK would send its spans to OpenAI.
@@ -29,16 +33,22 @@ os.environ.setdefault("OPENAI_AGENTS_DISABLE_TRACING", "true")
 # Not collected with the rest; a path on the command line is run all the same.
 collect_ignore = [
     "docs/how-to/example_store",  # for `.ci/wheels`
-    # To import the frameworks takes seconds, in each process that collects: `test_frameworks.py` there runs these in one.
+    # To import the frameworks takes seconds, in each process that collects: `test_frameworks.py`
+    # there runs these in one.
     "docs/how-to/agents.md",
     "packages/durable-ai/README.md",
     "packages/durable-ai/tests/frameworks",
 ]
 
-# Slow as a whole: to collect their tests, or to import what they test, takes longer than many tests.
-SLOW = [Path(__file__).parent / path for path in ("conformance/settings", "examples/tests/test_agent.py")]
+# Slow as a whole: to collect their tests, or to import what they test, takes longer than many
+# tests.
+SLOW = [
+    Path(__file__).parent / path
+    for path in ("conformance/settings", "examples/tests/test_agent.py")
+]
 
-# Each process that runs cases of a store starts a server for them: so a few processes share them. The largest shares begin.
+# Each process that runs cases of a store starts a server for them: so a few processes share them.
+# The largest shares begin.
 PARTS = {
     "conformance/test_memory.py": 1,
     "conformance/test_sqlite.py": 2,
@@ -50,14 +60,19 @@ PARTS = {
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 sys.dont_write_bytecode = False
 
-# A shell that runs the tests in the background has them ignore Ctrl+C, and so would every program that they start.
+# A shell that runs the tests in the background has them ignore Ctrl+C, and so would every program
+# that they start.
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
-settings.register_profile("repository", deadline=None, print_blob=True, derandomize=True, max_examples=30)
-settings.register_profile("nightly", deadline=None, print_blob=True, max_examples=1000)  # looks for new examples
+settings.register_profile(
+    "repository", deadline=None, print_blob=True, derandomize=True, max_examples=30
+)
+# looks for new examples
+settings.register_profile("nightly", deadline=None, print_blob=True, max_examples=1000)
 settings.load_profile("repository")
-# Hypothesis also tries constants from the modules that happen to be loaded: with them, one seed gives other examples each time.
+# Hypothesis also tries constants from the modules that happen to be loaded: with them, one seed
+# gives other examples each time.
 pytest.MonkeyPatch().setattr(providers, "_get_local_constants", Constants)
 
 
@@ -73,7 +88,10 @@ def _leave(namespace: dict[str, object]) -> None:
 
 
 pytest_collect_file = Sybil(
-    parsers=[PythonCodeBlockParser(), SkipParser()], patterns=["*.md"], setup=_enter, teardown=_leave
+    parsers=[PythonCodeBlockParser(), SkipParser()],
+    patterns=["*.md"],
+    setup=_enter,
+    teardown=_leave,
 ).pytest()
 
 
@@ -83,24 +101,37 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, pytest.CollectReport, pytest.CollectReport]:
-    """Have each process of a run begin with other files: whoever imports a file first compiles it for all."""
+def pytest_make_collect_report(
+    collector: pytest.Collector,
+) -> Generator[None, pytest.CollectReport, pytest.CollectReport]:
+    """Have each process of a run begin with other files: whoever imports a file first compiles it
+    for all.
+    """
     report = yield
-    worker: dict[str, str | int] | None = getattr(collector.config, "workerinput", None)  # of pytest-xdist
+    # of pytest-xdist
+    worker: dict[str, str | int] | None = getattr(collector.config, "workerinput", None)
     if worker and isinstance(collector, (pytest.Session, pytest.Directory)):
-        begin = int(str(worker["workerid"]).removeprefix("gw")) * len(report.result) // int(worker["workercount"])
+        begin = (
+            int(str(worker["workerid"]).removeprefix("gw"))
+            * len(report.result)
+            // int(worker["workercount"])
+        )
         report.result = report.result[begin:] + report.result[:begin]
     return report
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Give each process the same tests in the same order: with `-n`, not one would run otherwise."""
+    """Give each process the same tests in the same order: with `-n`, not one would run
+    otherwise.
+    """
     if hasattr(config, "workerinput"):
         items.sort(key=lambda item: item.path)
     for item in items:
         if " at 0x" in item.nodeid:
-            raise pytest.UsageError(f"{item.nodeid}: an address in memory is no name; leave out `ids`, or give names")
+            raise pytest.UsageError(
+                f"{item.nodeid}: an address in memory is no name; leave out `ids`, or give names"
+            )
 
 
 def pytest_collection_finish() -> None:
@@ -111,7 +142,9 @@ def pytest_collection_finish() -> None:
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_make_scheduler(config: pytest.Config, log: object) -> object:
-    """Keep the blocks of one document in one process, as each builds on those before it, and what collects other tests."""
+    """Keep the blocks of one document in one process, as each builds on those before it, and what
+    collects other tests.
+    """
     from xdist.scheduler import LoadScopeScheduling  # type: ignore[import-untyped] # pyright: ignore[reportMissingTypeStubs]
 
     class ByFile(LoadScopeScheduling):  # type: ignore[misc]
@@ -119,7 +152,12 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: object) -> object:
             file, _, test = nodeid.partition("::")
             if parts := PARTS.get(file):
                 return f"{file}, part {crc32(test.encode()) % parts}"
-            # The tests of core compute, and cases of the stores wait for disks. As whole files both begin early, side by side.
-            return file if file.endswith(".md") or file.startswith("packages/durable-core/") else nodeid
+            # The tests of core compute, and cases of the stores wait for disks. As whole files both
+            # begin early, side by side.
+            return (
+                file
+                if file.endswith(".md") or file.startswith("packages/durable-core/")
+                else nodeid
+            )
 
     return ByFile(config, log)  # pyright: ignore[reportArgumentType]

@@ -17,7 +17,15 @@ def in_order(text: str, *, is_contract: bool) -> str:
     rest = MENTION.sub("", rest)
     if not clauses:
         return rest
-    return "\n".join([rest, "", '??? note "What exactly is promised"', "", *(f"    {clause}" for clause in clauses)])
+    return "\n".join(
+        [
+            rest,
+            "",
+            '??? note "What exactly is promised"',
+            "",
+            *(f"    {clause}" for clause in clauses),
+        ]
+    )
 
 
 class Clauses(griffe.Extension):  # type: ignore[misc, unused-ignore]
@@ -26,4 +34,6 @@ class Clauses(griffe.Extension):  # type: ignore[misc, unused-ignore]
     def on_instance(self, *, obj: griffe.Object, **_: object) -> None:
         """Rewrites the docstring of one module, class, function or attribute."""
         if obj.docstring is not None:
-            obj.docstring.value = in_order(obj.docstring.value, is_contract=obj.path.startswith("durable_core.contract"))
+            obj.docstring.value = in_order(
+                obj.docstring.value, is_contract=obj.path.startswith("durable_core.contract")
+            )

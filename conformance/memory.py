@@ -91,7 +91,9 @@ class MemoryMeter:
 class MemoryHarness(Harness[MemoryEffect]):
     """A `MemoryDurable`; instances share one `Memory`."""
 
-    offers: ClassVar[frozenset[Hook]] = frozenset({"clock", "codec", "queues", "effects", "meter", "streams", "places"})
+    offers: ClassVar[frozenset[Hook]] = frozenset(
+        {"clock", "codec", "queues", "effects", "meter", "streams", "places"}
+    )
     lacks: ClassVar[Mapping[Hook, str]] = {
         "skew": "its clock is the process's",
         "wire": "its client is the store: no reply can be lost",
@@ -144,4 +146,6 @@ class SplitMemoryHarness(MemoryHarness):
         async with MemoryDurable(
             memory=self.memory(at), queue=at.queue, lease=at.lease, codec=at.codec or JsonCodec()
         ) as durable:
-            yield SplitDurable(durable.checkpointer, durable.scheduler, monotonic=self.memory(at).clock.monotonic)
+            yield SplitDurable(
+                durable.checkpointer, durable.scheduler, monotonic=self.memory(at).clock.monotonic
+            )

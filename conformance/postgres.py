@@ -19,7 +19,8 @@ from durable_split import SplitDurable
 
 Pool = AsyncConnectionPool[AsyncConnection[TupleRow]]
 
-SCHEMA = "of_a_case"  # one for all: to make it takes longer than most cases do, and the longer the more there are
+# one for all: to make it takes longer than most cases do, and the longer the more there are
+SCHEMA = "of_a_case"
 EMPTY = f"""
 CREATE TABLE IF NOT EXISTS of_a_case.counter (name text PRIMARY KEY, times bigint NOT NULL);
 DO $$
@@ -30,7 +31,10 @@ BEGIN
     END IF;
 END $$
 """
-ADD = b"INSERT INTO of_a_case.counter VALUES (%s, 1) ON CONFLICT (name) DO UPDATE SET times = counter.times + 1"
+ADD = (
+    b"INSERT INTO of_a_case.counter VALUES (%s, 1) ON CONFLICT (name) DO UPDATE SET times = "
+    b"counter.times + 1"
+)
 WORK = """
 SELECT coalesce(sum(calls), 0), coalesce(sum(shared_blks_hit + shared_blks_read), 0) FROM pg_stat_statements
 WHERE query LIKE '%of_a_case%' AND query NOT LIKE '%pg_stat_statements%' AND toplevel
@@ -59,8 +63,12 @@ class PostgresEffects(Effects[SqlEffect]):
         return effect
 
     async def applied(self, counter: str, /) -> int:
-        async with await AsyncConnection.connect(self._url, autocommit=True, prepare_threshold=None) as connection:
-            asked = await connection.execute("SELECT times FROM of_a_case.counter WHERE name = %s", (counter,))
+        async with await AsyncConnection.connect(
+            self._url, autocommit=True, prepare_threshold=None
+        ) as connection:
+            asked = await connection.execute(
+                "SELECT times FROM of_a_case.counter WHERE name = %s", (counter,)
+            )
             found = await asked.fetchone()
         return 0 if found is None else int(found[0])
 
@@ -143,7 +151,20 @@ class PostgresHarness(Harness[SqlEffect]):
 
     name = "Postgres"
     offers: ClassVar[frozenset[Hook]] = frozenset(
-        {"codec", "queues", "effects", "restart", "kill", "processes", "skew", "joined", "halves", "meter", "streams", "places"}
+        {
+            "codec",
+            "queues",
+            "effects",
+            "restart",
+            "kill",
+            "processes",
+            "skew",
+            "joined",
+            "halves",
+            "meter",
+            "streams",
+            "places",
+        }
     )
     lacks: ClassVar[Mapping[Hook, str]] = {
         "wire": "its client repeats only what changes nothing the second time",
@@ -179,7 +200,9 @@ class PostgresHarness(Harness[SqlEffect]):
         """Give the address by which the store reaches the server."""
         return server.url
 
-    def enter(self, manager: AbstractContextManager[servers.PgBouncerServer]) -> servers.PgBouncerServer:
+    def enter(
+        self, manager: AbstractContextManager[servers.PgBouncerServer]
+    ) -> servers.PgBouncerServer:
         """Have something else run until the run ends."""
         return self._exits.enter_context(manager)
 
@@ -188,11 +211,20 @@ class PostgresHarness(Harness[SqlEffect]):
 
     def pool(self, at: Opening) -> Pool:
         """Give a pool as an application has one."""
-        return AsyncConnectionPool(at.address, min_size=1, max_size=self.connections, open=False, kwargs=self.options, timeout=20)
+        return AsyncConnectionPool(
+            at.address,
+            min_size=1,
+            max_size=self.connections,
+            open=False,
+            kwargs=self.options,
+            timeout=20,
+        )
 
     def built(self, at: Opening, pool: Pool) -> PostgresDurable:
         """Give an instance in the schema."""
-        return PostgresDurable.on(pool, schema=SCHEMA, queue=at.queue, lease=at.lease, codec=at.codec)
+        return PostgresDurable.on(
+            pool, schema=SCHEMA, queue=at.queue, lease=at.lease, codec=at.codec
+        )
 
     @asynccontextmanager
     async def open(self, at: Opening, /) -> AsyncGenerator[Durable[SqlEffect]]:
@@ -218,7 +250,9 @@ class PostgresHarness(Harness[SqlEffect]):
     @asynccontextmanager
     async def application(self, at: Opening, /) -> AsyncGenerator[Application]:
         async with self.pool(at) as pool, self.built(at, pool) as durable:
-            async with await AsyncConnection.connect(at.address, prepare_threshold=None) as connection:
+            async with await AsyncConnection.connect(
+                at.address, prepare_threshold=None
+            ) as connection:
                 await connection.set_isolation_level(psycopg.IsolationLevel.READ_COMMITTED)
                 yield PostgresApplication(durable, connection)
                 await connection.rollback()
@@ -226,7 +260,9 @@ class PostgresHarness(Harness[SqlEffect]):
     @asynccontextmanager
     async def mismatched(self, at: Opening, /) -> AsyncGenerator[Callable[[], object]]:
         async with self.pool(at) as one, self.pool(at) as other:
-            yield lambda: PostgresDurable(PostgresCheckpointer(one, schema=SCHEMA), PostgresScheduler(other, schema=SCHEMA))
+            yield lambda: PostgresDurable(
+                PostgresCheckpointer(one, schema=SCHEMA), PostgresScheduler(other, schema=SCHEMA)
+            )
 
     @asynccontextmanager
     async def meter(self, at: Opening, stores: Durable[SqlEffect], /) -> AsyncGenerator[Meter]:
@@ -256,7 +292,9 @@ class PreparedHarness(PostgresHarness):
         return printed(SCHEMA)
 
     def built(self, at: Opening, pool: Pool) -> PostgresDurable:
-        return PostgresDurable.on(pool, schema=SCHEMA, queue=at.queue, lease=at.lease, codec=at.codec, create=False)
+        return PostgresDurable.on(
+            pool, schema=SCHEMA, queue=at.queue, lease=at.lease, codec=at.codec, create=False
+        )
 
 
 class PartitionedHarness(PreparedHarness):
@@ -269,7 +307,9 @@ class PartitionedHarness(PreparedHarness):
 
 
 class CitusHarness(PreparedHarness):
-    """Records and claims distributed by workflow over the shards of a Citus node, wakeups on the coordinator: see the how-to."""
+    """Records and claims distributed by workflow over the shards of a Citus node, wakeups on
+    the coordinator: see the how-to.
+    """
 
     name = "Postgres, Citus"
     settings: ClassVar[dict[str, str]] = {
@@ -289,10 +329,15 @@ class CitusHarness(PreparedHarness):
 
 
 class RepeatableReadHarness(PostgresHarness):
-    """A database whose default isolation is REPEATABLE READ, and pools that are not in autocommit."""
+    """A database whose default isolation is REPEATABLE READ, and pools that are not in
+    autocommit.
+    """
 
     name = "Postgres, REPEATABLE READ by default"
-    settings: ClassVar[dict[str, str]] = {**PostgresHarness.settings, "default_transaction_isolation": "repeatable read"}
+    settings: ClassVar[dict[str, str]] = {
+        **PostgresHarness.settings,
+        "default_transaction_isolation": "repeatable read",
+    }
     options: ClassVar[dict[str, object]] = {}
 
 
@@ -300,7 +345,10 @@ class SerializableHarness(PostgresHarness):
     """A database whose default isolation is SERIALIZABLE."""
 
     name = "Postgres, SERIALIZABLE by default"
-    settings: ClassVar[dict[str, str]] = {**PostgresHarness.settings, "default_transaction_isolation": "serializable"}
+    settings: ClassVar[dict[str, str]] = {
+        **PostgresHarness.settings,
+        "default_transaction_isolation": "serializable",
+    }
 
 
 class PoolOfOneHarness(PostgresHarness):
@@ -311,7 +359,10 @@ class PoolOfOneHarness(PostgresHarness):
 
 
 class PgBouncerHarness(PostgresHarness):
-    """Through pgbouncer in transaction mode, with two connections to the server for everybody. Case 112."""
+    """Through pgbouncer in transaction mode, with two connections to the server for everybody.
+
+    Case 112.
+    """
 
     name = "Postgres, through pgbouncer"
     options: ClassVar[dict[str, object]] = {"autocommit": True, "prepare_threshold": None}

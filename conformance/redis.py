@@ -1,4 +1,6 @@
-"""The harnesses of durable-redis: on one node, on a cluster, through Sentinel, with every kind of client, and split."""
+"""The harnesses of durable-redis: on one node, on a cluster, through Sentinel, with every kind of
+client, and split.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +19,13 @@ from durable_conformance import Effects, Harness, Hook, Meter, Opening, Wire
 from durable_conformance.proxy import Fault, Proxy
 from durable_conformance.servers import Flavour, RedisServer, redis, redis_cluster, sentinel
 from durable_core.contract import Durable
-from durable_redis import LuaEffect, RedisCheckpointer, RedisDurable, RedisScheduler, RedisStreamScheduler
+from durable_redis import (
+    LuaEffect,
+    RedisCheckpointer,
+    RedisDurable,
+    RedisScheduler,
+    RedisStreamScheduler,
+)
 from durable_redis.schema import Layout
 from durable_split import SplitDurable
 
@@ -26,7 +34,9 @@ FAIL = "if ARGV[1] == 'later' then redis.call('INCR', KEYS[1]) end error('the ef
 
 
 @asynccontextmanager
-async def connected(url: str, cluster: bool, options: dict[str, object]) -> AsyncGenerator[Redis | RedisCluster]:
+async def connected(
+    url: str, cluster: bool, options: dict[str, object]
+) -> AsyncGenerator[Redis | RedisCluster]:
     """Give a client of the application's, and close it."""
     kind: type[Redis] | type[RedisCluster] = RedisCluster if cluster else Redis
     client = kind.from_url(url, **options)  # type: ignore[arg-type] # pyright: ignore
@@ -75,7 +85,9 @@ class LossyWire:
 
 
 class RedisMeter:
-    """Counts the commands of servers: `asked` those that were sent, `touched` also those inside scripts."""
+    """Counts the commands of servers: `asked` those that were sent, `touched` also those inside
+    scripts.
+    """
 
     def __init__(self, *servers: RedisServer) -> None:
         self._servers = servers
@@ -87,9 +99,16 @@ class RedisMeter:
 
     def _count(self, server: RedisServer) -> tuple[int, int]:
         stats = server.info("commandstats")
-        calls = {name.removeprefix("cmdstat_"): int(said.split(",")[0].removeprefix("calls=")) for name, said in stats.items()}
+        calls = {
+            name.removeprefix("cmdstat_"): int(said.split(",")[0].removeprefix("calls="))
+            for name, said in stats.items()
+        }
         sent = sum(calls.get(name, 0) for name in ("eval", "evalsha", "blpop"))
-        return sent, sum(count for name, count in calls.items() if name not in ("info", "client|setinfo", "hello"))
+        return sent, sum(
+            count
+            for name, count in calls.items()
+            if name not in ("info", "client|setinfo", "hello")
+        )
 
     @property
     def asked(self) -> int:
@@ -146,14 +165,19 @@ class RedisHarness(Harness[LuaEffect]):
         self._exits.close()
 
     @asynccontextmanager
-    async def connected(self, at: Opening, options: dict[str, object]) -> AsyncGenerator[Redis | RedisCluster]:
+    async def connected(
+        self, at: Opening, options: dict[str, object]
+    ) -> AsyncGenerator[Redis | RedisCluster]:
         """Give a client of the application's, and close it."""
         async with connected(at.address, self.cluster, options) as client:
             yield client
 
     @asynccontextmanager
     async def open(self, at: Opening, /) -> AsyncGenerator[Durable[LuaEffect]]:
-        async with self.connected(at, self.options) as client, self.connected(at, {}) as self.observer:
+        async with (
+            self.connected(at, self.options) as client,
+            self.connected(at, {}) as self.observer,
+        ):
             async with self.built(client, at) as durable:
                 yield durable
 
@@ -193,7 +217,10 @@ class RedisHarness(Harness[LuaEffect]):
     @asynccontextmanager
     async def wire(self, at: Opening, /) -> AsyncGenerator[Wire]:
         with Proxy(at.address) as proxy:
-            async with connected(proxy.url, self.cluster, self.options) as client, self.built(client, at) as durable:
+            async with (
+                connected(proxy.url, self.cluster, self.options) as client,
+                self.built(client, at) as durable,
+            ):
                 yield LossyWire(durable, proxy, [])
 
     @asynccontextmanager
@@ -241,17 +268,25 @@ class SplitRedisHarness(RedisHarness):
         "joined": RedisHarness.lacks["joined"],
         "stall": RedisHarness.lacks["stall"],
         "halves": "these are halves: there is nothing to refuse",
-        "retention": "the time to live is set where a workflow finishes, which the halves by themselves do not do",
+        "retention": (
+            "the time to live is set where a workflow finishes, which the halves by themselves do "
+            "not do"
+        ),
     }
 
     @asynccontextmanager
     async def open(self, at: Opening, /) -> AsyncGenerator[Durable[LuaEffect]]:
-        async with self.connected(at, self.options) as client, self.connected(at, {}) as self.observer:
+        async with (
+            self.connected(at, self.options) as client,
+            self.connected(at, {}) as self.observer,
+        ):
             async with self._split(client, at) as durable:
                 yield durable
 
     @asynccontextmanager
-    async def _split(self, client: Redis | RedisCluster, at: Opening) -> AsyncGenerator[SplitDurable[LuaEffect]]:
+    async def _split(
+        self, client: Redis | RedisCluster, at: Opening
+    ) -> AsyncGenerator[SplitDurable[LuaEffect]]:
         checkpointer = RedisCheckpointer(client, namespace=at.name, codec=at.codec)
         scheduler = RedisScheduler(client, namespace=at.name, queue=at.queue, lease=at.lease)
         try:
@@ -263,7 +298,10 @@ class SplitRedisHarness(RedisHarness):
     @asynccontextmanager
     async def wire(self, at: Opening, /) -> AsyncGenerator[Wire]:
         with Proxy(at.address) as proxy:
-            async with connected(proxy.url, self.cluster, self.options) as client, self._split(client, at) as durable:
+            async with (
+                connected(proxy.url, self.cluster, self.options) as client,
+                self._split(client, at) as durable,
+            ):
                 yield LossyWire(durable, proxy, [])
 
 
@@ -303,7 +341,10 @@ class RedisClusterHarness(RedisHarness):
                 return ("127.0.0.1", proxy.port) if address[1] == owner.port else address
 
             options = {**self.options, "address_remap": through}
-            async with connected(at.address, True, options) as client, self.built(client, at) as durable:
+            async with (
+                connected(at.address, True, options) as client,
+                self.built(client, at) as durable,
+            ):
                 yield LossyWire(durable, proxy, [])
 
     @asynccontextmanager
@@ -319,15 +360,24 @@ class ValkeyClusterHarness(RedisClusterHarness):
 
 
 class PartitionedRedisHarness(RedisClusterHarness):
-    """Seven partitions on that cluster. The kit's counters are not in its workflows' partitions, so it has no effects here."""
+    """Seven partitions on that cluster.
+
+    The kit's counters are not in its workflows' partitions, so it has no effects here.
+    """
 
     name = "Redis Cluster, 7 partitions"
     partitions = 7
     offers = RedisClusterHarness.offers - {"effects", "wire"}
     lacks: ClassVar[Mapping[Hook, str]] = {
         **RedisHarness.lacks,
-        "effects": "the counters of the kit are not in the partitions of its workflows; with one partition they are",
-        "wire": "a call goes to one of three nodes, and the kit knows not to which; with one partition it does",
+        "effects": (
+            "the counters of the kit are not in the partitions of its workflows; with one "
+            "partition they are"
+        ),
+        "wire": (
+            "a call goes to one of three nodes, and the kit knows not to which; with one "
+            "partition it does"
+        ),
     }
 
 
@@ -338,9 +388,18 @@ class SentinelRedisHarness(RedisHarness):
     offers = RedisHarness.offers - {"restart", "kill", "wire"}
     lacks: ClassVar[Mapping[Hook, str]] = {
         **RedisHarness.lacks,
-        "restart": "a primary that goes is followed by its replica, which may lack what was acknowledged last",
-        "kill": "a primary that goes is followed by its replica, which may lack what was acknowledged last",
-        "wire": "sentinels say where the primary is; the connection to it is the one of the harness without them",
+        "restart": (
+            "a primary that goes is followed by its replica, which may lack what was acknowledged "
+            "last"
+        ),
+        "kill": (
+            "a primary that goes is followed by its replica, which may lack what was acknowledged "
+            "last"
+        ),
+        "wire": (
+            "sentinels say where the primary is; the connection to it is the one of the harness "
+            "without them"
+        ),
     }
 
     def start(self) -> str:
@@ -350,7 +409,9 @@ class SentinelRedisHarness(RedisHarness):
         return f"{watched.name} {' '.join(str(port) for _, port in watched.addresses)}"
 
     @asynccontextmanager
-    async def connected(self, at: Opening, options: dict[str, object]) -> AsyncGenerator[Redis | RedisCluster]:
+    async def connected(
+        self, at: Opening, options: dict[str, object]
+    ) -> AsyncGenerator[Redis | RedisCluster]:
         name, *ports = at.address.split()
         sentinels = Sentinel([("127.0.0.1", int(port)) for port in ports])  # type: ignore[no-untyped-call]
         client: Redis = sentinels.master_for(name)  # pyright: ignore[reportUnknownMemberType]

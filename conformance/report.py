@@ -1,4 +1,6 @@
-"""Prints what the repository's own stores keep, as a Markdown table: `python -m conformance.report [STORE …]`"""
+"""Prints what the repository's own stores keep, as a Markdown table:
+`python -m conformance.report [STORE …]`
+"""
 
 from __future__ import annotations
 
@@ -29,7 +31,9 @@ STORES: Final[Mapping[str, type[AnyHarness]]] = {
 def main() -> None:
     """Run the stores that are named, or all, and print the table."""
     parser = argparse.ArgumentParser(prog="python -m conformance.report", description=__doc__)
-    parser.add_argument("stores", nargs="*", metavar="STORE", help=f"one of {', '.join(map(repr, STORES))}")
+    parser.add_argument(
+        "stores", nargs="*", metavar="STORE", help=f"one of {', '.join(map(repr, STORES))}"
+    )
     reports = list[Report]()
     for name in parser.parse_args().stores or STORES:
         reports.append(check(STORES[name], gaps=GAPS))

@@ -12,11 +12,20 @@ from typing import ClassVar
 from durable_conformance import Application, Effects, Harness, Hook, Meter, Opening
 from durable_core.contract import Client, Durable
 from durable_split import SplitDurable
-from durable_sqlite import EffectCursor, SqliteCheckpointer, SqliteConnection, SqliteDurable, SqliteEffect, SqliteScheduler
+from durable_sqlite import (
+    EffectCursor,
+    SqliteCheckpointer,
+    SqliteConnection,
+    SqliteDurable,
+    SqliteEffect,
+    SqliteScheduler,
+)
 from durable_sqlite._transaction import Tx
 
 BUSY = timedelta(seconds=2)
-COUNTERS = "CREATE TABLE IF NOT EXISTS counter (name TEXT PRIMARY KEY, times INTEGER NOT NULL) STRICT"
+COUNTERS = (
+    "CREATE TABLE IF NOT EXISTS counter (name TEXT PRIMARY KEY, times INTEGER NOT NULL) STRICT"
+)
 ADD = "INSERT INTO counter VALUES (?, 1) ON CONFLICT (name) DO UPDATE SET times = times + 1"
 
 
@@ -48,7 +57,9 @@ class SqliteEffects(Effects[SqliteEffect]):
 
     async def applied(self, counter: str, /) -> int:
         with closing(sqlite3.connect(self._path)) as connection:
-            found = connection.execute("SELECT times FROM counter WHERE name = ?", (counter,)).fetchone()
+            found = connection.execute(
+                "SELECT times FROM counter WHERE name = ?", (counter,)
+            ).fetchone()
         return 0 if found is None else int(found[0])
 
     def commit(self, counter: str, /) -> SqliteEffect:
@@ -103,7 +114,9 @@ class SqliteApplication:
 
 
 class SqliteMeter:
-    """Counts the statements of a connection, and the instructions of SQLite's machine that they took."""
+    """Counts the statements of a connection, and the instructions of SQLite's machine that they
+    took.
+    """
 
     def __init__(self) -> None:
         self.asked = 0
@@ -129,7 +142,19 @@ class SqliteHarness(Harness[SqliteEffect]):
     """A `SqliteDurable` on a file of the case's own."""
 
     offers: ClassVar[frozenset[Hook]] = frozenset(
-        {"codec", "queues", "effects", "restart", "processes", "joined", "halves", "meter", "stall", "streams", "places"}
+        {
+            "codec",
+            "queues",
+            "effects",
+            "restart",
+            "processes",
+            "joined",
+            "halves",
+            "meter",
+            "stall",
+            "streams",
+            "places",
+        }
     )
     lacks: ClassVar[Mapping[Hook, str]] = {
         "skew": "its clock is the machine's, which all its clients share",
@@ -146,7 +171,9 @@ class SqliteHarness(Harness[SqliteEffect]):
 
     def built(self, at: Opening) -> SqliteDurable:
         """Give an instance on the case's file."""
-        return SqliteDurable.at(path_of(at), queue=at.queue, lease=at.lease, codec=at.codec, busy_timeout=BUSY)
+        return SqliteDurable.at(
+            path_of(at), queue=at.queue, lease=at.lease, codec=at.codec, busy_timeout=BUSY
+        )
 
     @asynccontextmanager
     async def open(self, at: Opening, /) -> AsyncGenerator[Durable[SqliteEffect]]:

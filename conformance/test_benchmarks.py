@@ -24,8 +24,17 @@ def test_the_benchmark_of_views_prints_every_view() -> None:
 
 @pytest.mark.slow
 def test_the_questions_of_a_night_shift_are_asked_among_copies() -> None:
-    """Each answer comes with its cost, and shows that the copies are in the states that they were copied from."""
-    command = [sys.executable, "-m", "conformance.benchmarks.night_shift", "sqlite", "--workflows", "1000"]
+    """Each answer comes with its cost, and shows that the copies are in the states that they were
+    copied from.
+    """
+    command = [
+        sys.executable,
+        "-m",
+        "conformance.benchmarks.night_shift",
+        "sqlite",
+        "--workflows",
+        "1000",
+    ]
     found = subprocess.run(command, check=True, capture_output=True, text=True).stdout
     assert found.count("in the command") == 10
     assert "13 workflows run again" in found
@@ -34,4 +43,9 @@ def test_the_questions_of_a_night_shift_are_asked_among_copies() -> None:
 @pytest.mark.slow
 def test_the_benchmark_of_postgres_prints_its_ratios() -> None:
     """One block gives every figure."""
-    assert subprocess.check_output([sys.executable, "-m", "conformance.benchmarks.postgres", "1"], text=True).count("ratio") == 3
+    assert (
+        subprocess.check_output(
+            [sys.executable, "-m", "conformance.benchmarks.postgres", "1"], text=True
+        ).count("ratio")
+        == 3
+    )

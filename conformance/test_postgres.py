@@ -1,4 +1,6 @@
-"""The Postgres store held to the contract, as it is by default; `settings/` has every other setting."""
+"""The Postgres store held to the contract, as it is by default; `settings/` has every other
+setting.
+"""
 
 from pathlib import Path
 

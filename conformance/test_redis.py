@@ -1,4 +1,6 @@
-"""The Redis store held to the contract, on one node; `settings/` has everything else that it is for."""
+"""The Redis store held to the contract, on one node; `settings/` has everything else that it is
+for.
+"""
 
 from pathlib import Path
 

@@ -1,4 +1,7 @@
-"""The built wheels in a new environment, and the how-to beside them, as users have them. `.ci/wheels` runs this."""
+"""The built wheels in a new environment, and the how-to beside them, as users have them.
+
+`.ci/wheels` runs this.
+"""
 
 import re
 import shutil
@@ -16,7 +19,9 @@ EXAMPLE = ROOT / "docs" / "how-to" / "example_store"
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(420)]
 
 
-def ran(*command: str | Path, within: Path, seconds: float = 400) -> subprocess.CompletedProcess[str]:
+def ran(
+    *command: str | Path, within: Path, seconds: float = 400
+) -> subprocess.CompletedProcess[str]:
     """Run a command in a folder, as somebody would who has nothing of this tree."""
     return subprocess.run(
         [str(part) for part in command],
@@ -30,13 +35,21 @@ def ran(*command: str | Path, within: Path, seconds: float = 400) -> subprocess.
 
 @pytest.fixture(scope="module")
 def python(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Give the Python of an environment into which pip put the wheels of core, durable-split and the kit."""
+    """Give the Python of an environment into which pip put the wheels of core, durable-split and
+    the kit.
+    """
     room = tmp_path_factory.mktemp("wheels")
     for name in ("durable-core", "durable-split", "durable-conformance"):
-        subprocess.run(["uv", "build", "--quiet", "--wheel", "--package", name, "--out-dir", room / "dist"], cwd=ROOT, check=True)
+        subprocess.run(
+            ["uv", "build", "--quiet", "--wheel", "--package", name, "--out-dir", room / "dist"],
+            cwd=ROOT,
+            check=True,
+        )
     subprocess.run([sys.executable, "-m", "venv", room / "env"], check=True)
     made = room / "env" / "bin" / "python"
-    subprocess.run([made, "-m", "pip", "install", "--quiet", *(room / "dist").glob("*.whl")], check=True)
+    subprocess.run(
+        [made, "-m", "pip", "install", "--quiet", *(room / "dist").glob("*.whl")], check=True
+    )
     return made
 
 
@@ -52,7 +65,9 @@ def blocks(language: str) -> list[str]:
 
 
 def test_the_first_list_is_as_the_page_shows_it(python: Path, tmp_path: Path) -> None:
-    """From an empty folder: its files, and the counts that it names, but for a few that a busy machine moves."""
+    """From an empty folder: its files, and the counts that it names, but for a few that a busy
+    machine moves.
+    """
     store, tests, *_ = blocks("python")
     (tmp_path / "my_store.py").write_text(store)
     (tmp_path / "test_my_store.py").write_text(tests)
@@ -86,9 +101,23 @@ def test_the_other_doors_say_the_same(python: Path, tmp_path: Path) -> None:
         "--markdown",
         "REPORT.md",
     ]
-    done = ran(python, "-m", "durable_conformance", "test_folder_store.py:FolderHarness", *options, within=tmp_path / "mine")
+    done = ran(
+        python,
+        "-m",
+        "durable_conformance",
+        "test_folder_store.py:FolderHarness",
+        *options,
+        within=tmp_path / "mine",
+    )
     assert done.returncode == 0, done.stdout + done.stderr
     assert {"report.xml", "REPORT.md"} <= {one.name for one in (tmp_path / "mine").iterdir()}
-    asked = "from durable_conformance import check; from test_folder_store import FolderHarness as H; "
-    done = ran(python, "-c", asked + "print(check(H, only='CKP-LOAD-EMPTY').exit_code)", within=tmp_path / "mine")
+    asked = (
+        "from durable_conformance import check; from test_folder_store import FolderHarness as H; "
+    )
+    done = ran(
+        python,
+        "-c",
+        asked + "print(check(H, only='CKP-LOAD-EMPTY').exit_code)",
+        within=tmp_path / "mine",
+    )
     assert done.stdout.split() == ["0"], done.stderr

@@ -1,4 +1,5 @@
-"""An approval with a deadline: the first answer counts, silence is an answer, and who comes too late is told.
+"""An approval with a deadline: the first answer counts, silence is an answer, and who comes too
+late is told.
 
 python examples/approval.py [URL]
 """
@@ -36,7 +37,8 @@ async def main(url: str = "sqlite:///examples.db") -> None:
         await start(durable, train, "the train")
         await start(durable, dinner, "the dinner")
 
-        await signal(durable, train, "approved", True)  # from any process; before the workflow asks is early enough
+        # from any process; before the workflow asks is early enough
+        await signal(durable, train, "approved", True)
         print(await outcome(durable, train))
         print(await outcome(durable, dinner))
 

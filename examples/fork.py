@@ -1,4 +1,5 @@
-"""A fork: a new workflow begins with what another one had before one of its steps, and goes its own way from there.
+"""A fork: a new workflow begins with what another one had before one of its steps, and goes its own
+way from there.
 
 python examples/fork.py [URL]
 """
@@ -43,7 +44,8 @@ async def main(url: str = "sqlite:///examples.db") -> None:
         await start(durable, first, "tides")
         await answer(durable, first, "dry")
 
-        await fork(durable, first, second, before="tone")  # what is recorded before the answer comes along: the notes
+        # what is recorded before the answer comes along: the notes
+        await fork(durable, first, second, before="tone")
         await answer(durable, second, "cheerful")
 
 

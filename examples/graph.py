@@ -1,4 +1,5 @@
-"""Functions that depend on each other, as steps of one workflow: the flight and the hotel are looked for at once.
+"""Functions that depend on each other, as steps of one workflow: the flight and the hotel are
+looked for at once.
 
 python examples/graph.py [URL]
 """

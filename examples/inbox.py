@@ -1,4 +1,5 @@
-"""An inbox: messages are records, so none is lost while nobody reads, and a sender may repeat itself.
+"""An inbox: messages are records, so none is lost while nobody reads, and a sender may repeat
+itself.
 
 python examples/inbox.py [URL]
 """
@@ -20,7 +21,8 @@ async def room(run: Run) -> int:
     last: str | None = None
     heard = 0
     while True:
-        for entry in await run.receive(f"read after {last}", str, after=last):  # waits for one at least
+        # waits for one at least
+        for entry in await run.receive(f"read after {last}", str, after=last):
             await run.step(f"written {entry.key}", write_down, entry.value)
             last, heard = entry.key, heard + 1
             if entry.value == "goodbye":
@@ -34,7 +36,8 @@ async def main(url: str = "sqlite:///examples.db") -> None:
 
         await durable.deliver(workflow, "hello")  # before anybody runs: it will be there
         await durable.deliver(workflow, "is anybody here?", once="message 2")
-        await durable.deliver(workflow, "is anybody here?", once="message 2")  # sent again, and the same entry
+        # sent again, and the same entry
+        await durable.deliver(workflow, "is anybody here?", once="message 2")
         await worker.settle({"room": room})
 
         await durable.deliver(workflow, "goodbye")

@@ -33,13 +33,14 @@ async def trip(run: Run) -> str:
     begun: list[str] = []
     try:
         for what in ("flight", "hotel", "car"):
-            begun.append(what)  # before the step: a process may book, and die before the result is saved
+            # before the step: a process may book, and die before the result is saved
+            begun.append(what)
             key = run.idempotency_key(what)  # for the other side: the same key is the same booking
             try:
                 await run.step(what, book, what, key, failures=(SoldOut,))
             except StepFailed as failed:
-                # A SoldOut that was only caught here would be forgotten by a crash: the next pass might find a car, and
-                # keep a trip whose flight is already cancelled.
+                # A SoldOut that was only caught here would be forgotten by a crash: the next pass
+                # might find a car, and keep a trip whose flight is already cancelled.
                 begun.pop()
                 await undo(run, begun)
                 return f"no trip: {failed.message}"
@@ -50,7 +51,10 @@ async def trip(run: Run) -> str:
 
 
 async def undo(run: Run, begun: list[str]) -> None:
-    """Cancel the last booking first. What is cancelled leaves the list, so that this can be called again for the rest."""
+    """Cancel the last booking first.
+
+    What is cancelled leaves the list, so that this can be called again for the rest.
+    """
     while begun:
         await run.step(f"cancel {begun[-1]}", cancel, begun[-1], run.idempotency_key(begun[-1]))
         begun.pop()

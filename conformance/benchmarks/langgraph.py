@@ -2,9 +2,9 @@
 
     uv run --with langgraph-checkpoint-sqlite,langgraph-checkpoint-postgres python -m conformance.benchmarks.langgraph [ROUNDS]
 
-says how many milliseconds a node takes, and how many of them are time of this process's CPU (medians), and how both compare with
-LangGraph's saver for the same database, round by round. The graph is a conversation that grows by a message of 500 characters at
-each node.
+says how many milliseconds a node takes, and how many of them are time of this process's CPU
+(medians), and how both compare with LangGraph's saver for the same database, round by round. The
+graph is a conversation that grows by a message of 500 characters at each node.
 """
 
 # pyright: reportMissingTypeStubs=false, reportUnknownMemberType=false, reportUnknownVariableType=false
@@ -38,13 +38,20 @@ def way(state: MessagesState) -> str:
     return "say" if len(state["messages"]) <= NODES else END
 
 
-builder = StateGraph(MessagesState).add_node(say).add_edge(START, "say").add_conditional_edges("say", way, ["say", END])
+builder = (
+    StateGraph(MessagesState)
+    .add_node(say)
+    .add_edge(START, "say")
+    .add_conditional_edges("say", way, ["say", END])
+)
 QUESTION: Any = {"messages": [("user", "hello")]}
 
 
 async def with_saver(saver: Any, thread: str) -> None:
     config: Any = {"configurable": {"thread_id": thread}, "recursion_limit": 1_000}
-    await builder.compile(checkpointer=saver).ainvoke(QUESTION, config, durability="sync" if saver else None)
+    await builder.compile(checkpointer=saver).ainvoke(
+        QUESTION, config, durability="sync" if saver else None
+    )
 
 
 async def in_workflow(store: Durable[Any], thread: str) -> None:
@@ -73,7 +80,10 @@ async def compare(name: str, store: Durable[Any], theirs: Any, rounds: int) -> N
         said = [f"{name:9} {way:18}"]
         for which, what in enumerate(("ms", "ms of CPU")):
             median = statistics.median(one[which] for one in times) / NODES * 1e3
-            ratios = [one[which] / other[which] for one, other in zip(times, took["LangGraph's saver"], strict=True)]
+            ratios = [
+                one[which] / other[which]
+                for one, other in zip(times, took["LangGraph's saver"], strict=True)
+            ]
             said.append(f"{median:6.2f} {what}, ratio {statistics.median(ratios):.2f}")
         print(*said, sep="  ", flush=True)
 
@@ -88,7 +98,10 @@ async def main(rounds: int) -> None:
             await compare("SQLite", store, theirs, rounds)
     with servers.postgres() as server:
         saver = import_module("langgraph.checkpoint.postgres.aio").AsyncPostgresSaver
-        async with durable_core.open(server.url) as store, saver.from_conn_string(server.url) as theirs:
+        async with (
+            durable_core.open(server.url) as store,
+            saver.from_conn_string(server.url) as theirs,
+        ):
             await theirs.setup()
             await compare("Postgres", store, theirs, rounds)
 

@@ -1,7 +1,8 @@
 """What a model call costs more when it is durable: `python -m conformance.benchmarks.model_calls`.
 
-The models answer at once, so all that is seen is the framework and the store. Every round measures everything once, so that a
-slow minute of the machine falls on all alike. What is printed are medians of this process's CPU time; read the ratios.
+The models answer at once, so all that is seen is the framework and the store. Every round measures
+everything once, so that a slow minute of the machine falls on all alike. What is printed are
+medians of this process's CPU time; read the ratios.
 """
 
 from __future__ import annotations
@@ -35,7 +36,9 @@ numbers = count()
 
 
 def bodies(calls: int) -> dict[str, Callable[[Run], Awaitable[None]]]:
-    """Workflows that ask a model so many times; called without a run they ask it as any program does."""
+    """Workflows that ask a model so many times; called without a run they ask it as any program
+    does.
+    """
     agent = Agent(TestModel(custom_output_text="tea"), name="agent", capabilities=[Durability()])
 
     async def pydantic_ai(run: Run) -> None:
@@ -53,12 +56,17 @@ def bodies(calls: int) -> dict[str, Callable[[Run], Awaitable[None]]]:
 async def main(rounds: int, calls: int) -> None:
     set_tracing_disabled(True)
     async with AsyncExitStack() as stack:
-        postgres, redis = stack.enter_context(servers.postgres()), stack.enter_context(servers.redis())
+        postgres, redis = (
+            stack.enter_context(servers.postgres()),
+            stack.enter_context(servers.redis()),
+        )
         folder = stack.enter_context(tempfile.TemporaryDirectory())
         stores: dict[str, Durable | None] = {
             "without": None,
             "memory": await stack.enter_async_context(MemoryDurable()),
-            "SQLite": await stack.enter_async_context(durable_sqlite.open(f"sqlite:///{folder}/calls.db")),
+            "SQLite": await stack.enter_async_context(
+                durable_sqlite.open(f"sqlite:///{folder}/calls.db")
+            ),
             "Postgres": await stack.enter_async_context(durable_postgres.open(postgres.url)),
             "Redis": await stack.enter_async_context(durable_redis.open(redis.url)),
         }
@@ -78,7 +86,9 @@ async def main(rounds: int, calls: int) -> None:
                         taken.setdefault((name, store), []).append(time.process_time() - before)
         for (name, store), spent in taken.items():
             each, bare = statistics.median(spent), statistics.median(taken[name, "without"])
-            print(f"{name:18} {store:9} {each / calls * 1000:5.2f} ms a call, {each / bare:.1f} times")
+            print(
+                f"{name:18} {store:9} {each / calls * 1000:5.2f} ms a call, {each / bare:.1f} times"
+            )
 
 
 if __name__ == "__main__":

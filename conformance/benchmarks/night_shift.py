@@ -1,8 +1,10 @@
-"""What an operator waits for among 300 000 workflows: `python -m conformance.benchmarks.night_shift sqlite` (or postgres, redis).
+"""What an operator waits for among 300 000 workflows: `python -m conformance.benchmarks.night_shift
+sqlite` (or postgres, redis).
 
-It lets a worker bring one workflow into each state, has the store copy those, and asks each question of
-`docs/how-to/night-shift.md` with the `durable` command. Beside the time stand the CPU seconds of the command and of the server,
-which a busy machine does not change much. With `--keep`, it then waits, so that more can be asked.
+It lets a worker bring one workflow into each state, has the store copy those, and asks each
+question of `docs/how-to/night-shift.md` with the `durable` command. Beside the time stand the CPU
+seconds of the command and of the server, which a busy machine does not change much. With `--keep`,
+it then waits, so that more can be asked.
 """
 
 from __future__ import annotations
@@ -30,13 +32,26 @@ from durable_conformance import servers
 from durable_conformance.servers import Resp
 from durable_core import GiveUp, Retry, Run, Worker, start
 
-PER_MILLE: Mapping[str, int] = {"order": 902, "subscription": 50, "refund": 34, "import": 10, "sync": 3, "ship": 1}
+PER_MILLE: Mapping[str, int] = {
+    "order": 902,
+    "subscription": 50,
+    "refund": 34,
+    "import": 10,
+    "sync": 3,
+    "ship": 1,
+}
 QUESTIONS: Mapping[str, Sequence[str]] = {
     "What is stuck, and what is each waiting for?": ["list", "--stuck"],
     "Why did this one fail?": ["show", "import/1"],
     "How many run now, and how many a minute?": ["stats"],
     "What did the last quarter of an hour break?": ["list", "--group", "--since", "15m"],
-    "Which failed with ConnectionError since then?": ["list", "--reason", "ConnectionError", "--since", "15m"],
+    "Which failed with ConnectionError since then?": [
+        "list",
+        "--reason",
+        "ConnectionError",
+        "--since",
+        "15m",
+    ],
     "Does the store keep what it acknowledged?": ["doctor"],
     "What changed last?": ["list"],
     "Which failed?": ["list", "--failed"],
@@ -112,18 +127,28 @@ async def one_of_each(url: str) -> None:
     async with durable_core.open(url) as durable:
         for body in PER_MILLE:
             await start(durable, f"{body}/1")
-        bodies = {"order": order, "refund": refund, "subscription": subscription, "sync": sync, "import": give_up}
+        bodies = {
+            "order": order,
+            "refund": refund,
+            "subscription": subscription,
+            "sync": sync,
+            "import": give_up,
+        }
         hour = timedelta(hours=1)
         await Worker(durable, retry=Retry(first=hour, most=hour), log_messages=False).settle(bodies)
 
 
 def copy_sqlite(path: str, copies: Mapping[str, int]) -> None:
     """Each copy is a tenth of a second older than the one before."""
-    numbers = "WITH RECURSIVE copy (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM copy WHERE n < :count)"
+    numbers = (
+        "WITH RECURSIVE copy (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM copy WHERE n < :count)"
+    )
     with closing(sqlite3.connect(path)) as connection:
         for table in (*TABLES, "workflow_open"):
             names = [str(row[1]) for row in connection.execute(f"PRAGMA table_info({table})")]
-            made = ", ".join(f"{name} - n * 100000" if name in TIMES else name for name in names).replace("workflow", NEW, 1)
+            made = ", ".join(
+                f"{name} - n * 100000" if name in TIMES else name for name in names
+            ).replace("workflow", NEW, 1)
             made = re.sub("^id", "id + (n * 16 << 28)", made)  # each copy has a number of its own
             into = f"{numbers} INSERT INTO {table} ({', '.join(names)})"
             copy = f"{into} SELECT {made} FROM {table}, copy WHERE workflow = :body || '/1'"
@@ -137,16 +162,23 @@ def copy_postgres(url: str, copies: Mapping[str, int]) -> None:
     new = NEW.replace("%", "%%").replace(":body", "%(body)s::text")
     with psycopg.connect(url, autocommit=True) as connection:
         for table in (*TABLES, "workflow_waiting"):
-            found = connection.execute("SELECT attname FROM pg_attribute WHERE attrelid = %s::regclass AND attnum > 0", (table,))
-            names = [str(name) for (name,) in found.fetchall()]
-            made = ", ".join(f"{name} - n * interval '0.1 s'" if name in TIMES else name for name in names).replace(
-                "workflow", new, 1
+            found = connection.execute(
+                "SELECT attname FROM pg_attribute WHERE attrelid = %s::regclass AND attnum > 0",
+                (table,),
             )
+            names = [str(name) for (name,) in found.fetchall()]
+            made = ", ".join(
+                f"{name} - n * interval '0.1 s'" if name in TIMES else name for name in names
+            ).replace("workflow", new, 1)
             copy = (
-                f"INSERT INTO {table} ({', '.join(names)}) SELECT {made} FROM {table}, generate_series(1, %(count)s::bigint) AS n"
+                f"INSERT INTO {table} ({', '.join(names)}) SELECT {made} FROM {table}, "
+                "generate_series(1, %(count)s::bigint) AS n"
             )
             for body, count in copies.items():
-                connection.execute(f"{copy} WHERE workflow = %(body)s || '/1'".encode(), {"body": body, "count": count})
+                connection.execute(
+                    f"{copy} WHERE workflow = %(body)s || '/1'".encode(),
+                    {"body": body, "count": count},
+                )
             connection.execute(f"VACUUM ANALYZE {table}".encode())
 
 
@@ -157,12 +189,23 @@ def copy_redis(url: str, copies: Mapping[str, int]) -> None:
         for body, count in copies.items():
             for first in range(1, count + 1, 5_000):
                 last = min(count, first + 4_999)
-                connection.call("EVAL", COPY_REDIS, str(len(keys)), *keys, f"{body}/1", body, str(first), str(last))
+                connection.call(
+                    "EVAL",
+                    COPY_REDIS,
+                    str(len(keys)),
+                    *keys,
+                    f"{body}/1",
+                    body,
+                    str(first),
+                    str(last),
+                )
 
 
 @contextmanager
 def filled(kind: str, count: int) -> Generator[tuple[str, Callable[[], float]]]:
-    """Gives the URL of a store with so many workflows, and what says how much CPU time its server has taken."""
+    """Gives the URL of a store with so many workflows, and what says how much CPU time its server
+    has taken.
+    """
     copies = {body: max(1, count * share // 1_000 - 1) for body, share in PER_MILLE.items()}
     with tempfile.TemporaryDirectory(dir=Path.cwd()) as folder:
         if kind == "sqlite":
@@ -187,7 +230,9 @@ def cpu_of(pids: Sequence[int]) -> float:
     ticks = 0
     for pid in pids:
         try:
-            ticks += sum(map(int, Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:15]))
+            ticks += sum(
+                map(int, Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:15])
+            )
         except FileNotFoundError:  # it has ended since
             pass
     return ticks / os.sysconf("SC_CLK_TCK")
@@ -195,27 +240,44 @@ def cpu_of(pids: Sequence[int]) -> float:
 
 def ask(url: str, arguments: Sequence[str], server: Callable[[], float]) -> str:
     """Asks one question, prints its cost, and gives the answer."""
-    began, before, served = time.perf_counter(), resource.getrusage(resource.RUSAGE_CHILDREN), server()
+    began, before, served = (
+        time.perf_counter(),
+        resource.getrusage(resource.RUSAGE_CHILDREN),
+        server(),
+    )
     command = [sys.executable, "-m", "durable_console", *arguments]
-    answer = subprocess.run(command, env={**os.environ, "DURABLE_URL": url}, capture_output=True, text=True)
+    answer = subprocess.run(
+        command, env={**os.environ, "DURABLE_URL": url}, capture_output=True, text=True
+    )
     took, after = time.perf_counter() - began, resource.getrusage(resource.RUSAGE_CHILDREN)
     used = after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
-    print(f"    {took:.2f} s; CPU {used:.2f} s in the command, {server() - served:.2f} s in the server")
+    print(
+        f"    {took:.2f} s; CPU {used:.2f} s in the command, {server() - served:.2f} s in the "
+        "server"
+    )
     return answer.stdout + answer.stderr
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description="The questions of a night shift, among many workflows.")
+    parser = argparse.ArgumentParser(
+        description="The questions of a night shift, among many workflows."
+    )
     parser.add_argument("store", choices=["sqlite", "postgres", "redis"])
     parser.add_argument("--workflows", type=int, default=300_000)
-    parser.add_argument("--keep", action="store_true", help="wait at the end, and leave the store there")
+    parser.add_argument(
+        "--keep", action="store_true", help="wait at the end, and leave the store there"
+    )
     options = parser.parse_args()
     with filled(options.store, options.workflows) as (url, server):
         for question, arguments in QUESTIONS.items():
             command = [part.format(oldest=options.workflows // 20) for part in arguments]
             print(f"\n{question}\n  $ durable {' '.join(command)}", flush=True)
             lines = ask(url, command, server).splitlines()
-            print("\n".join(f"    {line[:150]}" for line in lines[:8]) + ("\n    …" if len(lines) > 8 else ""), flush=True)
+            print(
+                "\n".join(f"    {line[:150]}" for line in lines[:8])
+                + ("\n    …" if len(lines) > 8 else ""),
+                flush=True,
+            )
         if options.keep:
             input(f"\n{url}: Enter ends it. ")
 

@@ -1,4 +1,7 @@
-"""Steps beside plain statements, in turn: `python -m conformance.benchmarks.postgres [BLOCKS]`. Medians, in microseconds."""
+"""Steps beside plain statements, in turn: `python -m conformance.benchmarks.postgres [BLOCKS]`.
+
+Medians, in microseconds.
+"""
 
 import asyncio
 import json
@@ -24,7 +27,11 @@ INSERT = "INSERT INTO bare VALUES ('bench/1', %s, %s, clock_timestamp())"
 # What a step needs at least: the first value stays, and comes back.
 KEEP = INSERT + " ON CONFLICT (workflow, key) DO UPDATE SET value = bare.value RETURNING value"
 SELL = "UPDATE stock SET sold = sold + 1"
-RATIOS = [("step", "bare INSERT"), ("step", "INSERT ON CONFLICT RETURNING"), ("transact", "UPDATE and INSERT in a transaction")]
+RATIOS = [
+    ("step", "bare INSERT"),
+    ("step", "INSERT ON CONFLICT RETURNING"),
+    ("transact", "UPDATE and INSERT in a transaction"),
+]
 
 
 async def one() -> int:
@@ -35,7 +42,9 @@ async def sell(cursor: psycopg.AsyncCursor[TupleRow]) -> int:
     return (await cursor.execute(SELL)).rowcount
 
 
-async def compare(run: Run[durable_postgres.SqlEffect], cursor: psycopg.AsyncCursor[TupleRow], blocks: int) -> None:
+async def compare(
+    run: Run[durable_postgres.SqlEffect], cursor: psycopg.AsyncCursor[TupleRow], blocks: int
+) -> None:
     async def keep(key: str) -> object:
         await cursor.execute(KEEP, (key, json.dumps(1)), binary=True)
         return json.loads((await cursor.fetchall())[0][0])
@@ -59,8 +68,13 @@ async def compare(run: Run[durable_postgres.SqlEffect], cursor: psycopg.AsyncCur
                 await way(f"{block} {place} {number}")
             took[name].append((time.perf_counter() - began) / STEPS * 1e6)
     for ours, plain in RATIOS:
-        ratio = statistics.median(first / second for first, second in zip(took[ours], took[plain], strict=True))
-        print(f"{ours} {statistics.median(took[ours]):.0f}, {plain} {statistics.median(took[plain]):.0f}, ratio {ratio:.2f}")
+        ratio = statistics.median(
+            first / second for first, second in zip(took[ours], took[plain], strict=True)
+        )
+        print(
+            f"{ours} {statistics.median(took[ours]):.0f}, {plain} "
+            f"{statistics.median(took[plain]):.0f}, ratio {ratio:.2f}"
+        )
 
 
 async def main(blocks: int) -> None:

@@ -24,7 +24,9 @@ NOW = timedelta(0)
 REPEATS = 200
 TEXT = "0123456789"
 RESERVE = "redis.call('HINCRBY', KEYS[1], 'piano', -1) return redis.call('HGET', KEYS[1], 'piano')"
-OURS = frozenset({"info", "config|get", "client|setinfo", "hello", "eval", "evalsha", "script|load", "ping"})
+OURS = frozenset(
+    {"info", "config|get", "client|setinfo", "hello", "eval", "evalsha", "script|load", "ping"}
+)
 
 # KEYS as the queue has them, then ARGV: kind, from, to, now in microseconds.
 SEED = """
@@ -42,7 +44,9 @@ end
 
 @dataclass(frozen=True, slots=True)
 class Cost:
-    """What one call costs: commands inside its script, microseconds in it, bytes of the log and both ways."""
+    """What one call costs: commands inside its script, microseconds in it, bytes of the log and
+    both ways.
+    """
 
     calls: float
     commands: float
@@ -60,7 +64,10 @@ class Meter:
 
     def _read(self) -> tuple[float, ...]:
         stats = self._server.info("commandstats")
-        said = {name.removeprefix("cmdstat_"): dict(part.split("=") for part in text.split(",")) for name, text in stats.items()}
+        said = {
+            name.removeprefix("cmdstat_"): dict(part.split("=") for part in text.split(","))
+            for name, text in stats.items()
+        }
         scripts = [said[name] for name in ("eval", "evalsha") if name in said]
         commands = sum(float(one["calls"]) for name, one in said.items() if name not in OURS)
         net = self._server.info("stats")
@@ -80,7 +87,9 @@ class Meter:
             await call()
         after, idle = self._read(), self._read()  # the second one costs what the first cost
         both = [last - first for last, first in zip(after, before, strict=True)]
-        difference = [one - (last - first) for one, last, first in zip(both, idle, after, strict=True)]
+        difference = [
+            one - (last - first) for one, last, first in zip(both, idle, after, strict=True)
+        ]
         return Cost(*(one / len(calls) for one in difference))
 
 
@@ -89,7 +98,11 @@ async def operations(url: str, meter: Meter, *, stream: bool) -> dict[str, Cost]
     async with open(url, namespace=f"costs{stream}", stream=stream) as durable:
         names = [f"w/{number}" for number in range(REPEATS)]
         await _once(durable)
-        costs = {"start": await meter.cost([partial(durable.arrive, name, "input", TEXT) for name in names])}
+        costs = {
+            "start": await meter.cost(
+                [partial(durable.arrive, name, "input", TEXT) for name in names]
+            )
+        }
         turns = list[Turn]()
 
         async def begin() -> None:
@@ -98,8 +111,12 @@ async def operations(url: str, meter: Meter, *, stream: bool) -> dict[str, Cost]
         costs["begin"] = await meter.cost([begin] * REPEATS)
         store, stock = durable.checkpointer, durable.hash_key("stock")
         effect = LuaEffect(RESERVE, [stock])
-        costs["step"] = await meter.cost([partial(store.record, turn.holder, "step", TEXT) for turn in turns])
-        costs["transact"] = await meter.cost([partial(store.transact, turn.holder, "e", effect) for turn in turns])
+        costs["step"] = await meter.cost(
+            [partial(store.record, turn.holder, "step", TEXT) for turn in turns]
+        )
+        costs["transact"] = await meter.cost(
+            [partial(store.transact, turn.holder, "e", effect) for turn in turns]
+        )
         costs["renew"] = await meter.cost([partial(durable.renew, turn) for turn in turns])
         costs["finish"] = await meter.cost([partial(durable.finish, turn, TEXT) for turn in turns])
         return costs
@@ -110,13 +127,19 @@ async def _once(durable: RedisDurable) -> None:
     await durable.arrive("first", "input", 1)
     (turn,) = await durable.begin(NOW, HOUR)
     await durable.checkpointer.record(turn.holder, "step", 1)
-    await durable.checkpointer.transact(turn.holder, "e", LuaEffect(RESERVE, [durable.hash_key("stock")]))
+    await durable.checkpointer.transact(
+        turn.holder, "e", LuaEffect(RESERVE, [durable.hash_key("stock")])
+    )
     await durable.renew(turn)
     await durable.finish(turn, 1)
 
 
-async def take(url: str, server: RedisServer, meter: Meter, depth: int, *, stream: bool) -> tuple[Cost, float, float]:
-    """Measure takes with so many queued, asleep and taken each; gives the cost, the median and the 99th percentile in ms."""
+async def take(
+    url: str, server: RedisServer, meter: Meter, depth: int, *, stream: bool
+) -> tuple[Cost, float, float]:
+    """Measure takes with so many queued, asleep and taken each; gives the cost, the median and the
+    99th percentile in ms.
+    """
     server.call("FLUSHALL")
     async with open(url, namespace=f"deep{stream}", stream=stream) as durable:
         await _once(durable)
@@ -124,7 +147,9 @@ async def take(url: str, server: RedisServer, meter: Meter, depth: int, *, strea
         clock = int((await durable.scheduler.now()).timestamp() * 1e6)
         for what in ("taken", "queued", "asleep"):
             for low in range(0, depth, 1000):
-                server.call("EVAL", SEED, len(keys), *keys, what, low, min(low + 1000, depth) - 1, clock)
+                server.call(
+                    "EVAL", SEED, len(keys), *keys, what, low, min(low + 1000, depth) - 1, clock
+                )
         spent, turns = list[float](), list[Turn]()
 
         async def begin() -> None:
@@ -140,18 +165,28 @@ async def take(url: str, server: RedisServer, meter: Meter, depth: int, *, strea
 async def main(server: RedisServer, depths: Sequence[int]) -> None:
     """Print both tables."""
     meter = Meter(server)
-    print(f"{server.kind} {server.version}\n\n| operation | round trips | commands | microseconds | log | sent | received |")
+    print(
+        f"{server.kind} {server.version}\n\n| operation | round trips | commands | microseconds | "
+        "log | sent | received |"
+    )
     for stream in (False, True):
         for name, cost in (await operations(server.url, meter, stream=stream)).items():
             numbers = cost.calls, cost.commands, cost.micros, cost.logged, cost.sent, cost.received
             row = " | ".join(f"{one:.0f}" for one in numbers)
             print(f"| {name}, {'stream' if stream else 'set'} | {row} |", flush=True)
-    print("\n| take, with as many queued, asleep and taken | commands | microseconds in the script | p50 ms | p99 ms |")
+    print(
+        "\n| take, with as many queued, asleep and taken | commands | microseconds in the script "
+        "| p50 ms | p99 ms |"
+    )
     for stream in (False, True):
         for depth in depths:
             cost, middle, late = await take(server.url, server, meter, depth, stream=stream)
             kind = "stream" if stream else "set"
-            print(f"| {kind}, {depth} | {cost.commands:.1f} | {cost.micros:.0f} | {middle:.2f} | {late:.2f} |", flush=True)
+            print(
+                f"| {kind}, {depth} | {cost.commands:.1f} | {cost.micros:.0f} | {middle:.2f} | "
+                f"{late:.2f} |",
+                flush=True,
+            )
 
 
 if __name__ == "__main__":

@@ -1,7 +1,8 @@
-"""SQLite beside a bare `INSERT ... ON CONFLICT`: `python -m conformance.benchmarks.sqlite` from the root of the repository.
+"""SQLite beside a bare `INSERT ... ON CONFLICT`: `python -m conformance.benchmarks.sqlite` from the
+root of the repository.
 
-Every round measures everything once, each time on a new file, so that a slow minute of the machine falls on all alike. What is
-printed are medians; read the ratios, and compare no two runs.
+Every round measures everything once, each time on a new file, so that a slow minute of the machine
+falls on all alike. What is printed are medians; read the ratios, and compare no two runs.
 """
 
 from __future__ import annotations
@@ -28,8 +29,14 @@ from durable_sqlite import SqliteDurable, SqliteEffect
 Level = Literal["FULL", "NORMAL"]
 
 LONG = timedelta(hours=1)
-SCHEMA = "CREATE TABLE step (workflow TEXT, key TEXT, value TEXT NOT NULL, PRIMARY KEY (workflow, key)) WITHOUT ROWID"
-RECORD = "INSERT INTO step VALUES (?, ?, ?) ON CONFLICT (workflow, key) DO UPDATE SET value = value RETURNING value"
+SCHEMA = (
+    "CREATE TABLE step (workflow TEXT, key TEXT, value TEXT NOT NULL, PRIMARY KEY (workflow, "
+    "key)) WITHOUT ROWID"
+)
+RECORD = (
+    "INSERT INTO step VALUES (?, ?, ?) ON CONFLICT (workflow, key) DO UPDATE SET value = value "
+    "RETURNING value"
+)
 
 
 @dataclass(frozen=True)
@@ -79,7 +86,9 @@ class Bare:
     def steps(self, count: int) -> None:
         workflow = name()
         for number in range(count):
-            stored: str = self._connection.execute(RECORD, (workflow, f"s{number}", json.dumps({"ok": 1}))).fetchone()[0]
+            stored: str = self._connection.execute(
+                RECORD, (workflow, f"s{number}", json.dumps({"ok": 1}))
+            ).fetchone()[0]
             json.loads(stored)
 
     def read(self, count: int) -> float:
@@ -90,8 +99,13 @@ class Bare:
         self._connection.executemany(RECORD.partition(" ON ")[0], rows)
         self._connection.execute("COMMIT")
         begin = time.perf_counter()
-        found = {key: json.loads(value) for key, value in self._connection.execute("SELECT key, value FROM step")}
-        self._connection.execute(RECORD, (workflow, f"s{len(found)}", json.dumps({"ok": 1}))).fetchone()
+        found = {
+            key: json.loads(value)
+            for key, value in self._connection.execute("SELECT key, value FROM step")
+        }
+        self._connection.execute(
+            RECORD, (workflow, f"s{len(found)}", json.dumps({"ok": 1}))
+        ).fetchone()
         return time.perf_counter() - begin
 
     def close(self) -> None:
@@ -159,7 +173,9 @@ async def one_round(folder: Path, level: Level, sizes: Sizes) -> dict[str, float
     async with SqliteDurable.at(folder / "steps.db", synchronous=level) as durable:
         await one_pass(durable, name(), 10)
         found["step"] = await timed(one_pass(durable, name(), sizes.steps)) / sizes.steps * 1e6
-        found["step, many at once"] = await timed(at_once(durable, sizes)) / (sizes.at_once * (sizes.steps // 10)) * 1e6
+        found["step, many at once"] = (
+            await timed(at_once(durable, sizes)) / (sizes.at_once * (sizes.steps // 10)) * 1e6
+        )
     bare = Bare(folder / "read.db", level)
     found["bare history"] = bare.read(sizes.history) * 1e3
     bare.close()
@@ -190,7 +206,10 @@ def report(level: Level, found: dict[str, float]) -> None:
     print(f"SQLite {sqlite3.sqlite_version}, synchronous = {level}")
     for label, beside, unit in pairs:
         ratio = found[label] / found[beside]
-        print(f"  {label:20} {found[label]:9.1f} {unit:14} {beside:18} {found[beside]:9.1f}   ratio {ratio:6.2f}")
+        print(
+            f"  {label:20} {found[label]:9.1f} {unit:14} {beside:18} {found[beside]:9.1f}   ratio "
+            f"{ratio:6.2f}"
+        )
 
 
 def main() -> None:
@@ -200,7 +219,10 @@ def main() -> None:
     arguments = parser.parse_args()
     levels: tuple[Level, Level] = ("FULL", "NORMAL")
     for level in levels:
-        report(level, asyncio.run(measure(level, QUICK if arguments.quick else SIZES, arguments.rounds)))
+        report(
+            level,
+            asyncio.run(measure(level, QUICK if arguments.quick else SIZES, arguments.rounds)),
+        )
 
 
 if __name__ == "__main__":

@@ -1,7 +1,9 @@
-"""How long operators wait among many workflows: `python -m conformance.benchmarks.sqlite_views` from the root of the repository.
+"""How long operators wait among many workflows: `python -m conformance.benchmarks.sqlite_views`
+from the root of the repository.
 
-It writes a file of 300 000 workflows, most of which have finished, and asks for every view of the catalog five times. What is
-printed is the fastest of the five, so that a busy machine matters less. With `--unfinished`, nearly none has finished.
+It writes a file of 300 000 workflows, most of which have finished, and asks for every view of the
+catalog five times. What is printed is the fastest of the five, so that a busy machine matters less.
+With `--unfinished`, nearly none has finished.
 """
 
 from __future__ import annotations
@@ -58,8 +60,13 @@ def workflows(count: int, shares: Mapping[State, int]) -> Iterator[tuple[str, St
     chance = random.Random(1)
     places = list(range(count))
     chance.shuffle(places)
-    ids = sorted(f"{chance.choice(('import', 'order', 'refund'))}/{chance.randrange(16**12):012x}" for _ in range(count))
-    yield from zip(ids, chance.choices(list(shares), list(shares.values()), k=count), places, strict=True)
+    ids = sorted(
+        f"{chance.choice(('import', 'order', 'refund'))}/{chance.randrange(16**12):012x}"
+        for _ in range(count)
+    )
+    yield from zip(
+        ids, chance.choices(list(shares), list(shares.values()), k=count), places, strict=True
+    )
 
 
 def fill(path: Path, count: int, shares: Mapping[State, int]) -> None:
@@ -69,14 +76,36 @@ def fill(path: Path, count: int, shares: Mapping[State, int]) -> None:
         connection.execute("PRAGMA cache_size = -500000")
         connection.execute("BEGIN")
         for token, (workflow, state, place) in enumerate(workflows(count, shares), 1):
-            at, held, failed = now - (count - place) * 100_000, state == "running", state in ("failed", "retrying")
+            at, held, failed = (
+                now - (count - place) * 100_000,
+                state == "running",
+                state in ("failed", "retrying"),
+            )
             keys = ["input", "a", "b", "c", *(["outcome:"] if state == "finished" else [])]
             connection.executemany(
-                RECORD, [(workflow, (place + 1 << 28) + number, key, at + number) for number, key in enumerate(keys)]
+                RECORD,
+                [
+                    (workflow, (place + 1 << 28) + number, key, at + number)
+                    for number, key in enumerate(keys)
+                ],
             )
             said = (at, "it broke", "traceback") if failed else (None, None, None)
             worker = f"host:{token % 20}"
-            connection.execute(CLAIM, (workflow, token, held, now + HOUR, HOUR, now, worker, at, None if held else at + 9, *said))
+            connection.execute(
+                CLAIM,
+                (
+                    workflow,
+                    token,
+                    held,
+                    now + HOUR,
+                    HOUR,
+                    now,
+                    worker,
+                    at,
+                    None if held else at + 9,
+                    *said,
+                ),
+            )
             if state != "finished":
                 connection.execute(OPEN, (workflow,))
             if state not in ("finished", "waiting"):
@@ -118,7 +147,9 @@ async def measure(path: Path, count: int, shares: Mapping[State, int]) -> None:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description="What operators wait for among many workflows in a SQLite file.")
+    parser = argparse.ArgumentParser(
+        description="What operators wait for among many workflows in a SQLite file."
+    )
     parser.add_argument("--workflows", type=int, default=300_000)
     parser.add_argument("--unfinished", action="store_true", help="nearly none has finished")
     arguments = parser.parse_args()

@@ -16,7 +16,8 @@ from durable_conformance import Harness
 from durable_core.contract import Durable
 
 HARNESSES = {
-    one.title().lower(): cast("type[Harness[object]]", one)  # the cases take effects from the harness that opens the store
+    # the cases take effects from the harness that opens the store
+    one.title().lower(): cast("type[Harness[object]]", one)
     for one in (MemoryHarness, SqliteHarness, PostgresHarness, RedisHarness)
 }
 
@@ -50,9 +51,16 @@ def place(request: pytest.FixtureRequest, started: Started, tmp_path: Path) -> P
     return Place.fresh(*started.given(str(request.param)), tmp_path)
 
 
-@pytest.fixture(params=["sqlite", *(pytest.param(name, marks=pytest.mark.slow) for name in ("postgres", "redis"))])
+@pytest.fixture(
+    params=[
+        "sqlite",
+        *(pytest.param(name, marks=pytest.mark.slow) for name in ("postgres", "redis")),
+    ]
+)
 def shared_place(request: pytest.FixtureRequest, started: Started, tmp_path: Path) -> Place:
-    """A datastore that several processes can open: the workers are the same on each, so that one is enough by default."""
+    """A datastore that several processes can open: the workers are the same on each, so that one is
+    enough by default.
+    """
     return Place.fresh(*started.given(str(request.param)), tmp_path)
 
 

@@ -1,4 +1,5 @@
-"""Workers that meet a fault before each callback of their event loop: `python -m conformance.cases.every_point PLACE FAULT`.
+"""Workers that meet a fault before each callback of their event loop: `python -m
+conformance.cases.every_point PLACE FAULT`.
 
 Each point has its own process, workflow and queue. The program prints how many points it tried.
 """
@@ -18,7 +19,9 @@ from durable_core import Run, Worker, start
 
 
 class Order:
-    """A workflow with steps, branches, effects in the store, a clock, a sleep, an answer and a message."""
+    """A workflow with steps, branches, effects in the store, a clock, a sleep, an answer and a
+    message.
+    """
 
     def __init__(self, place: Place, point: int) -> None:
         self.place = replace(place, at=replace(place.at, queue=f"q{point}"))
@@ -36,7 +39,9 @@ class Order:
         found = [await run.input(str), await run.step("quoted", self._effect, "quoted")]
         await run.transact("reserved", reserve, int)
         async with asyncio.TaskGroup() as group:
-            branches = [group.create_task(run.step(key, self._effect, key)) for key in ("left", "right")]
+            branches = [
+                group.create_task(run.step(key, self._effect, key)) for key in ("left", "right")
+            ]
         found += [branch.result() for branch in branches]
         await run.now("noted")
         await run.sleep("nap", timedelta(microseconds=1))
@@ -52,18 +57,29 @@ class Order:
         os.kill(os.getpid(), signal.SIGKILL)
 
     def delete(self) -> None:
-        """Deletes the workflow while the worker's event loop stands still. Notes how many records and effects it had."""
+        """Deletes the workflow while the worker's event loop stands still.
+
+        Notes how many records and effects it had.
+        """
 
         async def delete(place: Place) -> str:
             async with place.open() as durable:
-                return f"{await durable.delete(self.workflow)} {await place.effects.applied(self.workflow)}"
+                return (
+                    f"{await durable.delete(self.workflow)} "
+                    f"{await place.effects.applied(self.workflow)}"
+                )
 
         with ThreadPoolExecutor() as thread:
-            self.struck.write_text(thread.submit(asyncio.run, delete(Place.told(self.place.words))).result())
+            self.struck.write_text(
+                thread.submit(asyncio.run, delete(Place.told(self.place.words))).result()
+            )
 
 
 def strike_at(point: int, fault: Callable[[], None]) -> Callable[[], None]:
-    """Calls `fault` before the event loop's callback of that number. Returns a function that calls it off."""
+    """Calls `fault` before the event loop's callback of that number.
+
+    Returns a function that calls it off.
+    """
     left, original = point, asyncio.Handle._run
 
     def call_off() -> None:
@@ -93,7 +109,10 @@ async def work(order: Order, point: int, fault: str) -> None:
 
 
 def everywhere(place: Place, fault: str) -> int:
-    """Tries one point after the other. The number of callbacks varies, so it ends when three workers in a row met no fault."""
+    """Tries one point after the other.
+
+    The number of callbacks varies, so it ends when three workers in a row met no fault.
+    """
     point = missed = 0
     while missed < 3:
         order = Order(place, point)

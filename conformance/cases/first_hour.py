@@ -1,6 +1,8 @@
-"""What newcomers look for, as workflows, and workers for them that are killed: `python -m conformance.cases.first_hour PLACE`.
+"""What newcomers look for, as workflows, and workers for them that are killed:
+`python -m conformance.cases.first_hour PLACE`.
 
-A worker is killed just after each record that it writes, and once inside an effect. Then the next one begins.
+A worker is killed just after each record that it writes, and once inside an effect. Then the next
+one begins.
 """
 
 import asyncio
@@ -43,7 +45,9 @@ def killed() -> None:
 
 
 def called(step: str, *, dies: bool = False) -> int:
-    """Say how often the effect of a step has begun; with `dies` the process is killed there for the first time."""
+    """Say how often the effect of a step has begun; with `dies` the process is killed there for the
+    first time.
+    """
     count = note(f"began {step}")
     if dies and count == 1:
         killed()
@@ -85,7 +89,9 @@ async def read(page: int) -> str:
 
 
 async def pages(run: Run) -> list[str]:
-    texts = await run.each("page", read, range(5), at_once=2, retry=QUICK, failures=(ValueError,), return_failures=True)
+    texts = await run.each(
+        "page", read, range(5), at_once=2, retry=QUICK, failures=(ValueError,), return_failures=True
+    )
     return [text.message if isinstance(text, StepFailed) else text for text in texts]
 
 
@@ -197,7 +203,10 @@ async def telling(run: Run) -> int:
 
 @contextmanager
 def alone() -> Generator[None]:
-    """Refuse a second one at the same time, in whichever process. The system forgets those that died."""
+    """Refuse a second one at the same time, in whichever process.
+
+    The system forgets those that died.
+    """
     with Path(os.environ["FOLDER"], "alone").open("w") as file:
         fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         yield

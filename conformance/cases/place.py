@@ -1,4 +1,6 @@
-"""Where a case happens: one datastore of one store, opened as often as the case wants, in this process or another."""
+"""Where a case happens: one datastore of one store, opened as often as the case wants, in this
+process or another.
+"""
 
 from __future__ import annotations
 
@@ -45,7 +47,10 @@ class Place:
         module, _, name = words["harness"].partition(":")
         harness: Harness[object] = getattr(importlib.import_module(module), name)()
         lease = timedelta(seconds=words["lease"])
-        return cls(harness, Opening(Path(words["folder"]), words["name"], words["address"], words["queue"], lease))
+        return cls(
+            harness,
+            Opening(Path(words["folder"]), words["name"], words["address"], words["queue"], lease),
+        )
 
     @property
     def words(self) -> str:
@@ -78,7 +83,9 @@ class Place:
 
 
 class Effect:
-    """An effect that counts its calls, and gives or raises its answers in turn, the last one for ever."""
+    """An effect that counts its calls, and gives or raises its answers in turn, the last one for
+    ever.
+    """
 
     def __init__(self, *answers: object) -> None:
         self._answers = answers
@@ -104,7 +111,9 @@ async def claimed(durable: Durable[object], workflow: str = "w") -> Pass:
     return holder
 
 
-async def advance(durable: Durable[object], body: Callable[[Run[object]], Awaitable[T]], workflow: str = "w") -> Outcome[T]:
+async def advance(
+    durable: Durable[object], body: Callable[[Run[object]], Awaitable[T]], workflow: str = "w"
+) -> Outcome[T]:
     """Make one pass, and release whatever comes of it."""
     holder = await claimed(durable, workflow)
     try:
@@ -115,4 +124,8 @@ async def advance(durable: Durable[object], body: Callable[[Run[object]], Awaita
 
 async def recorded(durable: Durable[object], workflow: str = "w") -> Mapping[str, object]:
     """Give what is recorded, without the order of parallel calls."""
-    return {key: value for key, value in (await durable.checkpointer.load(workflow)).items() if not key.startswith(ORDER)}
+    return {
+        key: value
+        for key, value in (await durable.checkpointer.load(workflow)).items()
+        if not key.startswith(ORDER)
+    }

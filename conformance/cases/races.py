@@ -1,7 +1,8 @@
 """Random workflows that are made of races, and a world that crashes them and answers late.
 
-The *path* of a pass is the order in which its calls returned, and what each group decided. It is binding once an effect that
-it led to has begun, or the pass has ended in order. Every later pass has to begin with the binding path.
+The *path* of a pass is the order in which its calls returned, and what each group decided. It is
+binding once an effect that it led to has begun, or the pass has ended in order. Every later pass
+has to begin with the binding path.
 
     python -m conformance.cases.races 1000    # on the memory store; exits with 1 if a workflow changed its path
 """
@@ -26,7 +27,21 @@ from durable_core import Retry, Run, StepFailed
 from durable_core.client import monotonic_of
 from durable_core.contract import Durable
 
-CALLS = ("step", "step", "step", "sleep", "sleep", "answer", "answer", "deadline", "declined", "retry", "each", "message", "now")
+CALLS = (
+    "step",
+    "step",
+    "step",
+    "sleep",
+    "sleep",
+    "answer",
+    "answer",
+    "deadline",
+    "declined",
+    "retry",
+    "each",
+    "message",
+    "now",
+)
 GROUPS = ("sequence", "gather", "race", "race and wait", "race and leave", "as completed", "queue")
 ANSWERED = ("answer", "deadline")
 MOST_PASSES = 400
@@ -37,7 +52,10 @@ _path: ContextVar[list[str]] = ContextVar("path")
 
 @dataclass
 class Node:
-    """A call of the run, or a group of nodes. `size` is a duration, and a step follows the smallest nodes."""
+    """A call of the run, or a group of nodes.
+
+    `size` is a duration, and a step follows the smallest nodes.
+    """
 
     kind: str
     name: str
@@ -71,7 +89,8 @@ class Program:
 
     async def body(self, run: Run[Never]) -> None:
         self.path = []
-        _path.set(self.path)  # a branch that an earlier pass left behind keeps the list of that pass
+        # a branch that an earlier pass left behind keeps the list of that pass
+        _path.set(self.path)
         await self._run(run, self.root)
         await run.sleep("the end", 10 * self._unit)
 
@@ -88,7 +107,9 @@ class Program:
             self.bind(path)
             await asyncio.sleep(self._chance.choice([0, 0.001, 0.004]))
             self._attempts[name] += 1
-            if name.startswith("declined") or (name.startswith("retry") and self._attempts[name] == 1):
+            if name.startswith("declined") or (
+                name.startswith("retry") and self._attempts[name] == 1
+            ):
                 raise LookupError(name)
             return name
 
@@ -111,7 +132,12 @@ class Program:
             case "deadline":
                 await run.awaiting(name, int, timeout=duration, default=0)
             case "retry":
-                await run.step(name, self._effect(), f"retry {name}", retry=Retry(self._unit, self._unit, attempts=3))
+                await run.step(
+                    name,
+                    self._effect(),
+                    f"retry {name}",
+                    retry=Retry(self._unit, self._unit, attempts=3),
+                )
             case "each":
                 await run.each(name, self._effect(), "abc", at_once=2)
             case "message":
@@ -138,11 +164,16 @@ class Program:
                 task.cancel()
             raise
 
-    async def _decide(self, run: Run[Never], node: Node, tasks: list[asyncio.Task[str]]) -> list[str]:
+    async def _decide(
+        self, run: Run[Never], node: Node, tasks: list[asyncio.Task[str]]
+    ) -> list[str]:
         if node.kind == "gather":
             return await asyncio.gather(*tasks)
         if node.kind == "as completed":
-            return [await self._acted_on(run, node, number, one) for number, one in enumerate(asyncio.as_completed(tasks))]
+            return [
+                await self._acted_on(run, node, number, one)
+                for number, one in enumerate(asyncio.as_completed(tasks))
+            ]
         done, pending = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         winners = sorted(task.result() for task in done)
         if node.kind != "race and leave":
@@ -161,16 +192,26 @@ class Program:
         async with asyncio.TaskGroup() as group:
             for part in node.parts:
                 group.create_task(feed(part))
-            return [await self._acted_on(run, node, number, queue.get()) for number in range(len(node.parts))]
+            return [
+                await self._acted_on(run, node, number, queue.get())
+                for number in range(len(node.parts))
+            ]
 
-    async def _acted_on(self, run: Run[Never], node: Node, number: int, coming: Awaitable[str]) -> str:
+    async def _acted_on(
+        self, run: Run[Never], node: Node, number: int, coming: Awaitable[str]
+    ) -> str:
         name = await coming
         await run.step(f"{node.name} {number}", self._effect(), name)
         return name
 
 
-async def faults_of(seed: int, store: Durable[Never], clock: ManualClock | None = None) -> list[str]:
-    """Runs one random workflow to its end, and returns what went wrong. Without a clock its timers take real milliseconds."""
+async def faults_of(
+    seed: int, store: Durable[Never], clock: ManualClock | None = None
+) -> list[str]:
+    """Runs one random workflow to its end, and returns what went wrong.
+
+    Without a clock its timers take real milliseconds.
+    """
     chance, workflow = Random(seed), f"race/{seed}"
     unit = timedelta(milliseconds=20) if clock is None else timedelta(hours=1)
     program = Program(chance, unit)
@@ -187,7 +228,14 @@ async def faults_of(seed: int, store: Durable[Never], clock: ManualClock | None 
         holder = await store.checkpointer.claim(workflow, LONG, LONG)
         assert holder is not None
         running = asyncio.create_task(
-            resume(store.checkpointer, holder, program.body, budget=LONG, alive=LONG, monotonic=monotonic_of(store))
+            resume(
+                store.checkpointer,
+                holder,
+                program.body,
+                budget=LONG,
+                alive=LONG,
+                monotonic=monotonic_of(store),
+            )
         )
         event = chance.choice(["", "", "crash", "answer"])
         if event:
@@ -200,7 +248,9 @@ async def faults_of(seed: int, store: Durable[Never], clock: ManualClock | None 
         await store.checkpointer.release(holder)
         if not running.cancelled():
             if len(program.path) < len(program.binding):
-                program.faults.append(f"stopped after {program.path}, and had got to {program.binding}")
+                program.faults.append(
+                    f"stopped after {program.path}, and had got to {program.binding}"
+                )
             program.bind(program.path)
         if program.faults or (not running.cancelled() and isinstance(running.result(), Completed)):
             return [f"seed {seed} {fault}" for fault in program.faults]
@@ -214,7 +264,9 @@ async def faults_of(seed: int, store: Durable[Never], clock: ManualClock | None 
 
 
 async def search(seeds: range, store: Durable[Never] | None = None) -> list[str]:
-    """Runs many workflows, ten at a time: on a store, or each in a memory of its own with a clock that jumps."""
+    """Runs many workflows, ten at a time: on a store, or each in a memory of its own with a clock
+    that jumps.
+    """
     slots = asyncio.Semaphore(10)
 
     async def one(seed: int) -> list[str]:

@@ -1,4 +1,6 @@
-"""Cases of one pass and the next, on every store: who decides, what is replayed, what parks, what comes to an end."""
+"""Cases of one pass and the next, on every store: who decides, what is replayed, what parks, what
+comes to an end.
+"""
 
 import asyncio
 import random
@@ -34,7 +36,9 @@ class Stalled(Effect):
 
 
 async def test_an_effect_that_blocks_the_loop(place: Place) -> None:
-    """Case 7: past its window, and claimed by somebody else meanwhile, the pass is Fenced at its record and goes no further."""
+    """Case 7: past its window, and claimed by somebody else meanwhile, the pass is Fenced at its
+    record and goes no further.
+    """
     later = Effect("later")
 
     async def rival() -> None:
@@ -63,12 +67,17 @@ async def test_an_effect_that_blocks_the_loop(place: Place) -> None:
 
 
 async def test_two_writers_of_one_key(durable: Durable[object]) -> None:
-    """Case 17: one is first, both get its value, which is what is loaded, and no error of a driver comes out."""
+    """Case 17: one is first, both get its value, which is what is loaded, and no error of a driver
+    comes out.
+    """
     holder = await claimed(durable)
     for number in range(100):
         key = f"k{number}"
         async with asyncio.TaskGroup() as group:
-            tasks = [group.create_task(durable.checkpointer.record(holder, key, value)) for value in ("a", "b")]
+            tasks = [
+                group.create_task(durable.checkpointer.record(holder, key, value))
+                for value in ("a", "b")
+            ]
         answers = [task.result() for task in tasks]
         assert sorted(answer.first for answer in answers) == [False, True]
         assert len({answer.value for answer in answers}) == 1
@@ -76,7 +85,9 @@ async def test_two_writers_of_one_key(durable: Durable[object]) -> None:
 
 
 async def test_losing_the_workflow_compensates_nothing(durable: Durable[object]) -> None:
-    """Case 21: a pass that was taken over while it stalled is Fenced past `except Exception`; nothing is refunded."""
+    """Case 21: a pass that was taken over while it stalled is Fenced past `except Exception`;
+    nothing is refunded.
+    """
     charge, refund, stalled = Effect("charged"), Effect("refunded"), Stalled("shipped late")
 
     async def body(run: Run[object], ship: Effect) -> str:
@@ -87,7 +98,11 @@ async def test_losing_the_workflow_compensates_nothing(durable: Durable[object])
             return await run.step("refund", refund, returns=str)
 
     first = await claimed(durable)
-    task = asyncio.create_task(resume(durable.checkpointer, first, lambda run: body(run, stalled), budget=MINUTE, alive=MINUTE))
+    task = asyncio.create_task(
+        resume(
+            durable.checkpointer, first, lambda run: body(run, stalled), budget=MINUTE, alive=MINUTE
+        )
+    )
     await stalled.began.wait()
     await durable.checkpointer.release(first)
     assert await advance(durable, lambda run: body(run, Effect("shipped"))) == Completed("shipped")
@@ -112,7 +127,9 @@ async def test_a_pause_for_a_human_is_no_exception(durable: Durable[object]) -> 
 
 
 async def test_exceptions_handed_back_as_values(durable: Durable[object]) -> None:
-    """Case 40: a body that hid two waits still waits for both; the step beside them has run once."""
+    """Case 40: a body that hid two waits still waits for both; the step beside them has run
+    once.
+    """
     effect = Effect("c")
 
     async def body(run: Run[object]) -> str:
@@ -127,12 +144,16 @@ async def test_exceptions_handed_back_as_values(durable: Durable[object]) -> Non
 
 
 async def test_results_belong_to_names(durable: Durable[object]) -> None:
-    """Case 44: after a crash anywhere, and whatever order the branches take next time, every step has its own value."""
+    """Case 44: after a crash anywhere, and whatever order the branches take next time, every step
+    has its own value.
+    """
     names, chance = [f"step {number}" for number in range(20)], random.Random(44)
     for attempt in range(10):
         workflow = f"w{attempt}"
         crashing = chance.sample(names, chance.randrange(20))
-        effects = {name: Effect(*[ConnectionError()] * (name in crashing), f"of {name}") for name in names}
+        effects = {
+            name: Effect(*[ConnectionError()] * (name in crashing), f"of {name}") for name in names
+        }
 
         async def body(run: Run[object], effects: dict[str, Effect] = effects) -> list[str]:
             async def branch(name: str) -> str:
@@ -140,7 +161,9 @@ async def test_results_belong_to_names(durable: Durable[object]) -> None:
                     await asyncio.sleep(0)
                 return await run.step(name, effects[name], returns=str)
 
-            return sorted(await asyncio.gather(*(branch(name) for name in chance.sample(names, 20))))
+            return sorted(
+                await asyncio.gather(*(branch(name) for name in chance.sample(names, 20)))
+            )
 
         with suppress(ConnectionError):
             await advance(durable, body, workflow)
@@ -149,14 +172,20 @@ async def test_results_belong_to_names(durable: Durable[object]) -> None:
         for _ in range(2):
             while True:
                 with suppress(ConnectionError):
-                    assert await advance(durable, body, workflow) == Completed(sorted(f"of {name}" for name in names))
+                    assert await advance(durable, body, workflow) == Completed(
+                        sorted(f"of {name}" for name in names)
+                    )
                     break
-        assert await recorded(durable, workflow) == {name: f"of {name}" for name in await recorded(durable, workflow)}
+        assert await recorded(durable, workflow) == {
+            name: f"of {name}" for name in await recorded(durable, workflow)
+        }
         assert {name: effects[name].runs for name in kept} == ran
 
 
 async def test_one_name_for_two(durable: Durable[object]) -> None:
-    """Case 45: always DuplicateStep, on the first pass as on a replay; the second effect never runs."""
+    """Case 45: always DuplicateStep, on the first pass as on a replay; the second effect never
+    runs.
+    """
     effects = [Effect("first"), Effect("second")]
 
     async def one_after_the_other(run: Run[object]) -> None:
@@ -177,7 +206,9 @@ async def test_one_name_for_two(durable: Durable[object]) -> None:
 
 
 async def test_what_came_before_the_first_pass(durable: Durable[object]) -> None:
-    """Case 77: a value and a message that came before the workflow ever ran are there when it does."""
+    """Case 77: a value and a message that came before the workflow ever ran are there when it
+    does.
+    """
     await durable.arrive("w", "payment", 5)
     await durable.deliver("w", "m")
 
@@ -190,7 +221,9 @@ async def test_what_came_before_the_first_pass(durable: Durable[object]) -> None
 
 
 async def test_messages_to_one_that_is_ending(durable: Durable[object]) -> None:
-    """Case 79: those that come after the last read, or after the end, stay readable, and no effect runs again."""
+    """Case 79: those that come after the last read, or after the end, stay readable, and no effect
+    runs again.
+    """
     effect = Effect("sent")
 
     async def body(run: Run[object]) -> str:
@@ -206,11 +239,17 @@ async def test_messages_to_one_that_is_ending(durable: Durable[object]) -> None:
     assert await durable.result("w/1") == Finished("first")
     assert effect.runs == 1
     held = await recorded(durable, "w/1")
-    assert [held[key] for key in sorted(held) if key.startswith(INBOX)] == ["first", "during", "after"]
+    assert [held[key] for key in sorted(held) if key.startswith(INBOX)] == [
+        "first",
+        "during",
+        "after",
+    ]
 
 
 async def test_senders_at_once(durable: Durable[object]) -> None:
-    """Case 80: of many arrivals one is first and one delivery follows; no message is lost; with an id there is one."""
+    """Case 80: of many arrivals one is first and one delivery follows; no message is lost; with an
+    id there is one.
+    """
     async with asyncio.TaskGroup() as group:
         arrivals = [group.create_task(durable.arrive("w", "order", number)) for number in range(50)]
         messages = [group.create_task(durable.deliver("w", "m")) for _ in range(50)]
@@ -224,7 +263,9 @@ async def test_senders_at_once(durable: Durable[object]) -> None:
 
 
 async def test_two_decisions(durable: Durable[object]) -> None:
-    """Case 81: the first stands for all passes, the second operator learns it, and what came before runs once."""
+    """Case 81: the first stands for all passes, the second operator learns it, and what came before
+    runs once.
+    """
     before = Effect("prepared")
 
     async def body(run: Run[object]) -> str:
@@ -233,7 +274,10 @@ async def test_two_decisions(durable: Durable[object]) -> None:
 
     assert await advance(durable, body) == Waiting(("decision",), ())
     answers = [await durable.arrive("w", "decision", word) for word in ("approve", "reject")]
-    assert [(answer.first, answer.value) for answer in answers] == [(True, "approve"), (False, "approve")]
+    assert [(answer.first, answer.value) for answer in answers] == [
+        (True, "approve"),
+        (False, "approve"),
+    ]
     for _ in range(3):
         assert await advance(durable, body) == Completed("approve")
     assert before.runs == 1
@@ -275,7 +319,9 @@ async def test_wakeups_during_a_pass(durable: Durable[object]) -> None:
 
 
 async def test_deleted_inside_a_step(durable: Durable[object]) -> None:
-    """Cases 91, 144: the delete waits for nobody; the pass is Fenced at its record, and nothing comes back."""
+    """Cases 91, 144: the delete waits for nobody; the pass is Fenced at its record, and nothing
+    comes back.
+    """
     effect = Stalled("late")
 
     async def body(run: Run[object]) -> str:
@@ -299,7 +345,9 @@ async def test_deleted_inside_a_step(durable: Durable[object]) -> None:
 
 
 async def test_instants_without_a_zone(durable: Durable[object]) -> None:
-    """Case 97: refused at the call; one that somebody else wrote with an offset is that instant, a naive one is refused."""
+    """Case 97: refused at the call; one that somebody else wrote with an offset is that instant, a
+    naive one is refused.
+    """
     await durable.arrive("w", "input", 1)
     (turn,) = await durable.begin(NOW, MINUTE)
     naive = datetime(2024, 1, 1)
@@ -314,14 +362,18 @@ async def test_instants_without_a_zone(durable: Durable[object]) -> None:
     async def body(run: Run[object]) -> None:
         await run.sleep("a", HOUR)
 
-    assert await advance(durable, body, "v") == Sleeping("a", datetime(2999, 1, 1, 1, tzinfo=UTC), ("a",), ())
+    assert await advance(durable, body, "v") == Sleeping(
+        "a", datetime(2999, 1, 1, 1, tzinfo=UTC), ("a",), ()
+    )
     with pytest.raises(NotParsed, match="'sleep:a' of workflow 'u'"):
         await advance(durable, body, "u")
 
 
 @pytest.mark.parametrize("days", [25, 36_500, 2_900_000])
 async def test_very_long_sleeps(durable: Durable[object], days: int) -> None:
-    """Case 100: they park with the right instant and stay asleep; what no calendar holds is refused, nothing recorded."""
+    """Case 100: they park with the right instant and stay asleep; what no calendar holds is
+    refused, nothing recorded.
+    """
 
     async def body(run: Run[object]) -> None:
         with pytest.raises(ValueError, match="'absurd'"):
@@ -339,7 +391,9 @@ async def test_very_long_sleeps(durable: Durable[object], days: int) -> None:
 
 
 async def test_a_deploy_adds_and_renames_steps(durable: Durable[object]) -> None:
-    """Case 102: no mismatch; the old record stays, the new steps run once, the wait is as before."""
+    """Case 102: no mismatch; the old record stays, the new steps run once, the wait is as
+    before.
+    """
     effects = {name: Effect(name) for name in ("a", "b", "a2", "b_new", "c")}
 
     async def steps(run: Run[object], *names: str) -> None:
@@ -381,7 +435,9 @@ async def test_an_attempt_that_raised_records_nothing(durable: Durable[object]) 
 
 
 async def test_the_idempotency_key_outlives_passes(durable: Durable[object]) -> None:
-    """Cases 134, 136: the same on every pass; an intent without a result is seen in the history, in order and in time."""
+    """Cases 134, 136: the same on every pass; an intent without a result is seen in the history, in
+    order and in time.
+    """
     sent: list[str] = []
 
     async def lost(key: str) -> None:
@@ -403,7 +459,9 @@ async def test_the_idempotency_key_outlives_passes(durable: Durable[object]) -> 
 
 
 async def test_the_same_workflow_twice_in_one_process(place: Place) -> None:
-    """Case 137: one body runs, through one store or two; the other claim is refused, and no turn is given."""
+    """Case 137: one body runs, through one store or two; the other claim is refused, and no turn is
+    given.
+    """
     effect = Stalled("once")
 
     async def body(run: Run[object]) -> str:
@@ -423,7 +481,9 @@ async def test_the_same_workflow_twice_in_one_process(place: Place) -> None:
 
 
 async def test_history_is_of_the_first_write(durable: Durable[object]) -> None:
-    """Case 139: order, values and times are those of the first write, whatever replays and loses afterwards."""
+    """Case 139: order, values and times are those of the first write, whatever replays and loses
+    afterwards.
+    """
 
     async def body(run: Run[object]) -> None:
         for number in range(5):
@@ -443,7 +503,9 @@ async def test_history_is_of_the_first_write(durable: Durable[object]) -> None:
 
 
 async def test_what_a_parked_pass_waits_for(durable: Durable[object]) -> None:
-    """Case 141: the report has every key and the earliest deadline; the sibling step is recorded, and never runs again."""
+    """Case 141: the report has every key and the earliest deadline; the sibling step is recorded,
+    and never runs again.
+    """
     effect = Effect("done")
 
     async def body(run: Run[object]) -> None:
@@ -453,11 +515,16 @@ async def test_what_a_parked_pass_waits_for(durable: Durable[object]) -> None:
             group.create_task(run.sleep("nap", HOUR))
             group.create_task(run.receive("read", str, after=None))
 
-    assert await durable.checkpointer.load("w") == {}  # some stores start a task of their own with the first call
+    # some stores start a task of their own with the first call
+    assert await durable.checkpointer.load("w") == {}
     for _ in range(2):
         before = asyncio.all_tasks()
         outcome = await advance(durable, body)
         assert isinstance(outcome, Sleeping)
-        assert (outcome.key, outcome.waiting, outcome.listening) == ("nap", ("answer", "nap"), ("read",))
+        assert (outcome.key, outcome.waiting, outcome.listening) == (
+            "nap",
+            ("answer", "nap"),
+            ("read",),
+        )
         assert asyncio.all_tasks() <= before
     assert effect.runs == 1

@@ -1,4 +1,6 @@
-"""What newcomers look for, on every store: crashed after each record, and by workers that are killed with SIGKILL."""
+"""What newcomers look for, on every store: crashed after each record, and by workers that are
+killed with SIGKILL.
+"""
 
 import asyncio
 import os
@@ -18,7 +20,20 @@ from conformance.cases import first_hour
 from conformance.cases.first_hour import Offer, Order
 from conformance.cases.place import Place
 from durable_conformance.testing import crash_everywhere
-from durable_core import Failed, Finished, NotAsked, Run, Store, Worker, answer, cancel, result, start, status, told
+from durable_core import (
+    Failed,
+    Finished,
+    NotAsked,
+    Run,
+    Store,
+    Worker,
+    answer,
+    cancel,
+    result,
+    start,
+    status,
+    told,
+)
 from durable_flow.schedule import Plan, State
 
 BERLIN = ZoneInfo("Europe/Berlin")
@@ -57,7 +72,9 @@ async def test_it_survives_a_crash_after_every_record(
 
 
 async def test_status_says_where_a_workflow_stands(durable: Store) -> None:
-    """It tells apart what `result` calls `None`; an id that only begins in the same way is another one."""
+    """It tells apart what `result` calls `None`; an id that only begins in the same way is another
+    one.
+    """
     worker = Worker(durable)
     await start(durable, "asked/10")
     assert await status(durable, "asked/1") is None
@@ -108,7 +125,9 @@ async def typed_values(store: Store) -> None:
 async def a_schedule(store: Store) -> None:
     now = (await store.scheduler.now()).astimezone(BERLIN).replace(second=0, microsecond=0)
     missed = [now - timedelta(minutes=minutes) for minutes in (2, 1, 0)]
-    await start(store, "schedule:nightly", State(Plan("* * * * *", "Europe/Berlin", "each"), missed[0]))
+    await start(
+        store, "schedule:nightly", State(Plan("* * * * *", "Europe/Berlin", "each"), missed[0])
+    )
     for due in missed:
         run = f"nightly/{due.isoformat()}"
         assert await ended(store, run) == Finished(None)
@@ -205,7 +224,9 @@ async def store(shared_place: Place) -> AsyncIterator[Store]:
 async def test_it_survives_workers_that_are_killed(
     store: Store, shared_place: Place, done: Callable[[Store], Awaitable[None]]
 ) -> None:
-    """RUN-STEP: no step runs again once its result is recorded, and only the one that was killed runs twice."""
+    """RUN-STEP: no step runs again once its result is recorded, and only the one that was killed
+    runs twice.
+    """
     await done(store)
     lines = (shared_place.at.folder / "log").read_text().splitlines()
     assert any(line.startswith("recorded") for line in lines)

@@ -1,6 +1,7 @@
 """The guarantees that the project is built on, one claim after the other, by their public names.
 
-Other tests go into depth. These keep the whole in one place, so that no part of it can go unnoticed.
+Other tests go into depth. These keep the whole in one place, so that no part of it can go
+unnoticed.
 """
 
 import asyncio
@@ -62,7 +63,10 @@ async def test_a_recorded_step_does_not_run_again(durable):
     charge = Effect("receipt")
 
     async def body(run):
-        return [await run.step("charged", charge, returns=str), await run.awaiting("approved", bool)]
+        return [
+            await run.step("charged", charge, returns=str),
+            await run.awaiting("approved", bool),
+        ]
 
     assert await advance(durable.checkpointer, body) == Blocked(("approved",), ())
     await durable.checkpointer.supply("w", "approved", True)
@@ -123,7 +127,9 @@ async def test_the_store_names_messages_and_reading_consumes_none(durable):
     assert list(await checkpointer.load("w"))[:5] == [entry.key for entry in in_order]
 
 
-async def test_deleting_raises_the_fence_and_a_late_answer_does_not_bring_the_workflow_back(durable):
+async def test_deleting_raises_the_fence_and_a_late_answer_does_not_bring_the_workflow_back(
+    durable,
+):
     await durable.arrive("w", "order", 1)
     delivery, holder = await durable.scheduler.next_delivery(MINUTE), await claimed(durable)
     await durable.delete("w")
@@ -155,20 +161,32 @@ async def test_an_effect_in_the_store_is_applied_once(durable, place):
     assert await effects.applied("stock") == 1
 
 
-@pytest.mark.parametrize("server", ["shared_redis", pytest.param("shared_redis_cluster", marks=pytest.mark.slow)])
+@pytest.mark.parametrize(
+    "server", ["shared_redis", pytest.param("shared_redis_cluster", marks=pytest.mark.slow)]
+)
 async def test_a_lua_effect_reaches_a_key_in_its_workflow_s_slot(server, request, tmp_path):
-    url = request.getfixturevalue(server).url.replace("redis://", "redis+cluster://" if "cluster" in server else "redis://")
-    async with durable_redis.open(url, namespace=f"{tmp_path.parent.name}-{tmp_path.name}", partitions=4) as durable:
+    url = request.getfixturevalue(server).url.replace(
+        "redis://", "redis+cluster://" if "cluster" in server else "redis://"
+    )
+    async with durable_redis.open(
+        url, namespace=f"{tmp_path.parent.name}-{tmp_path.name}", partitions=4
+    ) as durable:
         checkpointer = durable.checkpointer
 
         async def body(run):
             workflow = run.workflow
             reserve = LuaEffect(
-                source="return cjson.encode(redis.call('HINCRBY', KEYS[1], ARGV[1], tonumber(ARGV[2])))",
+                source=(
+                    "return cjson.encode(redis.call('HINCRBY', KEYS[1], ARGV[1], "
+                    "tonumber(ARGV[2])))"
+                ),
                 keys=(f"{checkpointer.hash_key(workflow)}:ledger",),
                 args=("piano", 1),
             )
-            return [await run.transact("reserved", reserve, as_count), await run.transact("again", reserve, as_count)]
+            return [
+                await run.transact("reserved", reserve, as_count),
+                await run.transact("again", reserve, as_count),
+            ]
 
         for workflow in "abcdef" * 2:
             assert await advance(checkpointer, body, workflow) == Completed([1, 2])
@@ -179,7 +197,9 @@ async def test_a_postgres_effect_gets_a_cursor_in_the_open_transaction(postgres_
         await cursor.execute("CREATE TABLE stock AS SELECT 'piano' AS sku, 0 AS reserved")
 
     async def reserve(cursor):
-        await cursor.execute("UPDATE stock SET reserved = reserved + 1 WHERE sku = %s RETURNING reserved", ("piano",))
+        await cursor.execute(
+            "UPDATE stock SET reserved = reserved + 1 WHERE sku = %s RETURNING reserved", ("piano",)
+        )
         return (await cursor.fetchone())[0]
 
     async def body(run):
@@ -215,7 +235,9 @@ async def test_a_sleep_records_its_deadline_as_text():
 
 async def test_a_graph_refuses_a_result_that_does_not_survive_the_store(durable):
     with pytest.raises(NotEncodable, match=r"'pair'.*tuple and comes back as list"):
-        await run_durably(Node("pair", Effect((1, 2))), durable.checkpointer, await claimed(durable))
+        await run_durably(
+            Node("pair", Effect((1, 2))), durable.checkpointer, await claimed(durable)
+        )
 
 
 async def test_a_graph_stops_when_somebody_else_recorded_a_node(durable):
@@ -225,7 +247,11 @@ async def test_a_graph_stops_when_somebody_else_recorded_a_node(durable):
 
     after = Effect(None)
     with pytest.raises(Contended, match="'raced'"):
-        await run_durably(Node("after", after, after=(Node("raced", raced),)), durable.checkpointer, await claimed(durable))
+        await run_durably(
+            Node("after", after, after=(Node("raced", raced),)),
+            durable.checkpointer,
+            await claimed(durable),
+        )
     assert after.runs == 0
 
 
@@ -267,7 +293,9 @@ async def test_a_saga_that_lost_its_workflow_does_not_compensate(durable):
 
 async def test_every_wait_of_a_fan_out_is_named_whether_it_is_hidden_or_not(durable):
     def fan_out(return_exceptions):
-        return lambda run: asyncio.gather(*(run.awaiting(key, bool) for key in "ab"), return_exceptions=return_exceptions)
+        return lambda run: asyncio.gather(
+            *(run.awaiting(key, bool) for key in "ab"), return_exceptions=return_exceptions
+        )
 
     assert await advance(durable.checkpointer, fan_out(False)) == Blocked(("a", "b"), ())
     with pytest.raises(Swallowed) as refused:
@@ -292,6 +320,9 @@ async def test_two_stores_record_first_so_a_crash_loses_no_value():
 
 
 async def test_one_commit_needs_halves_that_share_their_connection(tmp_path):
-    async with SqliteConnection(tmp_path / "a.db") as one, SqliteConnection(tmp_path / "a.db") as other:
+    async with (
+        SqliteConnection(tmp_path / "a.db") as one,
+        SqliteConnection(tmp_path / "a.db") as other,
+    ):
         with pytest.raises(Misconfigured, match="do not share"):
             SqliteDurable(SqliteCheckpointer(one), SqliteScheduler(other))

@@ -1,4 +1,6 @@
-"""Names and texts that come from outside, made to be taken for something else: SQL, Lua, Redis' protocol, patterns, paths."""
+"""Names and texts that come from outside, made to be taken for something else: SQL, Lua, Redis'
+protocol, patterns, paths.
+"""
 
 import asyncio
 import logging
@@ -43,7 +45,9 @@ async def neighbour(durable: Durable[object]) -> None:
 
 @pytest.mark.usefixtures("neighbour")
 async def test_every_door_takes_hostile_text_for_text(durable: Durable[object]) -> None:
-    """What is given as id, key, value, message id, worker or reason comes back as it was, and does nothing else."""
+    """What is given as id, key, value, message id, worker or reason comes back as it was, and does
+    nothing else.
+    """
     for text in HOSTILE:
         await durable.arrive(text, text, {text: text})
         entry = await durable.deliver(text, text, once=text)
@@ -53,7 +57,11 @@ async def test_every_door_takes_hostile_text_for_text(durable: Durable[object]) 
         await durable.checkpointer.record(turn.holder, f"{text} 2", text)
         await durable.fail(turn, text, None, trace=text)
         assert await durable.result(text) == Failed(text)
-        assert await recorded(durable, text) == {text: {text: text}, entry.key: text, f"{text} 2": text}
+        assert await recorded(durable, text) == {
+            text: {text: text},
+            entry.key: text,
+            f"{text} 2": text,
+        }
         assert (await durable.checkpointer.history(text))[f"{text} 2"].worker == text
         await durable.scheduler.make_due(text, revive=True)
         (turn,) = await durable.begin(NOW, MINUTE)
@@ -64,7 +72,9 @@ async def test_every_door_takes_hostile_text_for_text(durable: Durable[object]) 
 
 @pytest.mark.usefixtures("neighbour")
 async def test_a_prefix_is_no_pattern(durable: Durable[object]) -> None:
-    """An operator's search finds the ids that begin with a text, and nothing else; to delete one deletes one."""
+    """An operator's search finds the ids that begin with a text, and nothing else; to delete one
+    deletes one.
+    """
     catalog = cast("Catalog", durable)  # all of ours are one
     for text in HOSTILE:
         await durable.checkpointer.supply(text, "k", 1)
@@ -83,7 +93,9 @@ async def test_streams_places_waits_and_new_lives_take_any_text(durable: Durable
         await durable.arrive(text, "input", text)
         (turn,) = await durable.begin(NOW, MINUTE)
         await store.publish(turn.holder, text, [text])
-        assert [(entry.step, entry.value) for entry in await store.published(text)] == [(text, text)]
+        assert [(entry.step, entry.value) for entry in await store.published(text)] == [
+            (text, text)
+        ]
         assert await store.enter(turn.holder, text, text, most=1) is None
         await durable.pause(turn, None, waiting=[Wait("value", text, None)])
         assert (await catalog.workflows(prefix=text))[0].waiting == (Wait("value", text, None),)
@@ -124,16 +136,29 @@ async def test_no_error_shows_a_password(url: str) -> None:
 
 
 @pytest.mark.parametrize("kind", ["postgres", "redis"])
-async def test_nothing_shows_the_password_of_a_store(started: Started, kind: str, caplog: pytest.LogCaptureFixture) -> None:
-    """Neither a `repr`, nor `describe()`, nor what is logged and raised when the server goes away."""
+async def test_nothing_shows_the_password_of_a_store(
+    started: Started, kind: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    """Neither a `repr`, nor `describe()`, nor what is logged and raised when the server goes
+    away.
+    """
     caplog.set_level(logging.DEBUG)
     _, address = started.given(kind)
-    login = {"postgres": "postgres", "redis": "default"}[kind]  # who gets in with any password, on a server for tests
+    # who gets in with any password, on a server for tests
+    login = {"postgres": "postgres", "redis": "default"}[kind]
     with Proxy(address) as proxy:
         url = f"{urlsplit(address).scheme}://{login}:{SECRET}@127.0.0.1:{proxy.port}{urlsplit(address).path}"
         async with durable_core.open(url) as durable:
             await durable.arrive("w", "k", 1)
-            shown = [repr(part) for part in (durable, durable.checkpointer, durable.scheduler, await durable.describe())]
+            shown = [
+                repr(part)
+                for part in (
+                    durable,
+                    durable.checkpointer,
+                    durable.scheduler,
+                    await durable.describe(),
+                )
+            ]
             proxy.refuse()
             proxy.cut()
             with pytest.raises(Exception) as away:

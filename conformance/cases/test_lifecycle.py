@@ -39,7 +39,9 @@ async def subscription(run: Run):
 
 @pytest.mark.parametrize("months", [6, pytest.param(100, marks=pytest.mark.slow)])
 async def test_no_signal_is_lost_or_doubled_while_a_workflow_begins_again(durable, months):
-    """RUN-SIGNAL: each is sent twice, between messages, while a worker runs; after a sweep none starts the workflow."""
+    """RUN-SIGNAL: each is sent twice, between messages, while a worker runs; after a sweep none
+    starts the workflow.
+    """
 
     async def provider():
         for month in range(months - 1):
@@ -53,7 +55,9 @@ async def test_no_signal_is_lost_or_doubled_while_a_workflow_begins_again(durabl
             group.create_task(provider())
             group.create_task(provider())
         await signal(durable, "subscription/1", "paid", months - 1, once="the last event")
-        assert await result(durable, "subscription/1", wait=PATIENCE) == Finished(list(range(months)))
+        assert await result(durable, "subscription/1", wait=PATIENCE) == Finished(
+            list(range(months))
+        )
     await Worker(durable).settle(subscription)
     assert await durable.sweep(await durable.scheduler.now() + PATIENCE) == 1
     with pytest.raises(NotAsked):
@@ -74,7 +78,9 @@ async def frame(run: Run):
 
 
 async def test_a_failed_workflow_is_managed_from_another_queue(place, durable, monkeypatch):
-    """RUN-ANY-QUEUE, RUN-CANCEL-FAILED: it is seen, signalled, revived and cancelled with its child; a delete ends a reader."""
+    """RUN-ANY-QUEUE, RUN-CANCEL-FAILED: it is seen, signalled, revived and cancelled with its
+    child; a delete ends a reader.
+    """
     monkeypatch.setattr(client, "_RECHECK", 0.01)
     bodies = {"render": render, "frame": frame}
     async with replace(place, at=replace(place.at, queue="web")).open() as web:
@@ -91,7 +97,9 @@ async def test_a_failed_workflow_is_managed_from_another_queue(place, durable, m
         await Worker(durable).settle(bodies)
         await cancel(web, "render/1", "enough")
         await Worker(durable).settle(bodies)
-        assert [await result(web, one) for one in ("render/1", "frame/1")] == [Failed("enough", cancelled=True)] * 2
+        assert [await result(web, one) for one in ("render/1", "frame/1")] == [
+            Failed("enough", cancelled=True)
+        ] * 2
 
         await start(durable, "frame/2")
         await Worker(durable).settle(bodies)

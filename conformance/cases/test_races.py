@@ -1,4 +1,6 @@
-"""Random workflows that are made of races take the same path on every pass, through crashes and late answers. RUN-ORDER"""
+"""Random workflows that are made of races take the same path on every pass, through crashes and
+late answers. RUN-ORDER
+"""
 
 import asyncio
 

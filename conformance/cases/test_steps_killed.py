@@ -1,4 +1,6 @@
-"""Steps with `retry`, `each`, `limit` and `tell` on SQLite, while their worker is killed again and again."""
+"""Steps with `retry`, `each`, `limit` and `tell` on SQLite, while their worker is killed again and
+again.
+"""
 
 import asyncio
 import itertools
@@ -43,7 +45,9 @@ async def read(page: int) -> int:
 
 async def document(run: Run) -> list[int]:
     limit = Limit("read", at_once=2)
-    pages = await run.each("page", read, range(PAGES), at_once=4, retry=QUICK, limit=limit, return_failures=True)
+    pages = await run.each(
+        "page", read, range(PAGES), at_once=4, retry=QUICK, limit=limit, return_failures=True
+    )
     return [-1 if isinstance(page, StepFailed) else page for page in pages]
 
 
@@ -60,16 +64,22 @@ def started(folder: Path) -> "subprocess.Popen[bytes]":
 
 @pytest.mark.slow
 async def test_kills_lose_no_page_and_no_count(tmp_path: Path) -> None:
-    """RUN-STEP-RETRY, RUN-EACH, RUN-STEP-LIMIT, RUN-TELL: a kill repeats what was at work, and nothing else."""
+    """RUN-STEP-RETRY, RUN-EACH, RUN-STEP-LIMIT, RUN-TELL: a kill repeats what was at work, and
+    nothing else.
+    """
     async with durable_sqlite.open(f"sqlite:///{tmp_path}/a.db", lease=LEASE) as durable:
         await start(durable, "document/1")
         ended, deadline = None, time.monotonic() + 120
         for kill in itertools.count():
             worker = started(tmp_path)
             began = len(await durable.checkpointer.load("document/1"))
-            while ended is None and (kill >= KILLS or len(await durable.checkpointer.load("document/1")) < began + 4):
+            while ended is None and (
+                kill >= KILLS or len(await durable.checkpointer.load("document/1")) < began + 4
+            ):
                 assert time.monotonic() < deadline
-                ended = await result(durable, "document/1", list[int], wait=timedelta(milliseconds=20))
+                ended = await result(
+                    durable, "document/1", list[int], wait=timedelta(milliseconds=20)
+                )
             worker.kill()
             worker.wait()
             if ended is not None:

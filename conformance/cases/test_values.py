@@ -56,12 +56,18 @@ REFUSED: list[object] = [
 
 @pytest.mark.parametrize("value", CARRIED, ids=map(str, range(len(CARRIED))))
 async def test_values_that_are_carried(durable: Durable[object], value: object) -> None:
-    """Cases 58, 61, 132: NUL, large integers and what is empty come back type for type, on this pass and on later ones."""
+    """Cases 58, 61, 132: NUL, large integers and what is empty come back type for type, on this
+    pass and on later ones.
+    """
     effect = Effect(value)
 
     async def body(run: Run[object]) -> list[object]:
         (entry,) = await run.receive("read", same, after=None)
-        return [await run.step("step", effect, returns=same), await run.awaiting("answer", same), entry.value]
+        return [
+            await run.step("step", effect, returns=same),
+            await run.awaiting("answer", same),
+            entry.value,
+        ]
 
     assert await durable.checkpointer.supply("w", "answer", value) == Recorded(value, True)
     await durable.deliver("w", value)
@@ -71,12 +77,16 @@ async def test_values_that_are_carried(durable: Durable[object], value: object) 
         assert isinstance(outcome, Completed)
         assert [type(one) for one in outcome.value] == [type(value)] * 3
     assert effect.runs == 1
-    assert await durable.checkpointer.record(await claimed(durable), "again", value) == Recorded(value, True)
+    assert await durable.checkpointer.record(await claimed(durable), "again", value) == Recorded(
+        value, True
+    )
 
 
 @pytest.mark.parametrize("value", ["text", "", 2**53 + 1, [], {}, None])
 async def test_values_of_an_effect_in_the_store(place: Place, value: object) -> None:
-    """Case 132: what a `transact` gives comes back, however empty, and its effect is applied once over five passes."""
+    """Case 132: what a `transact` gives comes back, however empty, and its effect is applied once
+    over five passes.
+    """
     effect = place.effects.add("c", value)
     async with place.open() as durable:
 
@@ -90,7 +100,9 @@ async def test_values_of_an_effect_in_the_store(place: Place, value: object) -> 
 
 @pytest.mark.parametrize("value", REFUSED, ids=map(str, range(len(REFUSED))))
 async def test_values_that_are_refused(durable: Durable[object], value: object) -> None:
-    """Cases 49, 53, 56, 60: refused by name through every door, nothing is recorded, and the next record works."""
+    """Cases 49, 53, 56, 60: refused by name through every door, nothing is recorded, and the next
+    record works.
+    """
 
     async def body(run: Run[object]) -> object:
         return await run.step("quote", Effect(value), returns=same)
@@ -134,7 +146,9 @@ async def test_large_values(durable: Durable[object]) -> None:
 
 
 async def test_names_of_any_length(durable: Durable[object]) -> None:
-    """Case 66: up to the limit they work, and all that is longer is refused before any effect runs."""
+    """Case 66: up to the limit they work, and all that is longer is refused before any effect
+    runs.
+    """
     longest = "".join(chr(33 + (number * 7919) % 90) for number in range(MAX_BYTES))
     effect = Effect("done")
 
@@ -156,11 +170,15 @@ async def test_names_of_any_length(durable: Durable[object]) -> None:
 
 
 async def test_an_equal_encoding_is_a_tie(durable: Durable[object]) -> None:
-    """Case 69: the same value again is `first` as well, in whatever order its parts were put in; another one is not."""
+    """Case 69: the same value again is `first` as well, in whatever order its parts were put in;
+    another one is not.
+    """
     holder = await claimed(durable)
     value = {"b": 1, "a": [1.0, 1.10, 1e2]}
     assert await durable.checkpointer.record(holder, "k", value) == Recorded(value, True)
-    assert await durable.checkpointer.record(holder, "k", {"a": [1.0, 1.1, 100.0], "b": 1}) == Recorded(value, True)
+    assert await durable.checkpointer.record(
+        holder, "k", {"a": [1.0, 1.1, 100.0], "b": 1}
+    ) == Recorded(value, True)
     assert await durable.checkpointer.supply("w", "k", {"b": 2}) == Recorded(value, False)
 
 

@@ -1,4 +1,6 @@
-"""Cases of worker processes, on every store that several can open: killed, stopped, told to end, and taken down by a body."""
+"""Cases of worker processes, on every store that several can open: killed, stopped, told to end,
+and taken down by a body.
+"""
 
 import asyncio
 import os
@@ -28,7 +30,14 @@ class Fleet:
 
     def worker(self, who: str, grace: float = 30) -> "subprocess.Popen[bytes]":
         """Start one."""
-        command = [sys.executable, "-m", "conformance.cases.worker", self.place.words, who, str(grace)]
+        command = [
+            sys.executable,
+            "-m",
+            "conformance.cases.worker",
+            self.place.words,
+            who,
+            str(grace),
+        ]
         process = subprocess.Popen(command)
         self.processes.append(process)
         return process
@@ -81,7 +90,10 @@ def fleet(shared_place: Place) -> Generator[Fleet]:
 
 
 async def test_a_slow_pass_that_renews_is_nobody_elses(fleet: Fleet) -> None:
-    """Case 1: for four windows, with another worker on the queue: one effect, one attempt. [RUN-WORK]"""
+    """Case 1: for four windows, with another worker on the queue: one effect, one attempt.
+
+    Clauses: [RUN-WORK]
+    """
     async with fleet.place.open() as durable:
         await start(durable, "slow/1")
         fleet.worker("first")
@@ -96,7 +108,10 @@ async def test_a_slow_pass_that_renews_is_nobody_elses(fleet: Fleet) -> None:
 
 @pytest.mark.parametrize("shared_place", ["sqlite", "postgres", "redis"], indirect=True)
 async def test_a_killed_workers_workflow_is_taken_up(fleet: Fleet) -> None:
-    """Cases 10, 131: once its window is over, and not its budget; what was recorded is replayed. [RUN-WORK]"""
+    """Cases 10, 131: once its window is over, and not its budget; what was recorded is replayed.
+
+    Clauses: [RUN-WORK]
+    """
     async with fleet.place.open() as durable:
         await start(durable, "slow/1")
         first = fleet.worker("first")
@@ -109,7 +124,11 @@ async def test_a_killed_workers_workflow_is_taken_up(fleet: Fleet) -> None:
 
 
 async def test_a_stopped_workers_pass_ends_soon_after_it_wakes(fleet: Fleet) -> None:
-    """Cases 4, 8: its body is cancelled by the next renewal, it records nothing, and the worker goes on working. [RUN-WORK]"""
+    """Cases 4, 8: its body is cancelled by the next renewal, it records nothing, and the worker
+    goes on working.
+
+    Clauses: [RUN-WORK]
+    """
     async with fleet.place.open() as durable:
         await start(durable, "slow/1")
         first = fleet.worker("first")
@@ -126,9 +145,15 @@ async def test_a_stopped_workers_pass_ends_soon_after_it_wakes(fleet: Fleet) -> 
         assert await asyncio.to_thread(first.wait, 60) == 0
 
 
-@pytest.mark.parametrize("number", [signal.SIGTERM, pytest.param(signal.SIGINT, marks=pytest.mark.slow)])
+@pytest.mark.parametrize(
+    "number", [signal.SIGTERM, pytest.param(signal.SIGINT, marks=pytest.mark.slow)]
+)
 async def test_a_signal_hands_the_work_over_at_once(fleet: Fleet, number: signal.Signals) -> None:
-    """Case 105: after the grace time the pass is cancelled and given on as the same attempt; exit code 0. [RUN-WORK-DRAIN]"""
+    """Case 105: after the grace time the pass is cancelled and given on as the same attempt; exit
+    code 0.
+
+    Clauses: [RUN-WORK-DRAIN]
+    """
     async with fleet.place.open() as durable:
         await start(durable, "slow/1")
         first = fleet.worker("first", grace=0.2)
@@ -136,7 +161,12 @@ async def test_a_signal_hands_the_work_over_at_once(fleet: Fleet, number: signal
         other = fleet.worker("other")
         first.send_signal(number)
         assert await asyncio.to_thread(first.wait, 60) == 0
-        assert fleet.steps()[:4] == ["first first", "first second", "first cancelled", "first ended"]
+        assert fleet.steps()[:4] == [
+            "first first",
+            "first second",
+            "first cancelled",
+            "first ended",
+        ]
         await fleet.says("other second")
         assert await fleet.ends(durable) == Finished("done")
         assert fleet.attempts() == {"1"}
@@ -148,10 +178,19 @@ async def test_a_signal_hands_the_work_over_at_once(fleet: Fleet, number: signal
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize(
     ("killer", "processes"),
-    [pytest.param("bad/1", 1, marks=pytest.mark.slow), ("bad/1", 2), pytest.param("exit/1", 1, marks=pytest.mark.slow)],
+    [
+        pytest.param("bad/1", 1, marks=pytest.mark.slow),
+        ("bad/1", 2),
+        pytest.param("exit/1", 1, marks=pytest.mark.slow),
+    ],
 )
-async def test_the_killer_is_given_up_and_none_of_the_innocents_is(fleet: Fleet, killer: str, processes: int) -> None:
-    """Case 15: all twenty finish, and the killer is given up after its sixth crash. [RUN-WORK-SUSPECT] [RUN-STEP-EXIT]"""
+async def test_the_killer_is_given_up_and_none_of_the_innocents_is(
+    fleet: Fleet, killer: str, processes: int
+) -> None:
+    """Case 15: all twenty finish, and the killer is given up after its sixth crash.
+
+    Clauses: [RUN-WORK-SUSPECT] [RUN-STEP-EXIT]
+    """
     innocents = [f"job/{number}" for number in range(20)]
     async with fleet.place.open() as durable:
         for workflow in (killer, *innocents):

@@ -1,4 +1,6 @@
-"""A worker process that is killed, stopped or told to end: `python -m conformance.cases.worker PLACE WHO GRACE`."""
+"""A worker process that is killed, stopped or told to end:
+`python -m conformance.cases.worker PLACE WHO GRACE`.
+"""
 
 import asyncio
 import os

@@ -1,1 +1,3 @@
-"""Checks that programs and data of every release work with this code: see "Compatibility" in CONTRIBUTING.md."""
+"""Checks that programs and data of every release work with this code: see "Compatibility" in
+CONTRIBUTING.md.
+"""

@@ -1,7 +1,7 @@
 """The Python API of the installed distributions, as a program finds it at run time.
 
-griffe says which names are public in a release. They are then imported and inspected, because deprecated names resolve through
-`__getattr__` and `__path__`, which no static reader follows.
+griffe says which names are public in a release. They are then imported and inspected, because
+deprecated names resolve through `__getattr__` and `__path__`, which no static reader follows.
 """
 
 from __future__ import annotations
@@ -22,11 +22,22 @@ from conformance.compatibility.surface import Argument, Surface
 
 _MISSING = object()
 _PLAIN = (type(None), bool, int, float, str, bytes, timedelta)
-_CALLED_BY_SYNTAX = {"__call__", "__enter__", "__aenter__", "__iter__", "__aiter__", "__await__", "__getitem__", "__len__"}
+_CALLED_BY_SYNTAX = {
+    "__call__",
+    "__enter__",
+    "__aenter__",
+    "__iter__",
+    "__aiter__",
+    "__await__",
+    "__getitem__",
+    "__len__",
+}
 
 
 def public_names(package: str) -> Iterator[str]:
-    """Yields `module:name` for each public name of each public module, and `module:` for the module itself."""
+    """Yields `module:name` for each public name of each public module, and `module:` for the module
+    itself.
+    """
     (folder, *_) = importlib.import_module(package).__path__
     pending = [griffe.load(folder, allow_inspection=False)]
     while pending:
@@ -41,7 +52,10 @@ def public_names(package: str) -> Iterator[str]:
 
 
 def add(surface: Surface, place: str, wanted: list[str]) -> None:
-    """Adds what is found at `module:name`. `wanted` are the names that a release offered, among them attributes of classes."""
+    """Adds what is found at `module:name`.
+
+    `wanted` are the names that a release offered, among them attributes of classes.
+    """
     module, _, name = place.partition(":")
     try:
         found: object = importlib.import_module(module)
@@ -70,7 +84,12 @@ def _add_class(surface: Surface, path: str, kind: type[object], former: set[str]
     if BaseException in kind.__mro__:
         bases = [base.__name__ for base in kind.__mro__[1:] if not base.__name__.startswith("_")]
         surface.offers |= {f"{path} is caught as {base}": None for base in bases}
-    attributes = {name for base in ours for name in _attributes(base) if not name.startswith("_") or name in _CALLED_BY_SYNTAX}
+    attributes = {
+        name
+        for base in ours
+        for name in _attributes(base)
+        if not name.startswith("_") or name in _CALLED_BY_SYNTAX
+    }
     for name in attributes:
         _add_object(surface, f"{path}.{name}", _method(kind, name))
     for name in former - attributes:
@@ -81,7 +100,9 @@ def _add_class(surface: Surface, path: str, kind: type[object], former: set[str]
         for name in attributes:
             surface.demands[f"{path}.{name}"] = path
             arguments = surface.offers[f"{path}.{name}"] or []
-            surface.demands |= {f"{path}.{name}({argument.name})": f"{path}.{name}" for argument in arguments}
+            surface.demands |= {
+                f"{path}.{name}({argument.name})": f"{path}.{name}" for argument in arguments
+            }
 
 
 def _attributes(kind: type) -> set[str]:
@@ -90,14 +111,20 @@ def _attributes(kind: type) -> set[str]:
     for member in vars(kind).values():
         if inspect.isfunction(member) and member.__name__ == "__init__":
             with suppress(OSError):  # that of a dataclass has no source
-                names.update(re.findall(r"\bself\.(\w+)(?:: [^=\n]+)? = ", inspect.getsource(member)))
+                names.update(
+                    re.findall(r"\bself\.(\w+)(?:: [^=\n]+)? = ", inspect.getsource(member))
+                )
     return names
 
 
 def _method(kind: type, name: str) -> object:
     """Returns an attribute of a class; a method without its `self`."""
     found = getattr(kind, name, None)
-    return found.__get__(kind) if inspect.isfunction(inspect.getattr_static(kind, name, None)) and found else found
+    return (
+        found.__get__(kind)
+        if inspect.isfunction(inspect.getattr_static(kind, name, None)) and found
+        else found
+    )
 
 
 def _arguments(function: Callable[..., object]) -> list[Argument] | None:
@@ -109,11 +136,17 @@ def _arguments(function: Callable[..., object]) -> list[Argument] | None:
     for position, parameter in enumerate(parameters):
         kind = parameter.kind.name.lower()
         if parameter.kind is Parameter.VAR_KEYWORD:
-            arguments += [Argument(key, "keyword_only", "...") for key in _unpacked(function, parameter)]
+            arguments += [
+                Argument(key, "keyword_only", "...") for key in _unpacked(function, parameter)
+            ]
         elif parameter.kind is Parameter.VAR_POSITIONAL:
             arguments.append(Argument("*", kind, "()"))
         else:
-            name = f"#{position + 1}" if parameter.kind is Parameter.POSITIONAL_ONLY else parameter.name
+            name = (
+                f"#{position + 1}"
+                if parameter.kind is Parameter.POSITIONAL_ONLY
+                else parameter.name
+            )
             arguments.append(Argument(name, kind, _default(parameter.default)))
     return arguments
 

@@ -9,7 +9,10 @@ from conformance.compatibility.releases import Checkout, NoHistory, Release
 
 @pytest.fixture(scope="session")
 def checkout(tmp_path_factory: pytest.TempPathFactory) -> Callable[[Release], Checkout]:
-    """Unpacks a release, once. It needs the history of the repository, so only slow tests use it."""
+    """Unpacks a release, once.
+
+    It needs the history of the repository, so only slow tests use it.
+    """
     unpacked: dict[str, Checkout] = {}
 
     def of(release: Release) -> Checkout:

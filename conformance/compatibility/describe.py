@@ -2,7 +2,8 @@
 
     python -m conformance.compatibility.describe TREE [OLD]
 
-TREE has the `packages` folder of that code. OLD is a file with the surface of a release, whose names are looked up.
+TREE has the `packages` folder of that code. OLD is a file with the surface of a release, whose
+names are looked up.
 """
 
 from __future__ import annotations
@@ -32,7 +33,11 @@ def describe(tree: Path, old: Surface | None) -> Surface:
     """Returns the Python API, the command lines, the console's routes and the packaging."""
     projects = sorted(tree.glob("packages/*/pyproject.toml"))
     packages = [project.parent.name.replace("-", "_") for project in projects]
-    surface = Surface(old.places if old else [place for package in packages for place in api.public_names(package)])
+    surface = Surface(
+        old.places
+        if old
+        else [place for package in packages for place in api.public_names(package)]
+    )
     wanted = list(old.offers) if old else []
     for place in surface.places:
         api.add(surface, place, wanted)
@@ -59,13 +64,19 @@ def _packaging(file: Path) -> Iterator[str]:
 def _pytest_options() -> list[str]:
     parser = mock.Mock()
     importlib.import_module("durable_conformance.plugin").pytest_addoption(parser)
-    return [f"pytest {flag}" for call in parser.getgroup.return_value.addoption.call_args_list for flag in call.args]
+    return [
+        f"pytest {flag}"
+        for call in parser.getgroup.return_value.addoption.call_args_list
+        for flag in call.args
+    ]
 
 
 def _add_argparse(surface: Surface, program: str) -> None:
     """Runs a program until it parses its arguments."""
     command = f"python -m {program}"
-    with mock.patch.object(argparse.ArgumentParser, "parse_args", autospec=True, side_effect=SystemExit) as parse:
+    with mock.patch.object(
+        argparse.ArgumentParser, "parse_args", autospec=True, side_effect=SystemExit
+    ) as parse:
         with suppress(SystemExit):
             importlib.import_module(f"{program}.__main__").main([])
     surface.offers[command] = None
@@ -78,11 +89,14 @@ def _add_argparse(surface: Surface, program: str) -> None:
 
 def _add_click(surface: Surface, name: str, command: click.Command) -> None:
     surface.offers[name] = None
-    positional = [parameter for parameter in command.params if isinstance(parameter, click.Argument)]
+    positional = [
+        parameter for parameter in command.params if isinstance(parameter, click.Argument)
+    ]
     for parameter in command.params:
         if isinstance(parameter, click.Option):
             flags = [
-                f"{name} {flag}{'' if parameter.is_flag else ' VALUE'}" for flag in parameter.opts + parameter.secondary_opts
+                f"{name} {flag}{'' if parameter.is_flag else ' VALUE'}"
+                for flag in parameter.opts + parameter.secondary_opts
             ]
             flags += [f"{name} ${parameter.envvar}"] if parameter.envvar else []
         else:
@@ -102,11 +116,17 @@ def _routes() -> Iterator[str]:
     with mock.patch.object(web, "Starlette", wraps=Starlette) as application:
         web.console(store)
     routes: list[Route] = application.call_args.kwargs["routes"]
-    yield from (f"console {method} {route.path}" for route in routes for method in route.methods or ())
+    yield from (
+        f"console {method} {route.path}" for route in routes for method in route.methods or ()
+    )
     yield from (f"console POST /{act}" for act in web.Acts(store).by_name)
 
 
 if __name__ == "__main__":
     warnings.simplefilter("ignore", DeprecationWarning)
     _, folder, *released = sys.argv
-    print(describe(Path(folder), Surface.loads(Path(released[0]).read_text()) if released else None).dumps())
+    print(
+        describe(
+            Path(folder), Surface.loads(Path(released[0]).read_text()) if released else None
+        ).dumps()
+    )

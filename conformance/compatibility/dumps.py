@@ -27,13 +27,16 @@ def empty(store: str) -> Generator[str]:
         with servers.shared("postgres") as address, servers.fresh_database(address) as url:
             yield url
     else:
-        with servers.redis() as server:  # of its own, because the keys of a fixture have fixed names
+        # of its own, because the keys of a fixture have fixed names
+        with servers.redis() as server:
             yield server.url
 
 
 def dump(store: str, url: str) -> str:
     """Returns the contents of a store: for Postgres its rows without the schema."""
-    lines = {"sqlite": _sqlite_lines, "postgres": _postgres_lines, "redis": _redis_lines}[store](url)
+    lines = {"sqlite": _sqlite_lines, "postgres": _postgres_lines, "redis": _redis_lines}[store](
+        url
+    )
     return "".join(f"{line}\n" for line in lines)
 
 
@@ -70,14 +73,19 @@ _TABLES = """
         AND c.relname LIKE 'workflow%' AND c.relname <> 'workflow_schema'
     GROUP BY 1, 2 ORDER BY 1, 2
 """
-_SEQUENCES = "SELECT schemaname || '.' || sequencename, last_value FROM pg_sequences WHERE last_value IS NOT NULL ORDER BY 1"
+_SEQUENCES = (
+    "SELECT schemaname || '.' || sequencename, last_value FROM pg_sequences WHERE last_value IS "
+    "NOT NULL ORDER BY 1"
+)
 
 
 def _postgres_lines(url: str) -> Iterator[str]:
     with psycopg.connect(url, options="-c TimeZone=UTC") as connection:
         for schema, name, columns in connection.execute(_TABLES).fetchall():
             table = Identifier(schema, name)
-            as_text = SQL(", ").join(SQL("{}::text").format(Identifier(column)) for column in columns)
+            as_text = SQL(", ").join(
+                SQL("{}::text").format(Identifier(column)) for column in columns
+            )
             for row in connection.execute(SQL("SELECT {} FROM {}").format(as_text, table)):
                 values = SQL(", ").join(map(Literal, row))
                 yield SQL("INSERT INTO {} VALUES ({});").format(table, values).as_string(connection)
@@ -86,7 +94,9 @@ def _postgres_lines(url: str) -> Iterator[str]:
 
 
 def _redis_lines(url: str) -> Iterator[str]:
-    """Yields one command in each line, as a JSON array in which each character stands for one byte."""
+    """Yields one command in each line, as a JSON array in which each character stands for one
+    byte.
+    """
     with servers.Resp(url) as server:
         for key in sorted(_words(server.call("KEYS", "*"))):
             commands = list(_redis_commands(server, key))
@@ -103,7 +113,9 @@ def _redis_commands(server: servers.Resp, key: bytes) -> Iterator[Command]:
         case b"list":
             yield from ([b"RPUSH", key, item] for item in _words(server.call("LRANGE", key, 0, -1)))
         case b"set":
-            yield from ([b"SADD", key, member] for member in sorted(_words(server.call("SMEMBERS", key))))
+            yield from (
+                [b"SADD", key, member] for member in sorted(_words(server.call("SMEMBERS", key)))
+            )
         case b"hash":
             fields = _pairs(server.call("HGETALL", key))
             yield from ([b"HSET", key, name, _word(fields[name])] for name in sorted(fields))
@@ -122,8 +134,23 @@ def _stream_commands(server: servers.Resp, key: bytes) -> Iterator[Command]:
     for group in map(_pairs, _items(server.call("XINFO", "GROUPS", key))):
         name = _word(group[b"name"])
         yield [b"XGROUP", b"CREATE", key, name, _word(group[b"last-delivered-id"]), b"MKSTREAM"]
-        for taken, consumer, idle, count in map(_words, _items(server.call("XPENDING", key, name, "-", "+", 1000))):
-            yield [b"XCLAIM", key, name, consumer, b"0", taken, b"IDLE", idle, b"RETRYCOUNT", count, b"FORCE", b"JUSTID"]
+        for taken, consumer, idle, count in map(
+            _words, _items(server.call("XPENDING", key, name, "-", "+", 1000))
+        ):
+            yield [
+                b"XCLAIM",
+                key,
+                name,
+                consumer,
+                b"0",
+                taken,
+                b"IDLE",
+                idle,
+                b"RETRYCOUNT",
+                count,
+                b"FORCE",
+                b"JUSTID",
+            ]
     yield [b"XSETID", key, _word(_pairs(server.call("XINFO", "STREAM", key))[b"last-generated-id"])]
 
 

@@ -1,4 +1,7 @@
-"""The fixtures: what a release wrote in each layout. `python -m conformance.compatibility.fixture COMMIT` makes them."""
+"""The fixtures: what a release wrote in each layout.
+
+`python -m conformance.compatibility.fixture COMMIT` makes them.
+"""
 
 from __future__ import annotations
 
@@ -59,7 +62,14 @@ class Fixture:
                 self.schema.write_text(schema, "utf-8")
                 if layout.printed:
                     dumps.restore("postgres", url, schema)
-            _run(environment, "conformance.compatibility.write", "work", layout.name, url, status=-signal.SIGKILL)
+            _run(
+                environment,
+                "conformance.compatibility.write",
+                "work",
+                layout.name,
+                url,
+                status=-signal.SIGKILL,
+            )
             seen = _run(environment, "conformance.compatibility.write", "report", layout.name, url)
             contents = dumps.dump(layout.store, url)
         self.data.write_text(contents.replace(f"{ROOT}/", ""), "utf-8")  # tracebacks have paths
@@ -68,7 +78,9 @@ class Fixture:
 
 def _run(environment: Mapping[str, str], module: str, *arguments: str, status: int = 0) -> str:
     command = [sys.executable, "-m", module, *arguments]
-    done = subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True, timeout=30)
+    done = subprocess.run(
+        command, cwd=ROOT, env=environment, capture_output=True, text=True, timeout=30
+    )
     if done.returncode != status:
         raise SystemExit(f"{' '.join(command)} ended with {done.returncode}:\n{done.stderr}")
     return done.stdout
@@ -98,13 +110,21 @@ def checksums(release: Release) -> dict[str, str]:
 
 def _freeze(release: Release, tree: Path) -> None:
     fixtures = sorted(file for file in release.fixtures.iterdir() if file.name != _CHECKSUMS)
-    digests = migrations(tree) | {file.relative_to(ROOT).as_posix(): checksum(file) for file in fixtures}
-    (release.fixtures / _CHECKSUMS).write_text("".join(f"{digest}  {path}\n" for path, digest in digests.items()))
+    digests = migrations(tree) | {
+        file.relative_to(ROOT).as_posix(): checksum(file) for file in fixtures
+    }
+    (release.fixtures / _CHECKSUMS).write_text(
+        "".join(f"{digest}  {path}\n" for path, digest in digests.items())
+    )
 
 
 def main() -> None:
-    """Makes the fixtures that a release does not have yet, and records the checksums of its migrations and fixtures."""
-    parser = argparse.ArgumentParser(prog="python -m conformance.compatibility.fixture", description=main.__doc__)
+    """Makes the fixtures that a release does not have yet, and records the checksums of its
+    migrations and fixtures.
+    """
+    parser = argparse.ArgumentParser(
+        prog="python -m conformance.compatibility.fixture", description=main.__doc__
+    )
     parser.add_argument("commit", choices=RELEASES, help="a release in releases.toml")
     release = RELEASES[parser.parse_args().commit]
     release.fixtures.mkdir(parents=True, exist_ok=True)

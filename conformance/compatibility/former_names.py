@@ -12,7 +12,19 @@ from conformance.compatibility.layouts import IS_FIRST_RELEASE, LAYOUTS
 from durable_core import Run, start
 from durable_core.worker import Worker
 
-WORDS = ("sleep", "clock", "read", "again", "child", "ended", "began", "cancel", "cancelled", "parent", "life")
+WORDS = (
+    "sleep",
+    "clock",
+    "read",
+    "again",
+    "child",
+    "ended",
+    "began",
+    "cancel",
+    "cancelled",
+    "parent",
+    "life",
+)
 LOOKS_CANCELLED = {"cancelled:": "three orders"}
 
 
@@ -23,7 +35,8 @@ async def release() -> str:
 
 async def names(run: Run) -> list[str]:
     """Runs a step with each prefix before and after two waits."""
-    step = cast("Callable[..., Awaitable[str]]", run.step)  # with the parser in the first release's position
+    # with the parser in the first release's position
+    step = cast("Callable[..., Awaitable[str]]", run.step)
     before = [await step(f"{word}:before", release, str) for word in WORDS]
     answers = [await run.awaiting("parent:consent", str), await run.awaiting("read:receipt", str)]
     after = [await step(f"{word}:after", release, str) for word in WORDS]

@@ -1,4 +1,7 @@
-"""The ways in which a store is laid out, and how each is opened. Every release can import this module."""
+"""The ways in which a store is laid out, and how each is opened.
+
+Every release can import this module.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +25,8 @@ IS_FIRST_RELEASE = not hasattr(Run, "child")  # of the code that this process ru
 class Layout:
     """A store with its options.
 
-    `printed` has the arguments of `python -m durable_postgres schema` where an administrator applies the schema.
+    `printed` has the arguments of `python -m durable_postgres schema` where an administrator
+    applies the schema.
     """
 
     name: str
@@ -32,9 +36,15 @@ class Layout:
     split: bool = False
 
     @asynccontextmanager
-    async def open(self, url: str, queue: str = "default", lease: timedelta = timedelta(minutes=1)) -> AsyncGenerator[Durable]:
+    async def open(
+        self, url: str, queue: str = "default", lease: timedelta = timedelta(minutes=1)
+    ) -> AsyncGenerator[Durable]:
         """Opens the store as an application does."""
-        opening = _split(url, queue, lease) if self.split else durable_core.open(url, queue=queue, lease=lease, **self.options)
+        opening = (
+            _split(url, queue, lease)
+            if self.split
+            else durable_core.open(url, queue=queue, lease=lease, **self.options)
+        )
         async with opening as durable:
             yield durable
 
@@ -57,7 +67,9 @@ LAYOUTS = {
     for layout in (
         Layout("sqlite", "sqlite"),
         Layout("postgres", "postgres"),
-        Layout("postgres-partitions", "postgres", {"schema": "workflows"}, printed=("workflows", "4")),
+        Layout(
+            "postgres-partitions", "postgres", {"schema": "workflows"}, printed=("workflows", "4")
+        ),
         Layout("postgres-printed", "postgres", {"create": False}, printed=("public",)),
         Layout("redis", "redis"),
         Layout("redis-partitions", "redis", {"partitions": 4}),

@@ -47,8 +47,9 @@ class Release:
         archive = subprocess.run(["git", "archive", self.commit], cwd=ROOT, capture_output=True)
         if archive.returncode:
             raise NoHistory(
-                f"the released commit {self.commit} is not in this clone, and the check needs its files: run "
-                f"`git fetch --unshallow`, or check out with `fetch-depth: 0` (git says: {archive.stderr.decode().strip()})"
+                f"the released commit {self.commit} is not in this clone, and the check needs its "
+                "files: run `git fetch --unshallow`, or check out with `fetch-depth: 0` (git "
+                f"says: {archive.stderr.decode().strip()})"
             )
         with tarfile.open(fileobj=io.BytesIO(archive.stdout)) as files:
             files.extractall(folder / "tree", filter="data")
@@ -65,10 +66,13 @@ class Checkout:
     @property
     def distributions(self) -> list[str]:
         """The names of its distributions."""
-        return sorted(project.parent.name for project in self.tree.glob("packages/*/pyproject.toml"))
+        return sorted(
+            project.parent.name for project in self.tree.glob("packages/*/pyproject.toml")
+        )
 
     def environment(self, *distributions: str) -> dict[str, str]:
-        """Returns the environment of a process that has these distributions of the release, or all of them.
+        """Returns the environment of a process that has these distributions of the release, or all
+        of them.
 
         They are installed with `--no-deps`. Everything else comes from the current environment.
         """
@@ -79,11 +83,23 @@ class Checkout:
         target = self.installed / distribution
         if not target.exists():
             options = ["--quiet", "--no-deps", "--no-sources", "--target", str(target)]
-            subprocess.run(["uv", "pip", "install", *options, str(self.tree / "packages" / distribution)], cwd=ROOT, check=True)
+            subprocess.run(
+                ["uv", "pip", "install", *options, str(self.tree / "packages" / distribution)],
+                cwd=ROOT,
+                check=True,
+            )
         return target
 
 
-RELEASES = {commit: Release(commit, **entry) for commit, entry in tomllib.loads((HERE / "releases.toml").read_text()).items()}
+RELEASES = {
+    commit: Release(commit, **entry)
+    for commit, entry in tomllib.loads((HERE / "releases.toml").read_text()).items()
+}
 
-# Their workers and their backends run beside this code. A store of an older format is migrated with its workers stopped.
-OF_CURRENT_FORMAT = [release for release in RELEASES.values() if release.format == max(one.format for one in RELEASES.values())]
+# Their workers and their backends run beside this code. A store of an older format is migrated with
+# its workers stopped.
+OF_CURRENT_FORMAT = [
+    release
+    for release in RELEASES.values()
+    if release.format == max(one.format for one in RELEASES.values())
+]

@@ -1,4 +1,5 @@
-"""A worker process of the rolling deploy: `python -m conformance.compatibility.rolling_worker LAYOUT URL NAME FOLDER`.
+"""A worker process of the rolling deploy: `python -m conformance.compatibility.rolling_worker
+LAYOUT URL NAME FOLDER`.
 
 It runs under a release and under this code. Each effect appends a line to `FOLDER/effects`.
 """
@@ -41,8 +42,12 @@ class Shop:
             await run.now(f"clock {number}")
             await run.sleep(f"sleep {number}", timedelta(milliseconds=1))
             keys = [f"{side} {number}" for side in ("left", "right")]
-            workers += await asyncio.gather(*(run.step(key, self._effect, f"{run.workflow} {key}") for key in keys))
-            workers.append(await run.child(f"child {number}", f"part/{run.workflow}/{number}", returns=str))
+            workers += await asyncio.gather(
+                *(run.step(key, self._effect, f"{run.workflow} {key}") for key in keys)
+            )
+            workers.append(
+                await run.child(f"child {number}", f"part/{run.workflow}/{number}", returns=str)
+            )
         return workers
 
     async def part(self, run: Run) -> object:

@@ -11,7 +11,10 @@ import griffe
 
 
 class Argument(NamedTuple):
-    """A parameter of a function. `kind` is a name of `griffe.ParameterKind`; a required one has no `default`."""
+    """A parameter of a function.
+
+    `kind` is a name of `griffe.ParameterKind`; a required one has no `default`.
+    """
 
     name: str
     kind: str
@@ -25,11 +28,14 @@ class Surface:
     Attributes:
         places: `module:name` of each public object.
         offers: Each name, flag, route or extra; a function with its parameters.
-        demands: What users must provide, such as a method of a protocol or a required flag, each with the offer it belongs to.
+        demands: What users must provide, such as a method of a protocol or a required flag, each
+            with the offer it belongs to.
     """
 
     places: list[str] = field(default_factory=list[str])
-    offers: dict[str, list[Argument] | None] = field(default_factory=dict[str, list[Argument] | None])
+    offers: dict[str, list[Argument] | None] = field(
+        default_factory=dict[str, list[Argument] | None]
+    )
     demands: dict[str, str] = field(default_factory=dict[str, str])
 
     def dumps(self) -> str:
@@ -40,12 +46,17 @@ class Surface:
     def loads(cls, text: str) -> Surface:
         """Reads what `dumps` returned."""
         fields = json.loads(text)
-        offers = {name: found and [Argument(*one) for one in found] for name, found in fields["offers"].items()}
+        offers = {
+            name: found and [Argument(*one) for one in found]
+            for name, found in fields["offers"].items()
+        }
         return cls(fields["places"], offers, fields["demands"])
 
 
 def breaks(old: Surface, new: Surface) -> Iterator[tuple[str, str]]:
-    """Yields the name and the description of each change that can break a program written for `old`."""
+    """Yields the name and the description of each change that can break a program written for
+    `old`.
+    """
     gone = old.offers.keys() - new.offers.keys()
     for name, before in old.offers.items():
         if name in gone:
@@ -63,7 +74,12 @@ def breaks(old: Surface, new: Surface) -> Iterator[tuple[str, str]]:
 
 
 def _as_module(arguments: list[Argument]) -> griffe.Module:
-    parameters = [griffe.Parameter(name, kind=griffe.ParameterKind[kind], default=default) for name, kind, default in arguments]
+    parameters = [
+        griffe.Parameter(name, kind=griffe.ParameterKind[kind], default=default)
+        for name, kind, default in arguments
+    ]
     module = griffe.Module("module")
-    module.set_member("function", griffe.Function("function", parameters=griffe.Parameters(*parameters)))
+    module.set_member(
+        "function", griffe.Function("function", parameters=griffe.Parameters(*parameters))
+    )
     return module

@@ -1,4 +1,6 @@
-"""The migration of SQLite and Postgres from data format 1: kills, races, old processes, and the application's own objects."""
+"""The migration of SQLite and Postgres from data format 1: kills, races, old processes, and the
+application's own objects.
+"""
 
 import asyncio
 import logging
@@ -69,7 +71,10 @@ def url(store, empty):
     past = "0" if store == "sqlite" else "'2000-01-01'"
     column = "due" if store == "sqlite" else "lease"
     execute(empty, f"UPDATE workflow_claim SET until = {past}")
-    execute(empty, f"UPDATE workflow_queue SET {column} = {past}, look = {past} WHERE receipt IS NOT NULL")
+    execute(
+        empty,
+        f"UPDATE workflow_queue SET {column} = {past}, look = {past} WHERE receipt IS NOT NULL",
+    )
     return empty
 
 
@@ -95,18 +100,28 @@ async def opened(url, **options):
 def run_named_command(error, url):
     """Runs the command that an error names."""
     (command,) = re.findall(r"`(python -m [^`]+)`", str(error))
-    environment = {**os.environ, "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"}
+    environment = {
+        **os.environ,
+        "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
+    }
     if not url.startswith("sqlite"):
-        environment |= {f"PG{name.upper()}": value for name, value in psycopg.conninfo.conninfo_to_dict(url).items()}
+        environment |= {
+            f"PG{name.upper()}": value
+            for name, value in psycopg.conninfo.conninfo_to_dict(url).items()
+        }
         if subprocess.run("command -v psql", shell=True, capture_output=True).returncode:
             pytest.skip("psql comes in no wheel: install the system's Postgres client")
-    return subprocess.run(command, shell=True, env=environment, capture_output=True, text=True, timeout=60)
+    return subprocess.run(
+        command, shell=True, env=environment, capture_output=True, text=True, timeout=60
+    )
 
 
 @contextmanager
 def process(*arguments, environment=None):
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
-    with subprocess.Popen([sys.executable, "-u", *arguments], cwd=ROOT, env=environment, text=True, **pipes) as child:
+    with subprocess.Popen(
+        [sys.executable, "-u", *arguments], cwd=ROOT, env=environment, text=True, **pipes
+    ) as child:
         try:
             yield child
         finally:
@@ -114,7 +129,12 @@ def process(*arguments, environment=None):
 
 
 def of_release(checkout, release, *arguments):
-    return process("-m", "conformance.compatibility.format1_process", *arguments, environment=checkout(release).environment())
+    return process(
+        "-m",
+        "conformance.compatibility.format1_process",
+        *arguments,
+        environment=checkout(release).environment(),
+    )
 
 
 def go_on(child):
@@ -123,7 +143,9 @@ def go_on(child):
 
 
 def add_records(url, count):
-    """Adds ten records to each of many workflows, interleaved, with keys that do not sort in their order."""
+    """Adds ten records to each of many workflows, interleaved, with keys that do not sort in their
+    order.
+    """
     at = "1" if url.startswith("sqlite") else "now()"
     execute(
         url,
@@ -134,13 +156,20 @@ def add_records(url, count):
 
 
 def check_records(url, count):
-    rows = execute(url, "SELECT workflow, key, value FROM workflow_checkpoint WHERE workflow LIKE 'bulk/%' ORDER BY position")
+    rows = execute(
+        url,
+        "SELECT workflow, key, value FROM workflow_checkpoint WHERE workflow LIKE 'bulk/%' ORDER "
+        "BY position",
+    )
     histories = {}
     for workflow, key, value in rows:
         histories.setdefault(workflow, []).append((key, value))
     workflows = count // 10
     assert histories == {
-        f"bulk/{first}": [*((f"k{count - n}", str(n)) for n in range(first, count, workflows)), ("life:format", "1")]
+        f"bulk/{first}": [
+            *((f"k{count - n}", str(n)) for n in range(first, count, workflows)),
+            ("life:format", "1"),
+        ]
         for first in range(workflows)
     }
 
@@ -191,7 +220,9 @@ async def test_partitions_are_kept(empty):
 @on_postgres
 async def test_a_schema_of_any_name_is_migrated(empty, checkout):
     name = 'we\'ird "name" 100% {schema} @part@ @migration@'
-    with process("-m", "durable_postgres", "schema", name, environment=checkout(FIRST).environment()) as child:
+    with process(
+        "-m", "durable_postgres", "schema", name, environment=checkout(FIRST).environment()
+    ) as child:
         execute(empty, child.communicate()[0])
     with pytest.raises(SchemaMismatch, match="data format 1") as refused:
         await opened(empty, schema=name, create=False)
@@ -207,7 +238,12 @@ async def test_the_catalog_lists_and_counts_every_state(url):
             expected = [workflow for workflow, one in listed.items() if one.state == state]
             assert [one.workflow for one in await durable.workflows(state=state)] == expected
             assert count == len(expected)
-        states = {"failed/1": "failed", "retrying/1": "retrying", "sleeping/1": "sleeping", "inbox/1": "waiting"}
+        states = {
+            "failed/1": "failed",
+            "retrying/1": "retrying",
+            "sleeping/1": "sleeping",
+            "inbox/1": "waiting",
+        }
         assert {workflow: listed[workflow].state for workflow in states} == states
         assert listed["plain/other-queue"].other_queue == "other"
         assert "the card is blocked" in (await durable.failure("failed/1")).reason
@@ -221,14 +257,22 @@ async def test_the_halves_of_a_split_store_work_after_the_migration(store, url):
     async with AsyncExitStack() as stack:
         if store == "sqlite":
             connections = [SqliteConnection(url.removeprefix("sqlite:///")) for _ in range(2)]
-            one, other = [await stack.enter_async_context(aclosing(connection)) for connection in connections]
+            one, other = [
+                await stack.enter_async_context(aclosing(connection)) for connection in connections
+            ]
             checkpointer, scheduler = SqliteCheckpointer(one), SqliteScheduler(other)
             await asyncio.gather(checkpointer.load("killed/1"), scheduler.given_up("failed/1"))
         else:  # these halves never issue DDL
-            pool = await stack.enter_async_context(AsyncConnectionPool(url, min_size=1, max_size=3, open=False))
+            pool = await stack.enter_async_context(
+                AsyncConnectionPool(url, min_size=1, max_size=3, open=False)
+            )
             checkpointer = await stack.enter_async_context(aclosing(PostgresCheckpointer(pool)))
             scheduler = await stack.enter_async_context(aclosing(PostgresScheduler(pool)))
-            calls = checkpointer.load("killed/1"), checkpointer.supply("w", "k", 1), scheduler.make_due("w")
+            calls = (
+                checkpointer.load("killed/1"),
+                checkpointer.supply("w", "k", 1),
+                scheduler.make_due("w"),
+            )
             for call in (*calls, scheduler.next_delivery(timedelta(0))):
                 with pytest.raises(SchemaMismatch, match="data format 1") as refused:
                     await call
@@ -273,7 +317,11 @@ async def test_a_program_that_may_not_migrate_names_a_command_that_does(store, u
         done = run_named_command(refused.value, url)
         assert done.returncode == 0, done.stderr
     async with durable_core.open(url, create=False) as durable:
-        assert list(await durable.checkpointer.load("killed/1")) == ["input", "first", "life:format"]
+        assert list(await durable.checkpointer.load("killed/1")) == [
+            "input",
+            "first",
+            "life:format",
+        ]
 
 
 @pytest.mark.slow
@@ -298,7 +346,10 @@ def test_the_sqlite_commands_refuse_what_they_cannot_do(url, capsys):
 @on_sqlite
 async def test_a_migrated_file_takes_later_migrations(url, monkeypatch):
     await opened(url)
-    later = f"CREATE TABLE later (id);\nINSERT INTO workflow_schema VALUES ({sqlite_schema.VERSION + 1}, 1);\n"
+    later = (
+        "CREATE TABLE later (id);\nINSERT INTO workflow_schema VALUES "
+        f"({sqlite_schema.VERSION + 1}, 1);\n"
+    )
     scripts = (*sqlite_schema.migrations(), later)
     monkeypatch.setattr(sqlite_schema, "VERSION", len(scripts))
     monkeypatch.setattr(sqlite_schema, "migrations", lambda: scripts)
@@ -336,10 +387,15 @@ async def test_roles_keep_their_rights_and_the_owner_its_tables(url, roles):
         await Worker(durable).settle(Workflows(old=False).bodies())
         assert await durable.result("killed/1") == Finished(["old", "new"])
     assert execute(as_role(url, reader), "SELECT key FROM workflow_checkpoint LIMIT 1")
-    for statement in "SELECT value FROM workflow_checkpoint", "SELECT workflow_discard_v1('killed/1', NULL, true)":
+    for statement in (
+        "SELECT value FROM workflow_checkpoint",
+        "SELECT workflow_discard_v1('killed/1', NULL, true)",
+    ):
         with pytest.raises(psycopg.errors.InsufficientPrivilege):
             execute(as_role(url, reader), statement)
-    assert execute(url, "SELECT DISTINCT proowner::regrole::text FROM pg_proc WHERE proname LIKE 'workflow%'") == [(owner,)]
+    assert execute(
+        url, "SELECT DISTINCT proowner::regrole::text FROM pg_proc WHERE proname LIKE 'workflow%'"
+    ) == [(owner,)]
 
 
 @on_postgres
@@ -348,12 +404,19 @@ async def test_an_owner_who_is_no_superuser_migrates(empty, roles):
     execute(empty, f"GRANT CREATE ON SCHEMA public TO {roles[0]}")
     Fixture(FIRST, LAYOUTS["postgres"]).restore(owner)
     async with durable_postgres.open(owner) as durable:
-        assert list(await durable.checkpointer.load("killed/1")) == ["input", "first", "life:format"]
+        assert list(await durable.checkpointer.load("killed/1")) == [
+            "input",
+            "first",
+            "life:format",
+        ]
 
 
 @on_postgres
 async def test_a_stricter_isolation_does_not_lose_records(url):
-    execute(url, f"ALTER DATABASE {url.rpartition('/')[2]} SET default_transaction_isolation = serializable")
+    execute(
+        url,
+        f"ALTER DATABASE {url.rpartition('/')[2]} SET default_transaction_isolation = serializable",
+    )
     with pytest.raises(psycopg.Error, match="needs READ COMMITTED"):
         execute(url, printed())
     await opened(url)
@@ -361,7 +424,11 @@ async def test_a_stricter_isolation_does_not_lose_records(url):
 
 @both
 async def test_a_step_with_the_name_of_the_mark_is_named(url):
-    execute(url, "UPDATE workflow_checkpoint SET key = 'life:format' WHERE workflow = 'killed/1' AND key = 'first'")
+    execute(
+        url,
+        "UPDATE workflow_checkpoint SET key = 'life:format' WHERE workflow = 'killed/1' AND key = "
+        "'first'",
+    )
     with pytest.raises(SchemaMismatch, match="'killed/1' has a step named 'life:format'"):
         await opened(url)
 
@@ -384,7 +451,9 @@ async def test_a_running_worker_is_not_migrated_under(empty, checkout):
 
 @pytest.mark.slow
 @both
-async def test_a_frozen_worker_that_comes_back_fails_loudly_and_writes_nothing(store, empty, checkout):
+async def test_a_frozen_worker_that_comes_back_fails_loudly_and_writes_nothing(
+    store, empty, checkout
+):
     with of_release(checkout, FIRST, "work", empty) as old:
         assert old.stdout.readline() == "inside\n"
         old.send_signal(signal.SIGSTOP)
@@ -399,7 +468,9 @@ async def test_a_frozen_worker_that_comes_back_fails_loudly_and_writes_nothing(s
 @pytest.mark.slow
 @both
 @pytest.mark.parametrize("was_open", [True, False])
-async def test_a_client_of_the_first_release_fails_loudly_and_writes_nothing(store, url, checkout, was_open):
+async def test_a_client_of_the_first_release_fails_loudly_and_writes_nothing(
+    store, url, checkout, was_open
+):
     if not was_open:
         await opened(url)
     with of_release(checkout, FIRST, "start", url) as old:
@@ -415,7 +486,11 @@ async def test_a_client_of_the_first_release_fails_loudly_and_writes_nothing(sto
 @both
 async def test_a_long_lease_delays_only_while_its_holder_may_be_connected(store, url, monkeypatch):
     monkeypatch.setattr(sqlite_format1 if store == "sqlite" else postgres_format1, "LEASES", 0)
-    lease = "until = 1 << 52, alive = 1 << 51" if store == "sqlite" else "until = '2999-01-01', alive = '1 day', seen = now()"
+    lease = (
+        "until = 1 << 52, alive = 1 << 51"
+        if store == "sqlite"
+        else "until = '2999-01-01', alive = '1 day', seen = now()"
+    )
     with connect(url) as holder:
         holder.execute(f"UPDATE workflow_claim SET {lease} WHERE workflow = 'killed/1'")
         with pytest.raises(SchemaMismatch, match="holds workflow 'killed/1' until"):
@@ -431,16 +506,23 @@ async def test_a_long_lease_delays_only_while_its_holder_may_be_connected(store,
 @pytest.mark.slow
 @both
 async def test_a_kill_at_any_point_loses_nothing(store, url):
-    """Each process gets further than the one before. The last ones die while they drop the old tables, or commit."""
+    """Each process gets further than the one before.
+
+    The last ones die while they drop the old tables, or commit.
+    """
     add_records(url, 50_000)
     was_undone = []
     for share in 0.0, 0.3, 0.7, 1.0:
         with process("-c", OPEN, store, url) as child:
             go_on(child)
             for line in child.stdout:
-                if (found := re.search(r"(\d+) of (\d+) records", line)) and int(found[1]) >= share * int(found[2]):
+                if (found := re.search(r"(\d+) of (\d+) records", line)) and int(
+                    found[1]
+                ) >= share * int(found[2]):
                     break
-        was_undone.append(not execute(url, "SELECT 1 FROM workflow_checkpoint WHERE key = 'life:format'"))
+        was_undone.append(
+            not execute(url, "SELECT 1 FROM workflow_checkpoint WHERE key = 'life:format'")
+        )
     assert was_undone[0]
     await opened(url)
     check_records(url, 50_000)
@@ -509,18 +591,25 @@ async def test_a_long_migration_logs_its_progress(store, url, monkeypatch, caplo
 
 KEPT = [
     "CREATE TABLE audit (key text)",
-    "CREATE TABLE note (workflow text, key text, FOREIGN KEY (workflow, key) REFERENCES workflow_checkpoint (workflow, key))",
+    "CREATE TABLE note (workflow text, key text, FOREIGN KEY (workflow, key) REFERENCES "
+    "workflow_checkpoint (workflow, key))",
     "INSERT INTO note VALUES ('killed/1', 'first')",
     "CREATE VIEW inputs AS SELECT workflow FROM workflow_checkpoint WHERE key = 'input'",
     "CREATE VIEW started AS SELECT count(*) FROM inputs",
     "CREATE INDEX by_time ON workflow_checkpoint (at)",
 ]
 AUDIT = {
-    "sqlite": ["CREATE TRIGGER audited AFTER INSERT ON workflow_checkpoint BEGIN INSERT INTO audit VALUES (NEW.key); END"],
+    "sqlite": [
+        (
+            "CREATE TRIGGER audited AFTER INSERT ON workflow_checkpoint BEGIN INSERT INTO audit "
+            "VALUES (NEW.key); END"
+        )
+    ],
     "postgres": [
         "CREATE FUNCTION audit() RETURNS trigger LANGUAGE plpgsql AS "
         "'BEGIN INSERT INTO public.audit VALUES (NEW.key); RETURN NULL; END'",
-        "CREATE TRIGGER audited AFTER INSERT ON workflow_checkpoint FOR EACH ROW EXECUTE FUNCTION audit()",
+        "CREATE TRIGGER audited AFTER INSERT ON workflow_checkpoint FOR EACH ROW EXECUTE FUNCTION "
+        "audit()",
     ],
 }
 
@@ -545,7 +634,9 @@ async def test_objects_on_partitioned_tables_are_kept(empty):
     async with durable_core.open(empty, schema="workflows") as durable:
         await durable_core.start(durable, "new")
     assert execute(empty, "SELECT * FROM audit") == [("input",)]
-    assert execute(empty, "SELECT indisvalid FROM pg_index WHERE indexrelid = 'workflows.by_time'::regclass") == [(True,)]
+    assert execute(
+        empty, "SELECT indisvalid FROM pg_index WHERE indexrelid = 'workflows.by_time'::regclass"
+    ) == [(True,)]
     with pytest.raises(psycopg.IntegrityError):
         execute(empty, "INSERT INTO note VALUES ('nobody', 'input')")
 
@@ -558,7 +649,8 @@ LOST = [
 LOST_IN_SQLITE = [
     "CREATE TABLE mine (record INTEGER REFERENCES workflow_checkpoint)",
     "CREATE TRIGGER mine AFTER INSERT ON workflow_checkpoint BEGIN SELECT NEW.seq; END",
-    "CREATE TRIGGER mine AFTER DELETE ON workflow_queue BEGIN SELECT seq FROM workflow_checkpoint; END",
+    "CREATE TRIGGER mine AFTER DELETE ON workflow_queue BEGIN SELECT seq FROM "
+    "workflow_checkpoint; END",
 ]
 LOST_IN_POSTGRES = [
     "CREATE MATERIALIZED VIEW mine AS SELECT key FROM workflow_checkpoint",
@@ -573,7 +665,10 @@ LOST_IN_POSTGRES = [
     ("store", "statement"),
     [
         *(("sqlite", statement) for statement in LOST + LOST_IN_SQLITE),
-        *(pytest.param("postgres", statement, marks=pytest.mark.slow) for statement in LOST + LOST_IN_POSTGRES),
+        *(
+            pytest.param("postgres", statement, marks=pytest.mark.slow)
+            for statement in LOST + LOST_IN_POSTGRES
+        ),
     ],
 )
 async def test_what_cannot_be_kept_is_named_and_nothing_changes(store, url, statement):

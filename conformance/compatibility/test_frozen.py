@@ -7,16 +7,22 @@ from conformance.compatibility.fixture import checksum, checksums, migrations
 from conformance.compatibility.releases import RELEASES, ROOT
 
 
-@pytest.mark.parametrize("release", [case(release, "files", slow=False) for release in RELEASES.values()])
+@pytest.mark.parametrize(
+    "release", [case(release, "files", slow=False) for release in RELEASES.values()]
+)
 def test_released_files_are_unchanged(release):
     frozen = checksums(release)
     assert any("/migrations/" in path for path in frozen)
     for path, digest in frozen.items():
         if path not in release.overwritten:
-            assert checksum(ROOT / path) == digest, f"{path} differs from {release.commit}: restore it, and add a new file"
+            assert checksum(ROOT / path) == digest, (
+                f"{path} differs from {release.commit}: restore it, and add a new file"
+            )
 
 
 @pytest.mark.parametrize("release", [case(release, "checksums") for release in RELEASES.values()])
 def test_the_checksums_are_those_of_the_released_commit(release, checkout):
-    frozen = {path: digest for path, digest in checksums(release).items() if path.startswith("packages/")}
+    frozen = {
+        path: digest for path, digest in checksums(release).items() if path.startswith("packages/")
+    }
     assert frozen == migrations(checkout(release).tree)

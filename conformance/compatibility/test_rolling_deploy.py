@@ -17,16 +17,24 @@ from conformance.compatibility.layouts import LAYOUTS
 from conformance.compatibility.releases import OF_CURRENT_FORMAT, ROOT
 from conformance.compatibility.rolling_worker import ROUNDS
 
-CASES = [case(release, f"rolling-{store}", store) for release in OF_CURRENT_FORMAT for store in ("sqlite", "postgres", "redis")]
+CASES = [
+    case(release, f"rolling-{store}", store)
+    for release in OF_CURRENT_FORMAT
+    for store in ("sqlite", "postgres", "redis")
+]
 EFFECTS_OF_A_ROUND = 3
 
 
 @asynccontextmanager
 async def worker(store, url, name, folder, environment):
     command = ["-m", "conformance.compatibility.rolling_worker", store, url, name, folder]
-    process = await asyncio.create_subprocess_exec(sys.executable, *command, cwd=ROOT, env=environment, stdout=PIPE)
+    process = await asyncio.create_subprocess_exec(
+        sys.executable, *command, cwd=ROOT, env=environment, stdout=PIPE
+    )
     try:
-        assert await process.stdout.readline() == b"open\n", f"the {name} worker cannot open the store"
+        assert await process.stdout.readline() == b"open\n", (
+            f"the {name} worker cannot open the store"
+        )
         yield
         process.terminate()
         assert await process.wait() == 0
@@ -37,12 +45,16 @@ async def worker(store, url, name, folder, environment):
 
 
 async def play_round(durable, workflows, number):
-    """Sends each workflow its message, and waits until its child of this round has reported back."""
+    """Sends each workflow its message, and waits until its child of this round has reported
+    back.
+    """
     for workflow in workflows:
         await durable.deliver(workflow, number)
     for workflow in workflows:
         while f"ended:part/{workflow}/{number}" not in await durable.checkpointer.load(workflow):
-            assert not isinstance(ended := await durable.result(workflow), durable_core.Failed), ended
+            assert not isinstance(ended := await durable.result(workflow), durable_core.Failed), (
+                ended
+            )
             await asyncio.sleep(0.02)
 
 
@@ -68,7 +80,8 @@ async def test_old_and_new_workers_share_a_database(release, store, checkout, tm
         def running(name):
             return worker(store, url, name, tmp_path, environments[name])
 
-        # The release makes the schema, and its worker stays up while this code opens the store for the first time.
+        # The release makes the schema, and its worker stays up while this code opens the store for
+        # the first time.
         async with running("old"), LAYOUTS[store].open(url) as durable:
             handed_over = await start(durable, "handed-over", 3)
             await play_round(durable, handed_over, 0)
@@ -89,7 +102,9 @@ async def test_old_and_new_workers_share_a_database(release, store, checkout, tm
             async with running("old"):  # the deploy is rolled back
                 await play_round(durable, handed_over, 2)
                 for workflow in handed_over:
-                    expected = [name for name in ("old", "new", "old") for _ in range(EFFECTS_OF_A_ROUND)]
+                    expected = [
+                        name for name in ("old", "new", "old") for _ in range(EFFECTS_OF_A_ROUND)
+                    ]
                     assert await workers_of(durable, workflow) == expected
 
     effects = Counter((tmp_path / "effects").read_text().splitlines())

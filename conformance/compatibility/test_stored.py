@@ -22,7 +22,8 @@ MINUTE = timedelta(minutes=1)
 FORMAT_MARK = "life:format"
 STATES_OF_FORMAT_1 = {"ready": "due", "blocked": "waiting", "buried": "failed"}
 
-# For each workflow: its result, in which each step says who ran it, and the steps that are left for this code.
+# For each workflow: its result, in which each step says who ran it, and the steps that are left for
+# this code.
 ENDS = {
     FINISHED: (INPUT, []),
     "failed/1": (["old", "new"], ["last"]),
@@ -46,7 +47,10 @@ ANSWERS = [
     ("waiting/1", "approval"),
     ("parallel/1", "left"),
     ("parallel/1", "right"),
-    *((workflow, "go") for workflow in ("inbox/1", "caught/1", "plain/open-child", "each/1", "cancelled/1")),
+    *(
+        (workflow, "go")
+        for workflow in ("inbox/1", "caught/1", "plain/open-child", "each/1", "cancelled/1")
+    ),
 ]
 CASES = [
     case(release, name, layout, slow=layout.store != "sqlite")
@@ -62,7 +66,8 @@ async def test_a_store_of_a_release_opens_whole_and_runs_to_the_end(release, lay
     with dumps.empty(layout.store) as url:
         fixture.restore(url)
         if layout.options.get("create") is False:
-            dumps.restore("postgres", url, printed(*layout.printed))  # the administrator's part of an upgrade
+            # the administrator's part of an upgrade
+            dumps.restore("postgres", url, printed(*layout.printed))
         async with layout.open(url) as durable, layout.open(url, "other") as other:
             for workflow, before in seen["workflows"].items():
                 await check_unchanged(durable, release, workflow, before)
@@ -80,7 +85,9 @@ def without_mark(records):
 
 
 async def check_unchanged(durable, release, workflow, before):
-    """Records with their order and times, the failure, the attempt, and a state that the clock does not change."""
+    """Records with their order and times, the failure, the attempt, and a state that the clock does
+    not change.
+    """
     now = await observe(durable, workflow)
     assert without_mark(now["records"]) == before["records"], workflow
     marks = [value for key, value, _ in now["records"] if key == FORMAT_MARK]
@@ -112,7 +119,9 @@ async def check_message_ids_are_kept(durable, before):
 
 
 async def check_runs_to_the_end(durable, seen):
-    """Only what waits for a client is woken: the others need the wakeups that the release stored."""
+    """Only what waits for a client is woken: the others need the wakeups that the release
+    stored.
+    """
     workflows = Workflows(old=False)
     attempts = {}
 
@@ -120,7 +129,9 @@ async def check_runs_to_the_end(durable, seen):
         if isinstance(event, PassBegan):
             attempts.setdefault(event.workflow, event.attempt)
 
-    (began,) = [value for key, value, _ in seen["waiting/1"]["records"] if key in ("began", "clock:began")]
+    (began,) = [
+        value for key, value, _ in seen["waiting/1"]["records"] if key in ("began", "clock:began")
+    ]
     ends = {workflow: end for workflow, end in ENDS.items() if workflow in seen}
     ends["waiting/1"] = (["old", began, "yes", "new"], ["last"])
     assert ends.keys() == seen.keys() - {"sleeping/1", "plain/other-queue"}
@@ -135,14 +146,19 @@ async def check_runs_to_the_end(durable, seen):
 
     async with Worker(durable, observer=note_attempt).running(workflows.bodies()):
         async with asyncio.TaskGroup() as group:
-            results = {workflow: group.create_task(durable_core.result(durable, workflow, wait=MINUTE)) for workflow in ends}
+            results = {
+                workflow: group.create_task(durable_core.result(durable, workflow, wait=MINUTE))
+                for workflow in ends
+            }
     await Worker(durable).settle(workflows.bodies())
 
     for workflow, (value, _) in ends.items():
         ended = results[workflow].result()
         assert isinstance(ended, Finished), f"{workflow}: {ended}"
         assert ended.value == value, workflow
-    assert sorted(workflows.ran) == sorted(f"{workflow} {step}" for workflow, (_, steps) in ends.items() for step in steps)
+    assert sorted(workflows.ran) == sorted(
+        f"{workflow} {step}" for workflow, (_, steps) in ends.items() for step in steps
+    )
     assert attempts["retrying/1"] == 2
 
     asleep = await observe(durable, "sleeping/1")

@@ -1,4 +1,6 @@
-"""No name, argument, flag, route or extra of a release is gone, except those that `releases.toml` accepts."""
+"""No name, argument, flag, route or extra of a release is gone, except those that `releases.toml`
+accepts.
+"""
 
 import os
 import re
@@ -13,7 +15,13 @@ from conformance.compatibility.surface import Argument, Surface, breaks
 
 
 def output_of(environment, module, *arguments):
-    done = subprocess.run([sys.executable, "-m", module, *arguments], cwd=ROOT, env=environment, capture_output=True, text=True)
+    done = subprocess.run(
+        [sys.executable, "-m", module, *arguments],
+        cwd=ROOT,
+        env=environment,
+        capture_output=True,
+        text=True,
+    )
     assert done.returncode == 0, done.stderr
     return done.stdout
 
@@ -23,15 +31,23 @@ def output_of(environment, module, *arguments):
 def test_the_surface_of_a_release_is_still_there(release, checkout, tmp_path):
     released = checkout(release)
     saved = tmp_path / "surface.json"
-    saved.write_text(output_of(released.environment(), "conformance.compatibility.describe", released.tree))
+    saved.write_text(
+        output_of(released.environment(), "conformance.compatibility.describe", released.tree)
+    )
     current = output_of(os.environ, "conformance.compatibility.describe", ROOT, saved)
     found = dict(breaks(Surface.loads(saved.read_text()), Surface.loads(current)))
 
     patterns = [pattern for difference in release.accepted for pattern in difference["names"]]
-    refused = sorted(name for name in found if not any(re.fullmatch(pattern, name) for pattern in patterns))
+    refused = sorted(
+        name for name in found if not any(re.fullmatch(pattern, name) for pattern in patterns)
+    )
     problems = [f"{name}: {found[name]}" for name in refused]
-    unused = [pattern for pattern in patterns if not any(re.fullmatch(pattern, name) for name in found)]
-    problems += [f"{pattern}: accepted in releases.toml, but it matches no difference" for pattern in unused]
+    unused = [
+        pattern for pattern in patterns if not any(re.fullmatch(pattern, name) for name in found)
+    ]
+    problems += [
+        f"{pattern}: accepted in releases.toml, but it matches no difference" for pattern in unused
+    ]
     if problems:
         pytest.fail("\n".join([f"against {release.commit}:", *problems]), pytrace=False)
 
@@ -39,7 +55,12 @@ def test_the_surface_of_a_release_is_still_there(release, checkout, tmp_path):
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "command",
-    ["durable_sqlite schema", "durable_postgres schema", "durable_postgres schema name", "durable_postgres schema name 4"],
+    [
+        "durable_sqlite schema",
+        "durable_postgres schema",
+        "durable_postgres schema name",
+        "durable_postgres schema name 4",
+    ],
 )
 def test_the_schema_commands_take_their_arguments(command):
     """They parse `sys.argv` by hand, so they have no flags to compare."""
@@ -53,7 +74,13 @@ WAIT = Argument("wait", "keyword_only", "0")
 @pytest.mark.parametrize(
     ("new", "broken"),
     [
-        (Surface(offers={"f": [KEY, WAIT, Argument("more", "keyword_only", "1")], "g": None}, demands={"g.h": "g"}), set()),
+        (
+            Surface(
+                offers={"f": [KEY, WAIT, Argument("more", "keyword_only", "1")], "g": None},
+                demands={"g.h": "g"},
+            ),
+            set(),
+        ),
         (Surface(), {"f"}),
         (Surface(offers={"f": None}), {"f"}),
         (Surface(offers={"f": [KEY._replace(name="name"), WAIT]}), {"f(key)", "f(name)"}),
@@ -61,7 +88,15 @@ WAIT = Argument("wait", "keyword_only", "0")
         (Surface(offers={"f": [KEY, WAIT._replace(default="1")]}), {"f(wait)"}),
         (Surface(offers={"f": [KEY, WAIT]}, demands={"f.method": "f"}), {"f.method"}),
     ],
-    ids=["additions", "removed", "not callable", "renamed argument", "hidden in **options", "other default", "protocol grew"],
+    ids=[
+        "additions",
+        "removed",
+        "not callable",
+        "renamed argument",
+        "hidden in **options",
+        "other default",
+        "protocol grew",
+    ],
 )
 def test_what_counts_as_a_break(new, broken):
     assert {name for name, _ in breaks(Surface(offers={"f": [KEY, WAIT]}), new)} == broken

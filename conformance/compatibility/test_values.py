@@ -1,4 +1,6 @@
-"""Workers and clients of a release read what this code stores for typed values, and answer the waits that it describes."""
+"""Workers and clients of a release read what this code stores for typed values, and answer the
+waits that it describes.
+"""
 
 import subprocess
 import sys

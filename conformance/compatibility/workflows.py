@@ -1,6 +1,7 @@
 """The workflows of the fixtures. A release starts them, and this code finishes them.
 
-The fixtures hold their histories: add workflows, and leave the calls of the existing ones as they are.
+The fixtures hold their histories: add workflows, and leave the calls of the existing ones as they
+are.
 """
 
 from __future__ import annotations
@@ -26,10 +27,11 @@ def _as_stored(value: object) -> object:
 
 
 class Workflows:
-    """The workflow functions, for the release that writes a fixture (`old`) or for the code that reads it.
+    """The workflow functions, for the release that writes a fixture (`old`) or for the code that
+    reads it.
 
-    Each step returns who ran it. A wait that is short for the release takes a century afterwards, so a workflow whose wait starts
-    again never ends.
+    Each step returns who ran it. A wait that is short for the release takes a century afterwards,
+    so a workflow whose wait starts again never ends.
     """
 
     def __init__(self, *, old: bool) -> None:
@@ -41,13 +43,27 @@ class Workflows:
     def bodies(self) -> dict[str, Callable[[Run], Awaitable[object]]]:
         """Returns them by name."""
         functions = (
-            *(self.finished, self.failed, self.retrying, self.sleeping, self.overdue, self.waiting, self.expired),
+            *(
+                self.finished,
+                self.failed,
+                self.retrying,
+                self.sleeping,
+                self.overdue,
+                self.waiting,
+                self.expired,
+            ),
             *(self.killed, self.unknown, self.inbox, self.caught, self.parallel, self.plain),
             *(self.parent, self.each, self.attempts, self.cancelled),
         )
         return {function.__name__: function for function in functions}
 
-    async def _step(self, run: Run, key: str, trouble: Callable[[], Awaitable[None]] | None = None, **options: object) -> object:
+    async def _step(
+        self,
+        run: Run,
+        key: str,
+        trouble: Callable[[], Awaitable[None]] | None = None,
+        **options: object,
+    ) -> object:
         async def effect() -> str:
             if self.old and trouble:
                 await trouble()
@@ -146,15 +162,24 @@ class Workflows:
     # From format 2 on
 
     async def parent(self, run: Run) -> object:
-        return [await run.child(name, f"plain/{name}-child", returns=list[str]) for name in ("ended", "open")]
+        return [
+            await run.child(name, f"plain/{name}-child", returns=list[str])
+            for name in ("ended", "open")
+        ]
 
     async def each(self, run: Run) -> object:
-        results = await run.each("items", self._effect, [f"{run.workflow} {item}" for item in "abc"])
+        results = await run.each(
+            "items", self._effect, [f"{run.workflow} {item}" for item in "abc"]
+        )
         await run.awaiting("go", str)
         return results
 
     async def attempts(self, run: Run) -> object:
-        retry = durable_core.Retry(first=2 * SOON, most=2 * SOON) if self.old else durable_core.Retry(CENTURY, CENTURY)
+        retry = (
+            durable_core.Retry(first=2 * SOON, most=2 * SOON)
+            if self.old
+            else durable_core.Retry(CENTURY, CENTURY)
+        )
         return await self._step(run, "charge", self._refuse, retry=retry)
 
     async def cancelled(self, run: Run) -> object:

@@ -34,7 +34,9 @@ async def settle(durable: Durable) -> None:
     if IS_FIRST_RELEASE:
         patient = worker.Worker(durable, retry=vars(worker)["Retry"](CENTURY, CENTURY))
     else:
-        patient = worker.Worker(durable, retry=durable_core.Retry(CENTURY, CENTURY), name="old worker")
+        patient = worker.Worker(
+            durable, retry=durable_core.Retry(CENTURY, CENTURY), name="old worker"
+        )
     await patient.settle(Workflows(old=True).bodies())
 
 
@@ -64,7 +66,9 @@ async def work(layout: Layout, url: str) -> None:
 
 
 async def report(layout: Layout, url: str) -> None:
-    """Adds a workflow that no worker has seen, and prints the last fencing token and what the store says of each workflow."""
+    """Adds a workflow that no worker has seen, and prints the last fencing token and what the store
+    says of each workflow.
+    """
     async with layout.open(url) as durable:
         await start(durable, "plain/due")
         await durable.arrive("plain/due", "go", "yes")

@@ -1,1 +1,3 @@
-"""Money that moves while everything breaks: lost, doubled, stuck and failed are counted from outside, for every store."""
+"""Money that moves while everything breaks: lost, doubled, stuck and failed are counted from
+outside, for every store.
+"""

@@ -24,22 +24,38 @@ LOGS: Final = "The workers' log and the times of the faults are in"
 
 
 def main(arguments: list[str]) -> int:
-    """Read the command line, run, and give the exit code: 0 for all right, 1 for something wrong, 2 for not judged."""
+    """Read the command line, run, and give the exit code: 0 for all right, 1 for something wrong, 2
+    for not judged.
+    """
     parser = argparse.ArgumentParser(prog="python -m conformance.faults", description=__doc__)
     parser.add_argument("store", choices=PLACES)
-    parser.add_argument("--minutes", type=float, default=1, help="for how long something breaks (1)")
-    parser.add_argument("--seed", type=int, default=1, help="decides the transfers and the faults (1)")
-    parser.add_argument("--only", default="", metavar="FAULT,FAULT", help="only these; otherwise all that the store can have")
+    parser.add_argument(
+        "--minutes", type=float, default=1, help="for how long something breaks (1)"
+    )
+    parser.add_argument(
+        "--seed", type=int, default=1, help="decides the transfers and the faults (1)"
+    )
+    parser.add_argument(
+        "--only",
+        default="",
+        metavar="FAULT,FAULT",
+        help="only these; otherwise all that the store can have",
+    )
     options = parser.parse_args(arguments)
     known = [name for lane in faults_of(options.store) for name in lane]
     only = options.only.split(",") if options.only else known
     if unknown := set(only) - set(known):
-        parser.error(f"{', '.join(sorted(unknown))}: on {options.store} there are {', '.join(known)}")
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that servers and disks are removed
+        parser.error(
+            f"{', '.join(sorted(unknown))}: on {options.store} there are {', '.join(known)}"
+        )
+    # so that servers and disks are removed
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     logging.disable()  # drivers say a lot about a server that is away
     room = Path(tempfile.mkdtemp(prefix="durable-faults-"))
     try:
-        report = asyncio.run(ran(Plan(options.store, options.seed, options.minutes * 60, tuple(only)), room))
+        report = asyncio.run(
+            ran(Plan(options.store, options.seed, options.minutes * 60, tuple(only)), room)
+        )
     except Exception:
         traceback.print_exc()
         print(f"NOT JUDGED: the run broke off, for the reason above. {LOGS} {room}")

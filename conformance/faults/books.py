@@ -1,4 +1,6 @@
-"""The count: what customers were told, held against the ledgers of the store's database and of the payment gateway."""
+"""The count: what customers were told, held against the ledgers of the store's database and of the
+payment gateway.
+"""
 
 from __future__ import annotations
 
@@ -11,14 +13,18 @@ from conformance.faults.workload import Ended, Transfer
 from examples.payments.ledger import Charge
 
 Line: TypeAlias = tuple[str, str, int]
-"""A line of the ledger in the store's database: whose transfer, which account, how many cents came or went."""
+"""A line of the ledger in the store's database: whose transfer, which account, how many cents came
+or went.
+"""
 
 
 @dataclass(slots=True)
 class Seen:
-    """What its customer knows of a transfer: the answer that the store acknowledged, and how the transfer ended.
+    """What its customer knows of a transfer: the answer that the store acknowledged, and how the
+    transfer ended.
 
-    `ended` is the reason, as a text, where it was given up, and `None` where it has not ended or was deleted.
+    `ended` is the reason, as a text, where it was given up, and `None` where it has not ended or
+    was deleted.
     """
 
     transfer: Transfer
@@ -36,7 +42,10 @@ class Verdict:
     failed: list[str] = field(default_factory=list[str])
 
     def __str__(self) -> str:
-        return f"lost {len(self.lost)}, doubled {len(self.doubled)}, stuck {len(self.stuck)}, failed {len(self.failed)}"
+        return (
+            f"lost {len(self.lost)}, doubled {len(self.doubled)}, stuck {len(self.stuck)}, failed "
+            f"{len(self.failed)}"
+        )
 
     @property
     def faults(self) -> list[str]:
@@ -47,7 +56,9 @@ class Verdict:
         """Note what is missing as lost, and what is there too often as doubled."""
         wanted, had = Counter(expected), Counter(found)
         self.lost += [f"{what}: {thing} is missing" for thing in (wanted - had).elements()]
-        self.doubled += [f"{what}: {thing} is there too often" for thing in (had - wanted).elements()]
+        self.doubled += [
+            f"{what}: {thing} is there too often" for thing in (had - wanted).elements()
+        ]
 
 
 def judged(all_seen: Sequence[Seen], lines: Sequence[Line], charges: Sequence[Charge]) -> Verdict:
@@ -81,7 +92,11 @@ def _by_name(lines: Sequence[Line]) -> dict[str, list[tuple[str, int]]]:
 
 
 def _judge_ended(
-    verdict: Verdict, seen: Seen, ended: Ended, moved: list[tuple[str, int]], charged: Mapping[str, list[Charge]]
+    verdict: Verdict,
+    seen: Seen,
+    ended: Ended,
+    moved: list[tuple[str, int]],
+    charged: Mapping[str, list[Charge]],
 ) -> None:
     transfer = seen.transfer
     name, cents = transfer.name, transfer.cents
@@ -91,25 +106,42 @@ def _judge_ended(
     verdict.compare(f"{name}: letters", range(transfer.letters), ended.read)
     verdict.compare(f"{name}: fee", [0], [charge.refunds for charge in charged["fee"]])
     refunds = {"declined": [], "yes": [0]}.get(ended.end, [1])
-    verdict.compare(f"{name}: refunds of the charge", refunds, [charge.refunds for charge in charged["charge"]])
+    verdict.compare(
+        f"{name}: refunds of the charge", refunds, [charge.refunds for charge in charged["charge"]]
+    )
     if len(charged["wire"]) > 1:
         verdict.doubled.append(f"{name}: wired {len(charged['wire'])} times")
     if ended.wire == "done" and not charged["wire"]:
         verdict.lost.append(f"{name}: the wire is missing")
     if ended.end != "declined" and seen.answer not in (None, ended.end):
-        verdict.lost.append(f"{name}: the store acknowledged the answer {seen.answer!r}, and it ended as {ended.end!r}")
+        verdict.lost.append(
+            f"{name}: the store acknowledged the answer {seen.answer!r}, and it ended as "
+            f"{ended.end!r}"
+        )
 
 
-def _judge_deleted(verdict: Verdict, name: str, moved: list[tuple[str, int]], charged: Mapping[str, list[Charge]]) -> None:
-    """A life that was deleted got as far as it got; but nothing of it happened twice, and no move by half."""
+def _judge_deleted(
+    verdict: Verdict, name: str, moved: list[tuple[str, int]], charged: Mapping[str, list[Charge]]
+) -> None:
+    """A life that was deleted got as far as it got; but nothing of it happened twice, and no move
+    by half.
+    """
     if sum(cents for _, cents in moved):
         verdict.lost.append(f"{name}: half of a move is missing: {moved}")
-    verdict.doubled += [f"{name}: {line} is there twice" for line, count in Counter(moved).items() if count > 1]
-    verdict.doubled += [f"{name}: {kind} is there {len(found)} times" for kind, found in charged.items() if len(found) > 1]
+    verdict.doubled += [
+        f"{name}: {line} is there twice" for line, count in Counter(moved).items() if count > 1
+    ]
+    verdict.doubled += [
+        f"{name}: {kind} is there {len(found)} times"
+        for kind, found in charged.items()
+        if len(found) > 1
+    ]
 
 
 def _written_after_deletion(lines: Sequence[Line]) -> Iterator[str]:
-    """A line of an earlier life that stands behind one of a later life was written by a pass that had lost its workflow."""
+    """A line of an earlier life that stands behind one of a later life was written by a pass that
+    had lost its workflow.
+    """
     lives: dict[str, int] = {}
     for name, account, cents in lines:
         workflow, _, life = name.rpartition("#")

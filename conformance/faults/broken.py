@@ -1,6 +1,7 @@
 """Stores that are broken on purpose, by name: each of them must turn the count red.
 
-Two more are settings, made in `worker.py`: "impatient" gives up what fails once, "flushes late" answers before the disk has it.
+Two more are settings, made in `worker.py`: "impatient" gives up what fails once, "flushes late"
+answers before the disk has it.
 """
 
 from __future__ import annotations
@@ -33,7 +34,9 @@ def _forgets_effects(durable: Durable[object]) -> None:
 
 
 def _two_commits(durable: Durable[object]) -> None:
-    """The effect and its record are two commits, and now and then something goes wrong between them."""
+    """The effect and its record are two commits, and now and then something goes wrong between
+    them.
+    """
     checkpointer = durable.checkpointer
     applied, numbers = checkpointer.transact, count(1)
 
@@ -52,7 +55,9 @@ def _does_not_fence(durable: Durable[object]) -> None:
     checkpointer = durable.checkpointer
     recorded, applied = checkpointer.record, checkpointer.transact
 
-    async def record(holder: Pass, key: str, value: object, /, *, took: timedelta | None = None) -> Recorded:
+    async def record(
+        holder: Pass, key: str, value: object, /, *, took: timedelta | None = None
+    ) -> Recorded:
         return await _as_anybody(holder, lambda other: recorded(other, key, value, took=took))
 
     async def transact(holder: Pass, key: str, effect: object, /) -> object:
@@ -76,7 +81,13 @@ def _sleeps_for_ever(durable: Durable[object]) -> None:
     paused = durable.pause
 
     async def pause(
-        turn: Turn, due: datetime | None, /, *, waiting: Sequence[Wait] = (), reason: str | None = None, trace: str = ""
+        turn: Turn,
+        due: datetime | None,
+        /,
+        *,
+        waiting: Sequence[Wait] = (),
+        reason: str | None = None,
+        trace: str = "",
     ) -> None:
         await paused(turn, None, waiting=waiting, reason=reason, trace=trace)
 
@@ -84,7 +95,9 @@ def _sleeps_for_ever(durable: Durable[object]) -> None:
 
 
 def _ends_differently(durable: Durable[object]) -> None:
-    """The outcome that is recorded is not the one that the workflow gave: it has read each letter twice."""
+    """The outcome that is recorded is not the one that the workflow gave: it has read each letter
+    twice.
+    """
     finished = durable.finish
 
     async def finish(turn: Turn, value: object, /, *, seen: str | None = None) -> Recorded:

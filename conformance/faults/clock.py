@@ -1,4 +1,7 @@
-"""Wrong clocks for single processes, made by libfaketime. What they measure with, the monotonic clock, stays right."""
+"""Wrong clocks for single processes, made by libfaketime.
+
+What they measure with, the monotonic clock, stays right.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +32,9 @@ class Clock:
         self._file = folder / "clock"
         self.set(0)
         mine = Path(shutil.copy(library(), folder))
-        self.env = environment(mine, FAKETIME_TIMESTAMP_FILE=str(self._file), FAKETIME_CACHE_DURATION="1")
+        self.env = environment(
+            mine, FAKETIME_TIMESTAMP_FILE=str(self._file), FAKETIME_CACHE_DURATION="1"
+        )
 
     def set(self, wrong: int) -> None:
         """Make it wrong by so many seconds."""

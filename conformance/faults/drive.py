@@ -1,4 +1,6 @@
-"""One run: customers make transfers while things break, then everything is put right, and what is left is counted."""
+"""One run: customers make transfers while things break, then everything is put right, and what is
+left is counted.
+"""
 
 from __future__ import annotations
 
@@ -32,15 +34,19 @@ LONGEST: Final = 10.0
 """Seconds that a customer waits for a workflow to get under way before it is deleted."""
 
 RIGHT: Final = 240.0
-"""Seconds within which everything must be right again after a fault, or the run is given up. Customers wait longer."""
+"""Seconds within which everything must be right again after a fault, or the run is given up.
+
+Customers wait longer.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """What to run: which store, which seed, for how many seconds, which faults, how many customers at once.
+    """What to run: which store, which seed, for how many seconds, which faults, how many customers
+    at once.
 
-    `patience` is how many seconds without one more end make the transfers that are left count as stuck. `broken` names a defect
-    that the workers shall have, see `broken.py`.
+    `patience` is how many seconds without one more end make the transfers that are left count as
+    stuck. `broken` names a defect that the workers shall have, see `broken.py`.
     """
 
     store: str
@@ -76,8 +82,13 @@ class Report:
 
     def __str__(self) -> str:
         struck = ", ".join(f"{name} {self.struck[name]}" for name in self.plan.only)
-        head = f"{self.plan.store}, seed {self.plan.seed}, {self.seconds:.0f} s, {self.transfers} transfers"
-        passes = f"{self.said['PassBegan']} passes, of which {self.said['ClaimLost']} were taken over"
+        head = (
+            f"{self.plan.store}, seed {self.plan.seed}, {self.seconds:.0f} s, {self.transfers} "
+            "transfers"
+        )
+        passes = (
+            f"{self.said['PassBegan']} passes, of which {self.said['ClaimLost']} were taken over"
+        )
         end = ": RED" if self.faults else ": NOT PROVED" if self.unproved else ""
         return f"{head} in {passes}; {struck or 'no faults'}; {self.verdict}{end}"
 
@@ -117,17 +128,23 @@ class Customers:
         transfer, workflow = seen.transfer, seen.transfer.workflow
         await self._door.call(lambda durable: start(durable, workflow, stored(transfer)))
         for letter in range(transfer.letters):
-            await self._door.call(lambda durable, letter=letter: durable.deliver(workflow, letter, once=str(letter)))  # type: ignore[misc]
+            await self._door.call(
+                lambda durable, letter=letter: durable.deliver(workflow, letter, once=str(letter))
+            )  # type: ignore[misc]
         await asyncio.sleep(chance.uniform(0, 1))
         if transfer.answer:
-            told = await self._door.call(lambda durable: durable.arrive(workflow, "answer", transfer.answer))
+            told = await self._door.call(
+                lambda durable: durable.arrive(workflow, "answer", transfer.answer)
+            )
             seen.answer = str(told.value)
         if not transfer.last:
             await self._under_way(workflow)
             await self._door.call(lambda durable: durable.delete(workflow))
             return
         while seen.ended is None:
-            match await self._door.call(lambda durable: result(durable, workflow, Ended, wait=LOOK)):
+            match await self._door.call(
+                lambda durable: result(durable, workflow, Ended, wait=LOOK)
+            ):
                 case Finished(value):
                     seen.ended = value
                 case Failed(reason):
@@ -136,7 +153,9 @@ class Customers:
                     pass
 
     async def _under_way(self, workflow: str) -> None:
-        """Wait until a pass has recorded something, so that a deletion mostly meets one that is writing."""
+        """Wait until a pass has recorded something, so that a deletion mostly meets one that is
+        writing.
+        """
         until = time.monotonic() + LONGEST
         while time.monotonic() < until:
             if "hold" in await self._door.call(lambda durable: durable.checkpointer.load(workflow)):
@@ -149,26 +168,37 @@ class Customers:
         for seen in self.seen:
             if seen.ended is not None and seen.transfer.last:
                 workflow = seen.transfer.workflow
-                now = await self._door.call(lambda durable, workflow=workflow: result(durable, workflow, Ended))  # type: ignore[misc]
+                now = await self._door.call(
+                    lambda durable, workflow=workflow: result(durable, workflow, Ended)
+                )  # type: ignore[misc]
                 if now not in (Finished(seen.ended), Failed(str(seen.ended))):
-                    changed.append(f"{seen.transfer.name}: ended as {seen.ended}, and later that was {now}")
+                    changed.append(
+                        f"{seen.transfer.name}: ended as {seen.ended}, and later that was {now}"
+                    )
         return changed
 
 
 async def ran(plan: Plan, room: Path) -> Report:
-    """Make a run. In the folder are afterwards the gateway's ledger, the log of the workers, and when what broke."""
+    """Make a run.
+
+    In the folder are afterwards the gateway's ledger, the log of the workers, and when what broke.
+    """
     began = time.monotonic()
     with ExitStack() as exits:
         drive = exits.enter_context(disk()) if set(plan.only) & set(DISKS) else None
         place = PLACES[plan.store](exits, room, drive)
-        async with program("examples.payments.gateway", str(room / "gateway.db"), str(plan.seed)) as gateway:
+        async with program(
+            "examples.payments.gateway", str(room / "gateway.db"), str(plan.seed)
+        ) as gateway:
             port = int(await line_of(gateway))
             await Bank(port).top_up(FULL_CARD, 10**12)
 
             def order(release: int) -> str:
                 return Order(place.url, place.replicas, port, release, plan.broken).words()
 
-            scene = Scene(place, Fleet(WORKERS, order, room / "workers.log"), Door(place, plan.broken))
+            scene = Scene(
+                place, Fleet(WORKERS, order, room / "workers.log"), Door(place, plan.broken)
+            )
             customers = Customers(scene.door, plan.seed)
             diary = Diary(room / "faults.log")
             changed = await _lived(plan, scene, customers, diary)
@@ -176,7 +206,15 @@ async def ran(plan: Plan, room: Path) -> Report:
             verdict = judged(customers.seen, place.lines(), ledger.statement().charges)
     verdict.lost += changed
     fleet = scene.fleet
-    return Report(plan, time.monotonic() - began, len(customers.seen), fleet.said, diary.struck, verdict, fleet.unasked)
+    return Report(
+        plan,
+        time.monotonic() - began,
+        len(customers.seen),
+        fleet.said,
+        diary.struck,
+        verdict,
+        fleet.unasked,
+    )
 
 
 async def _lived(plan: Plan, scene: Scene, customers: Customers, diary: Diary) -> list[str]:
@@ -199,8 +237,12 @@ async def _lived(plan: Plan, scene: Scene, customers: Customers, diary: Diary) -
 
 
 async def _broken(scene: Scene, plan: Plan, lane: int, until: float, diary: Diary) -> None:
-    """Have one fault of a lane after the other until the time is over, and each of them once at least."""
-    faults = {name: fault for name, fault in faults_of(plan.store)[lane].items() if name in plan.only}
+    """Have one fault of a lane after the other until the time is over, and each of them once at
+    least.
+    """
+    faults = {
+        name: fault for name, fault in faults_of(plan.store)[lane].items() if name in plan.only
+    }
     chance = Random(f"{plan.seed}/{lane}")
     left = set(faults)
     while left or time.monotonic() < until:
@@ -234,7 +276,9 @@ async def right(place: Place) -> None:
         await asyncio.sleep(0.1)
 
 
-async def _seen_through(buying: Sequence[asyncio.Task[None]], customers: Customers, patience: float) -> None:
+async def _seen_through(
+    buying: Sequence[asyncio.Task[None]], customers: Customers, patience: float
+) -> None:
     """Wait until the last transfers have ended, or no more do."""
     left = set(buying)
     while left:

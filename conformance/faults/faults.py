@@ -1,4 +1,7 @@
-"""The faults. Each is a function that breaks something and says whether that struck; `Place.put_right` undoes it."""
+"""The faults.
+
+Each is a function that breaks something and says whether that struck; `Place.put_right` undoes it.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +38,10 @@ STRIKES: Final = 10.0
 
 
 class Door:
-    """The store as its customers use it: a call is repeated until it is answered. It can be shut, and then calls wait."""
+    """The store as its customers use it: a call is repeated until it is answered.
+
+    It can be shut, and then calls wait.
+    """
 
     def __init__(self, place: Place, broken: str = "") -> None:
         self._place, self._broken, self._exits = place, broken, AsyncExitStack()
@@ -44,7 +50,9 @@ class Door:
 
     async def open(self) -> None:
         """Open the store."""
-        self.durable = await self._exits.enter_async_context(opened(self._place.url, self._place.replicas, self._broken))
+        self.durable = await self._exits.enter_async_context(
+            opened(self._place.url, self._place.replicas, self._broken)
+        )
         self._opened.set()
 
     async def close(self) -> None:
@@ -64,7 +72,10 @@ class Door:
             await self.open()
 
     async def call(self, what: Callable[[Durable[object]], Awaitable[T]]) -> T:
-        """Ask until there is an answer. Errors of the driver say that the store is away; those of the library are ours."""
+        """Ask until there is an answer.
+
+        Errors of the driver say that the store is away; those of the library are ours.
+        """
         until = time.monotonic() + AWAY
         while True:
             await self._opened.wait()
@@ -92,7 +103,7 @@ class Scene:
 
 Fault: TypeAlias = Callable[[Scene, Random], Awaitable[bool]]
 
-# ------------------------------------------------------------------------------------------------------------ workers
+# ------------------------------------------------------------------------------------------ workers
 
 
 async def kill(scene: Scene, chance: Random) -> bool:
@@ -111,7 +122,9 @@ async def freeze(scene: Scene, chance: Random) -> bool:
 
 
 async def deploy(scene: Scene, chance: Random) -> bool:
-    """Replace the workers one by one by those of the next release; meanwhile both releases are at work."""
+    """Replace the workers one by one by those of the next release; meanwhile both releases are at
+    work.
+    """
     scene.fleet.release += 1
     for member in list(scene.fleet.members):
         member.end()
@@ -120,7 +133,9 @@ async def deploy(scene: Scene, chance: Random) -> bool:
 
 
 async def clock(scene: Scene, chance: Random) -> bool:
-    """Replace a worker by one whose clock is an hour wrong, and wait until that one has begun something."""
+    """Replace a worker by one whose clock is an hour wrong, and wait until that one has begun
+    something.
+    """
     old = await scene.fleet.busy(chance)
     before = list(scene.fleet.members)
     scene.fleet.env = environment(library(), FAKETIME=chance.choice(("+3600", "-3600")))
@@ -134,7 +149,7 @@ async def clock(scene: Scene, chance: Random) -> bool:
     return new.said["PassBegan"] > 0
 
 
-# ------------------------------------------------------------------------------------------------ servers and networks
+# ----------------------------------------------------------------------------- servers and networks
 
 
 def _server(scene: Scene) -> ServerPlace:
@@ -165,7 +180,10 @@ async def hang(scene: Scene, chance: Random) -> bool:
 async def slow(scene: Scene, chance: Random) -> bool:
     """Have requests and replies take long for some seconds."""
     proxy = _server(scene).proxy
-    proxy.delay(requests=timedelta(seconds=chance.uniform(0, 0.1)), replies=timedelta(seconds=chance.uniform(0, 0.2)))
+    proxy.delay(
+        requests=timedelta(seconds=chance.uniform(0, 0.1)),
+        replies=timedelta(seconds=chance.uniform(0, 0.2)),
+    )
     before = proxy.round_trips
     await asyncio.sleep(chance.uniform(2, 5))
     return proxy.round_trips > before
@@ -201,7 +219,9 @@ async def promote(scene: Scene, chance: Random) -> bool:
 
 
 async def hour(scene: Scene, chance: Random) -> bool:
-    """Set the server's clock an hour forward for good, or back for some seconds: what sleeps until then has to wait for it."""
+    """Set the server's clock an hour forward for good, or back for some seconds: what sleeps until
+    then has to wait for it.
+    """
     clock = _server(scene).clock
     assert clock is not None
     before, right = await scene.door.call(lambda durable: durable.scheduler.now()), clock.wrong
@@ -228,7 +248,9 @@ async def memory(scene: Scene, chance: Random) -> bool:
 async def lock(scene: Scene, chance: Random) -> bool:
     """Have another program hold the file's lock, longer than anybody waits for it."""
     assert isinstance(scene.place, SqlitePlace)
-    open_file = sqlite3.connect(scene.place.path, isolation_level=None, timeout=STRIKES, check_same_thread=False)
+    open_file = sqlite3.connect(
+        scene.place.path, isolation_level=None, timeout=STRIKES, check_same_thread=False
+    )
     with closing(open_file) as connection:
         try:
             await asyncio.to_thread(connection.execute, "BEGIN IMMEDIATE")
@@ -239,7 +261,7 @@ async def lock(scene: Scene, chance: Random) -> bool:
     return True
 
 
-# --------------------------------------------------------------------------------------------------------------- disks
+# -------------------------------------------------------------------------------------------- disks
 
 
 async def disk(scene: Scene, chance: Random) -> bool:
@@ -252,7 +274,9 @@ async def disk(scene: Scene, chance: Random) -> bool:
 
 
 async def power(scene: Scene, chance: Random) -> bool:
-    """Cut the power: whatever the disk was not told to flush is lost, and so is every process that wrote there."""
+    """Cut the power: whatever the disk was not told to flush is lost, and so is every process that
+    wrote there.
+    """
     disk = scene.place.disk
     assert disk is not None
     if isinstance(scene.place, ServerPlace):
@@ -283,7 +307,7 @@ async def _refused(scene: Scene) -> bool:
     return False
 
 
-# --------------------------------------------------------------------------------------------------------- which where
+# -------------------------------------------------------------------------------------- which where
 
 WORKERS: Final[Mapping[str, Fault]] = {"kill": kill, "freeze": freeze, "deploy": deploy}
 SERVERS: Final[Mapping[str, Fault]] = {
@@ -301,7 +325,10 @@ DISKS: Final[Mapping[str, Fault]] = {"disk": disk, "power": power}
 
 
 def faults_of(store: str) -> tuple[Mapping[str, Fault], Mapping[str, Fault]]:
-    """Give what can break where a store is: the workers, and all the rest. One of each breaks at a time."""
+    """Give what can break where a store is: the workers, and all the rest.
+
+    One of each breaks at a time.
+    """
     if store == "sqlite":  # its clock is the machine's, which all its clients share
         return WORKERS, {**DISKS, "lock": lock}
     rest = {**SERVERS, **DISKS}

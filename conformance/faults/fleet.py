@@ -1,4 +1,6 @@
-"""The worker processes: each is replaced when it ends, and can be killed, stopped and told to end."""
+"""The worker processes: each is replaced when it ends, and can be killed, stopped and told to
+end.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +36,9 @@ class Member:
         return self.said["PassBegan"] - self.said["PassEnded"]
 
     def send(self, number: signal.Signals) -> None:
-        """Send a signal, unless it is gone. (`Process.send_signal` may take the exit code away from asyncio.)"""
+        """Send a signal, unless it is gone. (`Process.send_signal` may take the exit code away from
+        asyncio.)
+        """
         if self.process.returncode is None:
             with suppress(ProcessLookupError):
                 os.kill(self.process.pid, number)
@@ -46,9 +50,12 @@ class Member:
 
 
 class Fleet:
-    """So many workers. `said` counts the words of all, `unasked` names those that ended by themselves.
+    """So many workers.
 
-    `order` gives a worker's order for a release of the code, and `env` more variables for those that start from now on.
+    `said` counts the words of all, `unasked` names those that ended by themselves.
+
+    `order` gives a worker's order for a release of the code, and `env` more variables for those
+    that start from now on.
     """
 
     def __init__(self, size: int, order: Callable[[int], str], log: Path) -> None:
@@ -84,9 +91,12 @@ class Fleet:
 
     async def _started(self) -> asyncio.subprocess.Process:
         command = [sys.executable, "-m", "conformance.faults.worker", self._order(self.release)]
-        env = {**os.environ, "PYTHONDONTWRITEBYTECODE": "", **self.env}  # they start often, and should not compile each time
+        # they start often, and should not compile each time
+        env = {**os.environ, "PYTHONDONTWRITEBYTECODE": "", **self.env}
         with self._log.open("ab") as log:
-            return await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE, stderr=log, env=env)
+            return await asyncio.create_subprocess_exec(
+                *command, stdout=asyncio.subprocess.PIPE, stderr=log, env=env
+            )
 
     async def _listen(self, member: Member) -> None:
         assert member.process.stdout is not None
@@ -96,7 +106,8 @@ class Fleet:
             self.said[word] += 1
             await self._tell()
         code = await member.process.wait()
-        asked = {0} if member.said else {0, -signal.SIGTERM}  # one that has only just started knows no signals yet
+        # one that has only just started knows no signals yet
+        asked = {0} if member.said else {0, -signal.SIGTERM}
         if code != -signal.SIGKILL and not (member.asked_to_end and code in asked):
             self.unasked.append(f"a worker ended by itself, with {code}: see {self._log}")
             if len(self.unasked) > MOST_UNASKED:
@@ -107,7 +118,10 @@ class Fleet:
             self._changed.notify_all()
 
     async def until(self, seen: Callable[[], bool]) -> None:
-        """Wait until something is so that changes when a worker speaks, begins or ends. Raises: `TimeoutError`."""
+        """Wait until something is so that changes when a worker speaks, begins or ends.
+
+        Raises: `TimeoutError`.
+        """
         async with asyncio.timeout(LONGEST), self._changed:
             await self._changed.wait_for(seen)
 
@@ -118,8 +132,12 @@ class Fleet:
 
     @asynccontextmanager
     async def killed(self, beside: Callable[[], None]) -> AsyncGenerator[None]:
-        """Stop all workers at whatever they are, do something, and kill them. New ones start when the block ends."""
-        await self.until(lambda: len(self.members) == self._size)  # one that is just being started could not be stopped
+        """Stop all workers at whatever they are, do something, and kill them.
+
+        New ones start when the block ends.
+        """
+        # one that is just being started could not be stopped
+        await self.until(lambda: len(self.members) == self._size)
         self._power.clear()
         try:
             self._send(signal.SIGSTOP)

@@ -1,4 +1,6 @@
-"""Where the workflows and the money are: a file, or a server with its replica and the network before it."""
+"""Where the workflows and the money are: a file, or a server with its replica and the network
+before it.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +17,15 @@ from typing import Final
 from conformance.faults.books import Line
 from conformance.faults.clock import Clock
 from durable_conformance.proxy import Proxy
-from durable_conformance.servers import Disk, RedisServer, Reply, Server, postgres, postgres_standby, redis
+from durable_conformance.servers import (
+    Disk,
+    RedisServer,
+    Reply,
+    Server,
+    postgres,
+    postgres_standby,
+    redis,
+)
 
 TABLE: Final = "CREATE TABLE ledger (id {} PRIMARY KEY, name text, account text, cents integer)"
 READ: Final = "SELECT name, account, cents FROM ledger ORDER BY id"
@@ -33,7 +43,10 @@ class Place(ABC):
         self._folder = None if disk is None else disk.folder
 
     def put_right(self) -> None:
-        """Undo whatever a fault has done. It raises while that takes longer, and is to be called again."""
+        """Undo whatever a fault has done.
+
+        It raises while that takes longer, and is to be called again.
+        """
         if self.disk is not None:
             self.disk.free()
 
@@ -54,7 +67,10 @@ class SqlitePlace(Place):
 
     def lines(self) -> list[Line]:
         with closing(sqlite3.connect(self.path)) as connection:
-            return [(str(name), str(account), int(cents)) for name, account, cents in connection.execute(READ)]
+            return [
+                (str(name), str(account), int(cents))
+                for name, account, cents in connection.execute(READ)
+            ]
 
 
 class ServerPlace(Place):
@@ -62,7 +78,11 @@ class ServerPlace(Place):
 
     def __init__(self, exits: ExitStack, room: Path, disk: Disk | None) -> None:
         super().__init__(exits, room, disk)
-        self.clock = Clock(Path(exits.enter_context(TemporaryDirectory()))) if find_spec("libfaketime") else None
+        self.clock = (
+            Clock(Path(exits.enter_context(TemporaryDirectory())))
+            if find_spec("libfaketime")
+            else None
+        )
         self._env = None if self.clock is None else self.clock.env
         self._reached = self._first()
         self.proxy = exits.enter_context(Proxy(self._reached.url))
@@ -79,7 +99,10 @@ class ServerPlace(Place):
 
     @abstractmethod
     def promote(self) -> None:
-        """Kill the server for good. Its replica, which has all that was acknowledged, takes over in `put_right`."""
+        """Kill the server for good.
+
+        Its replica, which has all that was acknowledged, takes over in `put_right`.
+        """
 
     @abstractmethod
     def _take_over(self) -> None:
@@ -102,7 +125,10 @@ class ServerPlace(Place):
 
 
 class PostgresPlace(ServerPlace):
-    """Postgres with its own settings, which are the safe ones. A standby is made when it is to take over."""
+    """Postgres with its own settings, which are the safe ones.
+
+    A standby is made when it is to take over.
+    """
 
     def _first(self) -> Server:
         self.server = self._exits.enter_context(postgres(folder=self._folder, env=self._env))
@@ -114,10 +140,15 @@ class PostgresPlace(ServerPlace):
         return [self.server]
 
     def lines(self) -> list[Line]:
-        return [(str(name), str(account), int(str(cents))) for name, account, cents in self.server.query(READ)]
+        return [
+            (str(name), str(account), int(str(cents)))
+            for name, account, cents in self.server.query(READ)
+        ]
 
     def promote(self) -> None:
-        standby = self._exits.enter_context(postgres_standby(self.server, folder=self._folder, env=self._env))
+        standby = self._exits.enter_context(
+            postgres_standby(self.server, folder=self._folder, env=self._env)
+        )
         old, self.server = self.server, standby
         old.remove()
 
@@ -148,26 +179,35 @@ class RedisPlace(ServerPlace):
 
     def _made(self) -> RedisServer:
         config = {"repl-diskless-sync-delay": "0"}
-        return self._exits.enter_context(redis("redis", config=config, folder=self._folder, env=self._env))
+        return self._exits.enter_context(
+            redis("redis", config=config, folder=self._folder, env=self._env)
+        )
 
     def _have_replica(self) -> None:
-        """Have a replica that has everything, also on its disk: one without that must not take over."""
+        """Have a replica that has everything, also on its disk: one without that must not take
+        over.
+        """
         if self.replica is None:
             self.replica = self._made()
-        self.replica.call("REPLICAOF", "127.0.0.1", self.server.port)  # a server that was started again has forgotten it
+        # a server that was started again has forgotten it
+        self.replica.call("REPLICAOF", "127.0.0.1", self.server.port)
         wanted = int(self.server.info("replication")["master_repl_offset"])
         heard, kept = self.replica.info("replication"), self.replica.info("persistence")
         if heard["master_link_status"] != "up" or int(heard["slave_repl_offset"]) < wanted:
             raise TimeoutError("the replica has not heard everything")
         if "1" in (kept["aof_rewrite_in_progress"], kept["aof_rewrite_scheduled"]):
-            if kept["aof_rewrite_in_progress"] == "0":  # where that has failed before, it would wait for minutes by itself
+            # where that has failed before, it would wait for minutes by itself
+            if kept["aof_rewrite_in_progress"] == "0":
                 self.replica.call("BGREWRITEAOF")
             raise TimeoutError("the replica has not written everything to its file")
 
     def lines(self) -> list[Line]:
         found = self.server.call("KEYS", "*ledger")
         read = self.server.call("LRANGE", "".join(map(_text, _items(found))), 0, -1)
-        return [(name, account, int(cents)) for name, account, cents in map(json.loads, map(_text, _items(read)))]
+        return [
+            (name, account, int(cents))
+            for name, account, cents in map(json.loads, map(_text, _items(read)))
+        ]
 
     def promote(self) -> None:
         assert self.replica is not None

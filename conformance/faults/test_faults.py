@@ -1,4 +1,6 @@
-"""A short run, and runs on stores that are broken on purpose: they must come out red, each in its own colour."""
+"""A short run, and runs on stores that are broken on purpose: they must come out red, each in its
+own colour.
+"""
 
 from collections.abc import Sequence
 from contextlib import ExitStack
@@ -16,13 +18,25 @@ from examples.payments.ledger import Charge
 FIRST = Transfer("transfer/1/1", 1, 5, FULL_CARD, "yes", 1, last=False)
 SECOND = Transfer("transfer/1/1", 2, 5, FULL_CARD, "yes", 1, last=True)
 PAID = Seen(SECOND, "yes", Ended("yes", "unknown", [0], "quote"))
-MOVES = [(SECOND.name, *line) for line in (("customer", -5), ("held", 5), ("held", -5), ("shop", 5), ("prize", -5), ("quote", 5))]
+MOVES = [
+    (SECOND.name, *line)
+    for line in (
+        ("customer", -5),
+        ("held", 5),
+        ("held", -5),
+        ("shop", 5),
+        ("prize", -5),
+        ("quote", 5),
+    )
+]
 CHARGES = [Charge(f"{SECOND.name} fee", 5, 0), Charge(f"{SECOND.name} charge", 5, 0)]
 
 
 async def test_transfers_outlive_their_workers(tmp_path: Path) -> None:
     """The scoreboard itself, for some seconds."""
-    report = await ran(Plan("sqlite", seed=1, seconds=0, only=("kill",), customers=6, patience=20), tmp_path)
+    report = await ran(
+        Plan("sqlite", seed=1, seconds=0, only=("kill",), customers=6, patience=20), tmp_path
+    )
     assert not report.faults
     assert report.transfers
 
@@ -37,17 +51,36 @@ def test_the_count_finds_nothing_where_nothing_is_wrong() -> None:
         (PAID, MOVES[:-1], CHARGES, "lost 1, doubled 0, stuck 0, failed 0"),
         (PAID, MOVES, CHARGES[1:], "lost 1, doubled 0, stuck 0, failed 0"),
         (PAID, [*MOVES, *MOVES[:2]], CHARGES, "lost 0, doubled 2, stuck 0, failed 0"),
-        (PAID, [*MOVES, (SECOND.name, "timer", 5)], CHARGES, "lost 0, doubled 1, stuck 0, failed 0"),  # a race with two winners
+        # a race with two winners
+        (
+            PAID,
+            [*MOVES, (SECOND.name, "timer", 5)],
+            CHARGES,
+            "lost 0, doubled 1, stuck 0, failed 0",
+        ),
         (PAID, MOVES, [*CHARGES, CHARGES[1]], "lost 0, doubled 1, stuck 0, failed 0"),
-        (PAID, [*MOVES, (FIRST.name, "customer", -5)], CHARGES, "lost 0, doubled 1, stuck 0, failed 0"),  # after its deletion
-        (Seen(SECOND, "yes", Ended("yes", "unknown", [0, 0], "quote")), MOVES, CHARGES, "lost 0, doubled 1, stuck 0, failed 0"),
+        # after its deletion
+        (
+            PAID,
+            [*MOVES, (FIRST.name, "customer", -5)],
+            CHARGES,
+            "lost 0, doubled 1, stuck 0, failed 0",
+        ),
+        (
+            Seen(SECOND, "yes", Ended("yes", "unknown", [0, 0], "quote")),
+            MOVES,
+            CHARGES,
+            "lost 0, doubled 1, stuck 0, failed 0",
+        ),
         (Seen(SECOND, "no", PAID.ended), MOVES, CHARGES, "lost 1, doubled 0, stuck 0, failed 0"),
         (Seen(SECOND), MOVES, CHARGES, "lost 0, doubled 0, stuck 1, failed 0"),
         (Seen(SECOND, "yes", "no reason"), MOVES, CHARGES, "lost 0, doubled 0, stuck 0, failed 1"),
         (Seen(FIRST), [(FIRST.name, "customer", -5)], [], "lost 1, doubled 0, stuck 0, failed 0"),
     ],
 )
-def test_the_count_finds(seen: Seen, moves: Sequence[tuple[str, str, int]], charges: Sequence[Charge], verdict: str) -> None:
+def test_the_count_finds(
+    seen: Seen, moves: Sequence[tuple[str, str, int]], charges: Sequence[Charge], verdict: str
+) -> None:
     assert str(judged([seen], moves, charges)) == verdict
 
 
@@ -58,7 +91,10 @@ async def test_a_replica_takes_over_only_when_it_has_everything(tmp_path: Path) 
         place = RedisPlace(exits, tmp_path, None)
         for number in range(20):
             place.server.call(
-                "EVAL", "for i = 1, 10000 do redis.call('SET', ARGV[1] .. i, string.rep('x', 600)) end", 0, f"{number}/"
+                "EVAL",
+                "for i = 1, 10000 do redis.call('SET', ARGV[1] .. i, string.rep('x', 600)) end",
+                0,
+                f"{number}/",
             )
         for _ in range(3):
             await right(place)
@@ -80,8 +116,12 @@ async def test_a_replica_takes_over_only_when_it_has_everything(tmp_path: Path) 
         ("flushes late", ("power",), "faults"),
     ],
 )
-async def test_a_broken_store_is_found(tmp_path: Path, broken: str, only: tuple[str, ...], colour: str) -> None:
-    report = await ran(Plan("sqlite", seed=1, seconds=10, only=only, patience=10, broken=broken), tmp_path)
+async def test_a_broken_store_is_found(
+    tmp_path: Path, broken: str, only: tuple[str, ...], colour: str
+) -> None:
+    report = await ran(
+        Plan("sqlite", seed=1, seconds=10, only=only, patience=10, broken=broken), tmp_path
+    )
     assert getattr(report.verdict, colour), report
 
 

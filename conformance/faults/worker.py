@@ -1,6 +1,8 @@
-"""The process that does the transfers, and is killed for it: `python -m conformance.faults.worker ORDER`, the order as JSON.
+"""The process that does the transfers, and is killed for it:
+`python -m conformance.faults.worker ORDER`, the order as JSON.
 
-It says on its standard output when a pass begins and ends, so that a fault can be aimed at a worker that has work in hand.
+It says on its standard output when a pass begins and ends, so that a fault can be aimed at a worker
+that has work in hand.
 """
 
 from __future__ import annotations
@@ -39,7 +41,10 @@ LEASE: Final = timedelta(seconds=2)
 """How soon a killed worker's workflows are taken up by another one. In earnest it is a minute."""
 
 RETRY: Final = timedelta(seconds=0.2), timedelta(seconds=1)
-"""How soon a transfer comes back when the gateway has let it down. How often that may happen is left as it is."""
+"""How soon a transfer comes back when the gateway has let it down.
+
+How often that may happen is left as it is.
+"""
 
 AT_ONCE: Final = 8
 SQL: Final = "INSERT INTO ledger (name, account, cents) VALUES ({0}, {0}, {0})"
@@ -48,7 +53,10 @@ LUA: Final = "redis.call('RPUSH', KEYS[1], ARGV[1]) redis.call('RPUSH', KEYS[1],
 
 @dataclass(frozen=True, slots=True)
 class Order:
-    """What a worker is told. `broken` is the name of a defect that it shall have, for tests of the count."""
+    """What a worker is told.
+
+    `broken` is the name of a defect that it shall have, for tests of the count.
+    """
 
     store: str
     replicas: int
@@ -61,18 +69,24 @@ class Order:
         return json.dumps(asdict(self))
 
 
-def opened(store: str, replicas: int, broken: str = "") -> AbstractAsyncContextManager[Durable[object]]:
+def opened(
+    store: str, replicas: int, broken: str = ""
+) -> AbstractAsyncContextManager[Durable[object]]:
     """Give the store at a URL. Its effects are those of `move_in`."""
     options: dict[str, object] = {"lease": LEASE}
     if broken == "flushes late":
         options["synchronous"] = "NORMAL"
     if store.startswith("redis"):
-        options |= {"partitions": 1, "replicas": replicas}  # one ledger for all workflows, so one slot
+        # one ledger for all workflows, so one slot
+        options |= {"partitions": 1, "replicas": replicas}
     return cast("AbstractAsyncContextManager[Durable[object]]", durable_core.open(store, **options))
 
 
 def move_in(durable: Durable[object]) -> Move[object]:
-    """Give the moves of money that this store can commit beside a record. Each writes two lines: from here, and to there."""
+    """Give the moves of money that this store can commit beside a record.
+
+    Each writes two lines: from here, and to there.
+    """
     match type(durable).__name__:
         case "SqliteDurable":
             return _sqlite
@@ -118,7 +132,10 @@ async def work(order: Order) -> None:
     """Work until asked to end."""
     async with AsyncExitStack() as exits:
         # It may be stopped for a while beside a store that is away, and then it has to go on.
-        durable = await insisted(lambda: exits.enter_async_context(opened(order.store, order.replicas, order.broken)), 300.0)
+        durable = await insisted(
+            lambda: exits.enter_async_context(opened(order.store, order.replicas, order.broken)),
+            300.0,
+        )
         if order.broken in BROKEN:
             BROKEN[order.broken](durable)
         retry = Retry(*RETRY, attempts=1) if order.broken == "impatient" else Retry(*RETRY)
@@ -129,5 +146,7 @@ async def work(order: Order) -> None:
 
 if __name__ == "__main__":
     end_with_parent()
-    logging.basicConfig(level=logging.WARNING, format="%(asctime)s %(process)d %(name)s %(message)s")
+    logging.basicConfig(
+        level=logging.WARNING, format="%(asctime)s %(process)d %(name)s %(message)s"
+    )
     asyncio.run(work(Order(**json.loads(sys.argv[1]))))

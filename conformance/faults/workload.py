@@ -1,4 +1,6 @@
-"""The work: a transfer holds money, charges a card, waits for an answer and for letters, and pays or gives everything back."""
+"""The work: a transfer holds money, charges a card, waits for an answer and for letters, and pays
+or gives everything back.
+"""
 
 from __future__ import annotations
 
@@ -23,15 +25,17 @@ HEAD_START: Final = timedelta(seconds=0.05)
 PATIENCE: Final = timedelta(seconds=2)
 
 Move: TypeAlias = Callable[[str, str, str, int], E]
-"""Gives an effect that moves money in the store's own database: whose transfer, from where, to where, how many cents."""
+"""Gives an effect that moves money in the store's own database: whose transfer, from where, to
+where, how many cents.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Transfer:
     """What one life of a workflow has to do.
 
-    `answer` is what the customer will say: "yes", "no", or nothing at all. `letters` is how many messages the workflow gets. The
-    last life is the one that is not deleted.
+    `answer` is what the customer will say: "yes", "no", or nothing at all. `letters` is how many
+    messages the workflow gets. The last life is the one that is not deleted.
     """
 
     workflow: str
@@ -44,7 +48,10 @@ class Transfer:
 
     @property
     def name(self) -> str:
-        """What the ledgers call it. A deleted workflow lives again under the same id, and its money must not be mixed up."""
+        """What the ledgers call it.
+
+        A deleted workflow lives again under the same id, and its money must not be mixed up.
+        """
         return f"{self.workflow}#{self.life}"
 
 
@@ -71,7 +78,9 @@ def stored(transfer: Transfer) -> dict[str, object]:
 
 
 def planned(seed: int, number: int) -> list[Transfer]:
-    """Give the lives of one workflow: mostly one, sometimes a first one that is deleted and a second one."""
+    """Give the lives of one workflow: mostly one, sometimes a first one that is deleted and a
+    second one.
+    """
     chance = Random(f"{seed}/{number}")
     lives = 2 if chance.random() < 0.2 else 1
     return [
@@ -89,7 +98,10 @@ def planned(seed: int, number: int) -> list[Transfer]:
 
 
 class Bodies(Generic[E]):
-    """The code of the workflows. Odd releases do one thing more than even ones, and both work on the same workflows."""
+    """The code of the workflows.
+
+    Odd releases do one thing more than even ones, and both work on the same workflows.
+    """
 
     def __init__(self, move: Move[E], bank: Bank, release: int) -> None:
         self._move, self._bank, self._release = move, bank, release
@@ -110,15 +122,24 @@ class Bodies(Generic[E]):
                 raced = group.create_task(self._raced(run, transfer))
             if self._release % 2:
                 await run.now("audited")
-            return {"end": end.result(), "wire": wire.result(), "read": read.result(), "winner": raced.result()}
+            return {
+                "end": end.result(),
+                "wire": wire.result(),
+                "read": read.result(),
+                "winner": raced.result(),
+            }
         finally:
-            await run.step("fee", self._bank.charge, *self._charge(run, transfer, "fee"), returns=str)
+            await run.step(
+                "fee", self._bank.charge, *self._charge(run, transfer, "fee"), returns=str
+            )
 
     async def _decided(self, run: Run[E], transfer: Transfer) -> str:
         await run.sleep("nap", NAP)
         try:
             charge = self._charge(run, transfer, "charge")
-            receipt = await run.step("charge", self._bank.charge, *charge, returns=str, failures=(Declined,))
+            receipt = await run.step(
+                "charge", self._bank.charge, *charge, returns=str, failures=(Declined,)
+            )
         except StepFailed:
             await self._moved(run, transfer, "give back", "held", "customer")
             return "declined"
@@ -126,12 +147,21 @@ class Bodies(Generic[E]):
         if answer == "yes":
             await self._moved(run, transfer, "pay", "held", "shop")
         else:
-            await run.step("refund", self._bank.refund, f"{run.idempotency_key('refund')}/{transfer.life}", receipt, returns=str)
+            await run.step(
+                "refund",
+                self._bank.refund,
+                f"{run.idempotency_key('refund')}/{transfer.life}",
+                receipt,
+                returns=str,
+            )
             await self._moved(run, transfer, "give back", "held", "customer")
         return answer
 
     async def _raced(self, run: Run[E], transfer: Transfer) -> str:
-        """Race a step against a timer, and book the winner. Both end sooner or later, so a replay has both results."""
+        """Race a step against a timer, and book the winner.
+
+        Both end sooner or later, so a replay has both results.
+        """
         seconds = transfer.cents % 4 * HEAD_START.total_seconds()
         quote = asyncio.create_task(run.step("quote", asyncio.sleep, seconds, returns=object))
         timer = asyncio.create_task(run.sleep("quote deadline", HEAD_START))
@@ -153,7 +183,9 @@ class Bodies(Generic[E]):
         return read
 
     async def _wired(self, run: Run[E], transfer: Transfer) -> str:
-        """Pay a bank that knows no idempotency keys, at most once: each request has a key of its own."""
+        """Pay a bank that knows no idempotency keys, at most once: each request has a key of its
+        own.
+        """
         wire = secrets.token_hex(8), f"{transfer.name} wire", FULL_CARD, 1
         try:
             await run.step("wire", self._bank.charge, *wire, returns=str, at_most_once=True)
@@ -161,12 +193,19 @@ class Bodies(Generic[E]):
             return "unknown"
         return "done"
 
-    async def _moved(self, run: Run[E], transfer: Transfer, key: str, source: str, target: str) -> None:
+    async def _moved(
+        self, run: Run[E], transfer: Transfer, key: str, source: str, target: str
+    ) -> None:
         await run.transact(key, self._move(transfer.name, source, target, transfer.cents), object)
 
     def _charge(self, run: Run[E], transfer: Transfer, key: str) -> tuple[str, str, str, int]:
         card = transfer.card if key == "charge" else FULL_CARD
-        return f"{run.idempotency_key(key)}/{transfer.life}", f"{transfer.name} {key}", card, transfer.cents
+        return (
+            f"{run.idempotency_key(key)}/{transfer.life}",
+            f"{transfer.name} {key}",
+            card,
+            transfer.cents,
+        )
 
 
 @dataclass(frozen=True, slots=True)

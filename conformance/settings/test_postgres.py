@@ -44,7 +44,8 @@ class TestPgBouncer(Conformance):
 
 
 @pytest.mark.skipif(
-    "citus" not in os.environ.get("DURABLE_TEST_POSTGRES_IMAGE", ""), reason="needs an image of Citus, and Docker"
+    "citus" not in os.environ.get("DURABLE_TEST_POSTGRES_IMAGE", ""),
+    reason="needs an image of Citus, and Docker",
 )
 class TestCitus(Conformance):
     harness = postgres.CitusHarness

@@ -17,8 +17,13 @@ from examples.agent.web import site
 
 
 async def main(port: str = "8000", url: str = "sqlite:///agent.db", bank: str = "bank.db") -> None:
-    async with durable_core.open(url) as durable, Worker(durable).running({"support": support(Bank(Path(bank)))}):
-        await uvicorn.Server(uvicorn.Config(site(durable), port=int(port), log_level="warning")).serve()
+    async with (
+        durable_core.open(url) as durable,
+        Worker(durable).running({"support": support(Bank(Path(bank)))}),
+    ):
+        await uvicorn.Server(
+            uvicorn.Config(site(durable), port=int(port), log_level="warning")
+        ).serve()
 
 
 if __name__ == "__main__":

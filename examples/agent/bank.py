@@ -8,16 +8,22 @@ from pathlib import Path
 
 @dataclass(frozen=True)
 class Bank:
-    """Pays each refund once, however often it is asked with the same key, and counts how often it was asked."""
+    """Pays each refund once, however often it is asked with the same key, and counts how often it
+    was asked.
+    """
 
     path: Path
 
     def refund(self, key: str, order: int, cents: int) -> None:
         """Pay the money back, unless that has been done."""
         with closing(sqlite3.connect(self.path)) as file, file:
-            file.execute("create table if not exists refund (key text primary key, order_id, cents, asked)")
             file.execute(
-                "insert into refund values (?, ?, ?, 1) on conflict (key) do update set asked = asked + 1", (key, order, cents)
+                "create table if not exists refund (key text primary key, order_id, cents, asked)"
+            )
+            file.execute(
+                "insert into refund values (?, ?, ?, 1) on conflict (key) do update set asked = "
+                "asked + 1",
+                (key, order, cents),
             )
 
     def refunds(self) -> list[tuple[int, int, int]]:

@@ -13,8 +13,12 @@ from durable_core import Run
 from examples.agent.bank import Bank
 
 
-async def actor(messages: list[ModelMessage], info: AgentInfo) -> AsyncIterator[str | DeltaToolCalls]:
-    """Plays the model, so that the example needs no network: it looks around, pays back, and then says so."""
+async def actor(
+    messages: list[ModelMessage], info: AgentInfo
+) -> AsyncIterator[str | DeltaToolCalls]:
+    """Plays the model, so that the example needs no network: it looks around, pays back, and then
+    says so.
+    """
     match len(messages):
         case 1:
             yield "Let me see. "
@@ -26,13 +30,18 @@ async def actor(messages: list[ModelMessage], info: AgentInfo) -> AsyncIterator[
             yield {1: DeltaToolCall("refund", '{"order": 7, "cents": 450}', tool_call_id="pay")}
         case _:
             refused = "paid back" not in str(messages[-1])
-            for word in ("I may not refund that, sorry." if refused else "Your tea was lost. You have 4.50 back.").split():
+            for word in (
+                "I may not refund that, sorry."
+                if refused
+                else "Your tea was lost. You have 4.50 back."
+            ).split():
                 await asyncio.sleep(0.1)
                 yield f"{word} "
 
 
 agent = Agent(
-    os.environ.get("MODEL") or FunctionModel(stream_function=actor),  # MODEL=openai:gpt-6.1-sol, and the key that it needs
+    # MODEL=openai:gpt-6.1-sol, and the key that it needs
+    os.environ.get("MODEL") or FunctionModel(stream_function=actor),
     name="support",
     deps_type=Bank,
     instructions="You help the customers of a tea shop. The customer is ada.",
@@ -55,7 +64,8 @@ async def track(order: int) -> str:
 @agent.tool(requires_approval=True)
 async def refund(ctx: RunContext[Bank], order: int, cents: int) -> str:
     """Pay an order back."""
-    # The process may die before this is recorded, and then it runs again: by this key, the bank knows.
+    # The process may die before this is recorded, and then it runs again: by this key, the bank
+    # knows.
     ctx.deps.refund(idempotency_key(ctx), order, cents)
     return f"{cents} cents are paid back"
 

@@ -35,10 +35,14 @@ def site(durable: Durable) -> FastAPI:
 
     @app.get("/events/{chat}")
     async def watch(chat: str, last_event_id: Annotated[int, Header()] = 0) -> StreamingResponse:
-        return StreamingResponse(events(durable, chat, last_event_id), media_type="text/event-stream")
+        return StreamingResponse(
+            events(durable, chat, last_event_id), media_type="text/event-stream"
+        )
 
     @app.post("/answers/{chat}", status_code=204)
-    async def approve(chat: str, key: Annotated[str, Form()], yes: Annotated[bool, Form(alias="answer")]) -> None:
+    async def approve(
+        chat: str, key: Annotated[str, Form()], yes: Annotated[bool, Form(alias="answer")]
+    ) -> None:
         await answer(durable, f"support/{chat}", key, yes)
 
     return app

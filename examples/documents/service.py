@@ -17,7 +17,9 @@ from examples.documents.workflows import Document, Summary, document, nightly
 
 @asynccontextmanager
 async def lifespan(app: FastAPI) -> AsyncGenerator[None]:
-    async with serve(os.environ.get("DURABLE_URL", "sqlite:///documents.db"), document, nightly) as app.state.store:
+    async with serve(
+        os.environ.get("DURABLE_URL", "sqlite:///documents.db"), document, nightly
+    ) as app.state.store:
         await schedule(app.state.store, "nightly", "0 3 * * *", zone="Europe/Berlin")
         yield
 
@@ -40,7 +42,9 @@ async def submit(doc: Document, store: Opened) -> str:
 
 @app.get("/documents")
 async def newest(store: Opened) -> Sequence[str]:
-    return [one.workflow.removeprefix("document/") for one in await store.workflows(prefix="document/")]
+    return [
+        one.workflow.removeprefix("document/") for one in await store.workflows(prefix="document/")
+    ]
 
 
 @app.get("/documents/{number}")

@@ -1,4 +1,7 @@
-"""What happens to a document: its pages are read, a person approves it, and it is published. And a report each night."""
+"""What happens to a document: its pages are read, a person approves it, and it is published.
+
+And a report each night.
+"""
 
 from datetime import datetime, timedelta
 
@@ -28,7 +31,9 @@ async def document(run: Run) -> Summary:
         if not await run.awaiting("approved", bool, timeout=timedelta(days=2), default=False):
             await run.step("thrown away", throw_away, doc.title)
             return Summary(state="rejected", words=words)
-        receipt = await run.step("published", publish, doc.title, run.idempotency_key("published"), retry=PATIENTLY)
+        receipt = await run.step(
+            "published", publish, doc.title, run.idempotency_key("published"), retry=PATIENTLY
+        )
         return Summary(state="published", words=words, receipt=receipt)
     except Cancelled:  # it may be published, by a process that died before it could save that
         await run.step("cleaned up", throw_away, doc.title)

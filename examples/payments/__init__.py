@@ -1,1 +1,3 @@
-"""A shop on durable workflows: orders that are paid, approved, shipped or undone, while its workers are killed."""
+"""A shop on durable workflows: orders that are paid, approved, shipped or undone, while its workers
+are killed.
+"""

@@ -16,13 +16,24 @@ from examples.payments.stock import SCHEMES
 
 def main(arguments: list[str]) -> int:
     """Run a batch, and give the exit code: zero when the books balance."""
-    parser = argparse.ArgumentParser(prog="python -m examples.payments", description="Orders, and workers that are killed.")
-    parser.add_argument("--store", metavar="URL", help="where the workflows live; otherwise a new SQLite file")
+    parser = argparse.ArgumentParser(
+        prog="python -m examples.payments", description="Orders, and workers that are killed."
+    )
+    parser.add_argument(
+        "--store", metavar="URL", help="where the workflows live; otherwise a new SQLite file"
+    )
     parser.add_argument("--orders", type=int, default=60, help="how many orders (60)")
-    parser.add_argument("--seed", type=int, default=secrets.randbelow(2**32), help="decides the orders and the gateway's moods")
+    parser.add_argument(
+        "--seed",
+        type=int,
+        default=secrets.randbelow(2**32),
+        help="decides the orders and the gateway's moods",
+    )
     options = parser.parse_args(arguments)
     if options.store and options.store.partition(":")[0] not in SCHEMES:
-        parser.error(f"there is a stock for {', '.join(SCHEMES)} so far, and none for {options.store}")
+        parser.error(
+            f"there is a stock for {', '.join(SCHEMES)} so far, and none for {options.store}"
+        )
     with tempfile.TemporaryDirectory(prefix="payments-") as room:
         # A file of ours stays, so that one can look at it afterwards.
         store = options.store or f"sqlite:///{Path(tempfile.mkdtemp(prefix='shop-'), 'shop.db')}"

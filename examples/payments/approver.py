@@ -22,7 +22,9 @@ async def main(store: str, batch: str, orders: int, seed: int) -> None:
 
 
 async def answer(client: Client, plan: Plan) -> None:
-    """Say what the plan has for the order; the first answer counts, and silence is one once the time is over."""
+    """Say what the plan has for the order; the first answer counts, and silence is one once the
+    time is over.
+    """
     if plan.answer is not None:
         await asyncio.sleep(plan.after)
         await insisted(lambda: client.arrive(plan.order.id, "decision", plan.answer))

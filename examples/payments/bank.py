@@ -8,7 +8,10 @@ from dataclasses import dataclass
 
 
 class Declined(Exception):
-    """The gateway refuses the card. Asking again later may end differently, so a workflow has to record it."""
+    """The gateway refuses the card.
+
+    Asking again later may end differently, so a workflow has to record it.
+    """
 
 
 class Unavailable(Exception):
@@ -26,7 +29,10 @@ class Bank:
         return await self._ask(do="charge", key=key, reference=reference, card=card, cents=cents)
 
     async def refund(self, key: str, receipt: str) -> str:
-        """Give the money of a receipt back, and give the refund's own receipt. Raises: `Unavailable`."""
+        """Give the money of a receipt back, and give the refund's own receipt.
+
+        Raises: `Unavailable`.
+        """
         return await self._ask(do="refund", key=key, receipt=receipt)
 
     async def top_up(self, card: str, cents: int) -> str:

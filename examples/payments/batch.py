@@ -27,14 +27,20 @@ from examples.payments.stores import insisted, options
 WORKERS: Final = 3
 KILLS: Final = 20
 STALLED: Final = 35.0
-"""Seconds without one more end after which a batch is given up. How fast it goes is the machine's."""
+"""Seconds without one more end after which a batch is given up.
+
+How fast it goes is the machine's.
+"""
 
 CLOSED: Final = timedelta(seconds=10)
 
 
 @dataclass(frozen=True, slots=True)
 class Batch:
-    """What to do: so many orders on the store at a URL, with the gateway's ledger in a file. The seed names the batch."""
+    """What to do: so many orders on the store at a URL, with the gateway's ledger in a file.
+
+    The seed names the batch.
+    """
 
     store: str
     ledger: Path
@@ -58,7 +64,10 @@ class Done:
 
 
 async def ran(batch: Batch, progress: Callable[[dict[str, str], Fleet], object]) -> Done:
-    """Run a batch, showing progress, and give the books. Raises: `SystemExit` when the store has seen the batch."""
+    """Run a batch, showing progress, and give the books.
+
+    Raises: `SystemExit` when the store has seen the batch.
+    """
     began = time.monotonic()
     plans = planned(batch.name, batch.orders, batch.seed)
     async with (
@@ -86,9 +95,15 @@ async def opened(durable: Durable, bank: Bank, name: str, plans: list[Plan]) -> 
 
 
 async def settled(
-    durable: Durable, batch: Batch, plans: list[Plan], workers: Fleet, progress: Callable[[dict[str, str], Fleet], object]
+    durable: Durable,
+    batch: Batch,
+    plans: list[Plan],
+    workers: Fleet,
+    progress: Callable[[dict[str, str], Fleet], object],
 ) -> dict[str, str]:
-    """Submit the orders and wait until all have an outcome, or no more get one; meanwhile approve some and kill workers."""
+    """Submit the orders and wait until all have an outcome, or no more get one; meanwhile approve
+    some and kill workers.
+    """
     arguments = (batch.store, batch.name, str(batch.orders), str(batch.seed))
     async with program("examples.payments.approver", *arguments), asyncio.TaskGroup() as group:
         killing = group.create_task(workers.kill(Random(batch.seed), KILLS))
@@ -98,7 +113,8 @@ async def settled(
         until, most = time.monotonic() + STALLED, 0
         while len(outcomes) < len(plans) and time.monotonic() < until:
             await asyncio.sleep(0.5)
-            # All of them each time: a failover may take back an end that was seen, and the workflow then ends once more.
+            # All of them each time: a failover may take back an end that was seen, and the workflow
+            # then ends once more.
             outcomes = await insisted(lambda: ended(durable, [plan.order.id for plan in plans]))
             if len(outcomes) > most:
                 until, most = time.monotonic() + STALLED, len(outcomes)
@@ -121,17 +137,28 @@ async def ended(durable: Durable, workflows: Iterable[str]) -> dict[str, str]:
     return outcomes
 
 
-async def closed(durable: Durable, batch: Batch, plans: list[Plan], outcomes: dict[str, str]) -> Books:
-    """Have the customers read their last letter, count the warehouse, and put the books together."""
+async def closed(
+    durable: Durable, batch: Batch, plans: list[Plan], outcomes: dict[str, str]
+) -> Books:
+    """Have the customers read their last letter, count the warehouse, and put the books
+    together.
+    """
     inboxes = sorted({plan.order.inbox for plan in plans})
     for inbox in inboxes:
         await durable.deliver(inbox, CLOSING, once=CLOSING)
     await start(durable, f"stocktake/{batch.name}")
     async with asyncio.TaskGroup() as group:
-        reading = [group.create_task(result(durable, inbox, list[str], wait=CLOSED)) for inbox in inboxes]
+        reading = [
+            group.create_task(result(durable, inbox, list[str], wait=CLOSED)) for inbox in inboxes
+        ]
     count = await result(durable, f"stocktake/{batch.name}", Count, wait=CLOSED)
     if not isinstance(count, Finished):
         raise SystemExit(f"the stocktake did not end: {count}")
-    letters = [letter for read in reading if isinstance(found := read.result(), Finished) for letter in found.value]
+    letters = [
+        letter
+        for read in reading
+        if isinstance(found := read.result(), Finished)
+        for letter in found.value
+    ]
     with closing(Ledger(batch.ledger)) as ledger:
         return Books(plans, outcomes, levels(plans), count.value, ledger.statement(), letters)

@@ -1,4 +1,6 @@
-"""Whether the books balance: what the workflows say, against the warehouse, the gateway's ledger and the customers' letters."""
+"""Whether the books balance: what the workflows say, against the warehouse, the gateway's ledger
+and the customers' letters.
+"""
 
 from __future__ import annotations
 
@@ -65,7 +67,9 @@ def shelved(books: Books) -> Iterator[str]:
             for plan in books.plans
             if plan.order.sku == sku and books.outcomes.get(plan.order.id) == "shipped"
         )
-        if books.count.shelves.get(sku) != (expected := {"free": level - gone, "reserved": 0, "shipped": gone}):
+        if books.count.shelves.get(sku) != (
+            expected := {"free": level - gone, "reserved": 0, "shipped": gone}
+        ):
             yield f"{sku}: {books.count.shelves.get(sku)} and not {expected}"
 
 
@@ -73,7 +77,10 @@ def paid(books: Books) -> Iterator[str]:
     for plan in books.plans:
         kept = plan.order.cents if books.outcomes.get(plan.order.id) == "shipped" else 0
         if books.ledger.cards.get(plan.order.card) != plan.funds - kept:
-            yield f"{plan.order.card}: {books.ledger.cards.get(plan.order.card)} cents are left of {plan.funds}"
+            yield (
+                f"{plan.order.card}: {books.ledger.cards.get(plan.order.card)} cents are left of "
+                f"{plan.funds}"
+            )
 
 
 def told(books: Books) -> Iterator[str]:

@@ -18,13 +18,17 @@ from typing import Final
 KILLED: Final = -9
 GRACE: Final = 10.0
 WORDS: Final = 30
-"""How many words the fleet says at most before the next worker is killed; an order takes about a dozen."""
+"""How many words the fleet says at most before the next worker is killed; an order takes about a
+dozen.
+"""
 
 
 @asynccontextmanager
 async def program(module: str, *arguments: str) -> AsyncGenerator[Process, None]:
     """Run a module as a process, and end it."""
-    process = await asyncio.create_subprocess_exec(sys.executable, "-m", module, *arguments, stdout=PIPE)
+    process = await asyncio.create_subprocess_exec(
+        sys.executable, "-m", module, *arguments, stdout=PIPE
+    )
     try:
         yield process
     finally:
@@ -84,7 +88,8 @@ class Fleet:
     async def kill(self, chance: Random, limit: int) -> None:
         """Kill workers with SIGKILL: nothing that they could notice or clean up after.
 
-        What they have done decides when, and not the clock alone: however slow the machine is, work goes on between two kills.
+        What they have done decides when, and not the clock alone: however slow the machine is, work
+        goes on between two kills.
         """
         while self.kills < limit:
             await self._said(chance.randint(1, WORDS))

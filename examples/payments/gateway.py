@@ -1,8 +1,10 @@
-"""The payment gateway: a process of its own that honours idempotency keys and is otherwise not to be relied on.
+"""The payment gateway: a process of its own that honours idempotency keys and is otherwise not to
+be relied on.
 
     python -m examples.payments.gateway LEDGER SEED
 
-prints its port, and answers requests that are one line of JSON each. It is busy, is slow, or does what it was asked and hangs up.
+prints its port, and answers requests that are one line of JSON each. It is busy, is slow, or does
+what it was asked and hangs up.
 """
 
 from __future__ import annotations
@@ -53,7 +55,11 @@ class Gateway:
             case {"key": str(key)}:
                 self._asked[key] += 1
                 chance = Random(f"{self._seed}/{key}/{self._asked[key]}")
-                return Mood.GOOD if self._asked[key] > 3 else chance.choices(list(Mood), [mood.value for mood in Mood])[0]
+                return (
+                    Mood.GOOD
+                    if self._asked[key] > 3
+                    else chance.choices(list(Mood), [mood.value for mood in Mood])[0]
+                )
             case _:
                 return Mood.GOOD
 
@@ -67,9 +73,17 @@ class Gateway:
 
     def _done(self, request: object) -> dict[str, str]:
         match request:
-            case {"do": "charge", "key": str(key), "reference": str(reference), "card": str(card), "cents": int(cents)}:
+            case {
+                "do": "charge",
+                "key": str(key),
+                "reference": str(reference),
+                "card": str(card),
+                "cents": int(cents),
+            }:
                 receipt = self._ledger.charge(key, reference, card, cents)
-                return {"declined": "insufficient funds"} if receipt is None else {"receipt": receipt}
+                return (
+                    {"declined": "insufficient funds"} if receipt is None else {"receipt": receipt}
+                )
             case {"do": "refund", "key": str(key), "receipt": str(receipt)}:
                 return {"receipt": self._ledger.refund(key, receipt)}
             case {"do": "top up", "card": str(card), "cents": int(cents)}:

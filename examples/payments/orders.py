@@ -54,7 +54,9 @@ def as_order(value: object) -> Order:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """An order, what is on its card, and what the approver will say to it (or nothing) after so many seconds."""
+    """An order, what is on its card, and what the approver will say to it (or nothing) after so
+    many seconds.
+    """
 
     order: Order
     funds: int
@@ -70,12 +72,25 @@ def planned(batch: str, count: int, seed: int) -> list[Plan]:
 def _plan(batch: str, number: int, chance: Random) -> Plan:
     sku, quantity = chance.choice(list(PRICES)), chance.randint(1, 3)
     cents = quantity * PRICES[sku]
-    order = Order(f"payment/{batch}-{number:03}", batch, chance.choice(CUSTOMERS), sku, quantity, cents, f"card-{number:03}")
+    order = Order(
+        f"payment/{batch}-{number:03}",
+        batch,
+        chance.choice(CUSTOMERS),
+        sku,
+        quantity,
+        cents,
+        f"card-{number:03}",
+    )
     answers: tuple[Answer | None, ...] = ("approved", "rejected", None)
     (answer,) = chance.choices(answers, weights=(8, 1, 1))
-    return Plan(order, 3 * cents if chance.random() < 0.85 else cents - 1, answer, chance.uniform(0, 4))
+    return Plan(
+        order, 3 * cents if chance.random() < 0.85 else cents - 1, answer, chance.uniform(0, 4)
+    )
 
 
 def levels(plans: list[Plan]) -> dict[str, int]:
     """Give the goods that the batch needs, and a few to spare."""
-    return {sku: 10 + sum(plan.order.quantity for plan in plans if plan.order.sku == sku) for sku in PRICES}
+    return {
+        sku: 10 + sum(plan.order.quantity for plan in plans if plan.order.sku == sku)
+        for sku in PRICES
+    }

@@ -23,7 +23,11 @@ def shown(batch: Batch) -> Callable[[dict[str, str], Fleet], None]:
     def show(outcomes: dict[str, str], workers: Fleet) -> None:
         done, width = len(outcomes), 30
         bar = "#" * (width * done // batch.orders)
-        print(f"  [{bar:.<{width}}] {done:3} of {batch.orders} orders, {workers.kills:2} workers killed", flush=True)
+        print(
+            f"  [{bar:.<{width}}] {done:3} of {batch.orders} orders, {workers.kills:2} workers "
+            "killed",
+            flush=True,
+        )
 
     return show
 
@@ -35,8 +39,14 @@ def reported(done: Done) -> bool:
     for outcome, count in outcomes.most_common():
         print(f"{outcome:<10.10} {count:>6}   {AFTERMATH.get(outcome, outcome)}")
     orders = len(done.books.plans)
-    print(f"\n{done.kills} workers were killed; {done.passes} passes ended {orders} orders in {done.seconds:.0f} seconds.")
-    print(f"The gateway was asked {done.books.ledger.repeats} times for what it had done already, and did it once.\n")
+    print(
+        f"\n{done.kills} workers were killed; {done.passes} passes ended {orders} orders in "
+        f"{done.seconds:.0f} seconds."
+    )
+    print(
+        f"The gateway was asked {done.books.ledger.repeats} times for what it had done already, "
+        "and did it once.\n"
+    )
     found = faults(done.books)
     for promise, wrong in found.items():
         print(f"  {'NOT TRUE' if wrong else 'ok':<8} {promise}")

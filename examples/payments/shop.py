@@ -33,7 +33,9 @@ class Payments(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Shop(Generic[E]):
-    """What the workflows need: stock in their own database, a bank elsewhere, and a way to write to customers' inboxes."""
+    """What the workflows need: stock in their own database, a bank elsewhere, and a way to write to
+    customers' inboxes.
+    """
 
     stock: Stock[E]
     bank: Payments
@@ -41,40 +43,65 @@ class Shop(Generic[E]):
 
     def bodies(self) -> Mapping[str, Callable[[Run[E]], Awaitable[object]]]:
         """Give the bodies by the first part of their workflows' ids."""
-        return {"payment": self.payment, "customer": customer, "opening": self.opening, "stocktake": self.stocktake}
+        return {
+            "payment": self.payment,
+            "customer": customer,
+            "opening": self.opening,
+            "stocktake": self.stocktake,
+        }
 
     async def payment(self, run: Run[E]) -> Outcome:
         """Take an order to its end: shipped, or everything undone.
 
-        It is not made to be cancelled: that would leave the goods reserved and the card charged. `examples/saga.py` is.
+        It is not made to be cancelled: that would leave the goods reserved and the card charged.
+        `examples/saga.py` is.
         """
         order = await run.input(as_order)
-        # The warehouse is in the workflows' own database: the goods move in the commit that records the step.
+        # The warehouse is in the workflows' own database: the goods move in the commit that records
+        # the step.
         await run.transact("reserved", self.stock.moved(order, "free", "reserved"), object)
         try:
             receipt = await self._charged(run, order)
         except StepFailed:
-            # A record says so: whoever goes on after a crash comes here again, whatever is on the card by then.
+            # A record says so: whoever goes on after a crash comes here again, whatever is on the
+            # card by then.
             return await self._undone(run, order, "declined")
         decision = await run.awaiting("decision", as_decision, timeout=APPROVAL, default="expired")
         if decision != "approved":
-            await run.step("refunded", self.bank.refund, run.idempotency_key("refunded"), receipt, returns=str, timeout=REQUEST)
+            await run.step(
+                "refunded",
+                self.bank.refund,
+                run.idempotency_key("refunded"),
+                receipt,
+                returns=str,
+                timeout=REQUEST,
+            )
             return await self._undone(run, order, decision)
         await run.sleep("settled", SETTLEMENT)
         await run.transact("shipped", self.stock.moved(order, "reserved", "shipped"), object)
         return await self._told(run, order, "shipped")
 
     async def _charged(self, run: Run[E], order: Order) -> str:
-        key = run.idempotency_key("charged")  # the same one on every pass, so that the gateway knows a repetition
+        # the same one on every pass, so that the gateway knows a repetition
+        key = run.idempotency_key("charged")
         arguments = (key, order.id, order.card, order.cents)
-        return await run.step("charged", self.bank.charge, *arguments, returns=str, timeout=REQUEST, failures=(Declined,))
+        return await run.step(
+            "charged",
+            self.bank.charge,
+            *arguments,
+            returns=str,
+            timeout=REQUEST,
+            failures=(Declined,),
+        )
 
     async def _undone(self, run: Run[E], order: Order, outcome: Outcome) -> Outcome:
         await run.transact("released", self.stock.moved(order, "reserved", "free"), object)
         return await self._told(run, order, outcome)
 
     async def _told(self, run: Run[E], order: Order, outcome: Outcome) -> Outcome:
-        await run.step("told", self._tell, order.inbox, f"{order.id} {outcome}", run.idempotency_key("told"))
+        await run.step(
+            "told", self._tell, order.inbox, f"{order.id} {outcome}", run.idempotency_key("told")
+        )
         return outcome
 
     async def _tell(self, inbox: str, text: str, once: str) -> None:

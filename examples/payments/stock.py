@@ -1,6 +1,9 @@
-"""The warehouse. It lives in the workflows' own database, so that goods move and the move is recorded in one commit.
+"""The warehouse.
 
-An effect is what a store can commit beside a record, and each kind of store has its own: to add a store, add a class.
+It lives in the workflows' own database, so that goods move and the move is recorded in one commit.
+
+An effect is what a store can commit beside a record, and each kind of store has its own: to add a
+store, add a class.
 """
 
 from __future__ import annotations
@@ -27,7 +30,10 @@ Place: TypeAlias = Literal["free", "reserved", "shipped"]
 
 
 class Stock(Protocol[E_co]):
-    """Effects on the warehouse. None is written to bear repetition: a move that ran twice shows in the count."""
+    """Effects on the warehouse.
+
+    None is written to bear repetition: a move that ran twice shows in the count.
+    """
 
     def opened(self, batch: str, levels: Mapping[str, int], /) -> E_co:
         """Put goods on the shelves."""
@@ -53,32 +59,59 @@ class Count:
 class SqliteStock:
     """Two tables beside the workflows'."""
 
-    def opened(self, batch: str, levels: Mapping[str, int], /) -> Callable[[sqlite3.Cursor], object]:
-        rows = [(batch, sku, place, level if place == "free" else 0) for sku, level in levels.items() for place in _PLACES]
+    def opened(
+        self, batch: str, levels: Mapping[str, int], /
+    ) -> Callable[[sqlite3.Cursor], object]:
+        rows = [
+            (batch, sku, place, level if place == "free" else 0)
+            for sku, level in levels.items()
+            for place in _PLACES
+        ]
 
         def effect(cursor: sqlite3.Cursor) -> None:
-            cursor.execute("CREATE TABLE IF NOT EXISTS shelf (batch TEXT, sku TEXT, place TEXT, quantity INTEGER)")
-            cursor.execute("CREATE TABLE IF NOT EXISTS move (batch TEXT, reference TEXT, what TEXT)")
+            cursor.execute(
+                "CREATE TABLE IF NOT EXISTS shelf (batch TEXT, sku TEXT, place TEXT, quantity "
+                "INTEGER)"
+            )
+            cursor.execute(
+                "CREATE TABLE IF NOT EXISTS move (batch TEXT, reference TEXT, what TEXT)"
+            )
             cursor.executemany("INSERT INTO shelf VALUES (?, ?, ?, ?)", rows)
 
         return effect
 
-    def moved(self, order: Order, source: Place, target: Place, /) -> Callable[[sqlite3.Cursor], object]:
-        changes = [(change, order.batch, order.sku, place) for change, place in _changes(order, source, target)]
+    def moved(
+        self, order: Order, source: Place, target: Place, /
+    ) -> Callable[[sqlite3.Cursor], object]:
+        changes = [
+            (change, order.batch, order.sku, place)
+            for change, place in _changes(order, source, target)
+        ]
 
         def effect(cursor: sqlite3.Cursor) -> None:
-            cursor.executemany("UPDATE shelf SET quantity = quantity + ? WHERE batch = ? AND sku = ? AND place = ?", changes)
-            cursor.execute("INSERT INTO move VALUES (?, ?, ?)", (order.batch, order.id, f"{source} to {target}"))
+            cursor.executemany(
+                "UPDATE shelf SET quantity = quantity + ? WHERE batch = ? AND sku = ? AND place = "
+                "?",
+                changes,
+            )
+            cursor.execute(
+                "INSERT INTO move VALUES (?, ?, ?)",
+                (order.batch, order.id, f"{source} to {target}"),
+            )
 
         return effect
 
     def counted(self, batch: str, /) -> Callable[[sqlite3.Cursor], object]:
         def effect(cursor: sqlite3.Cursor) -> object:
             shelves: dict[str, dict[str, int]] = {}
-            for sku, place, quantity in cursor.execute("SELECT sku, place, quantity FROM shelf WHERE batch = ?", (batch,)):
+            for sku, place, quantity in cursor.execute(
+                "SELECT sku, place, quantity FROM shelf WHERE batch = ?", (batch,)
+            ):
                 shelves.setdefault(sku, {})[place] = quantity
             moves: dict[str, list[str]] = {}
-            for reference, what in cursor.execute("SELECT reference, what FROM move WHERE batch = ? ORDER BY rowid", (batch,)):
+            for reference, what in cursor.execute(
+                "SELECT reference, what FROM move WHERE batch = ? ORDER BY rowid", (batch,)
+            ):
                 moves.setdefault(reference, []).append(what)
             return {"shelves": shelves, "moves": moves}
 
@@ -86,15 +119,28 @@ class SqliteStock:
 
 
 class PostgresStock:
-    """Two tables beside the workflows'. Orders move at once: the rows of a shelf are locked in one order, that of their names."""
+    """Two tables beside the workflows'. Orders move at once: the rows of a shelf are locked in one
+    order, that of their names.
+    """
 
     def opened(self, batch: str, levels: Mapping[str, int], /) -> SqlEffect:
-        rows = [(batch, sku, place, level if place == "free" else 0) for sku, level in levels.items() for place in _PLACES]
+        rows = [
+            (batch, sku, place, level if place == "free" else 0)
+            for sku, level in levels.items()
+            for place in _PLACES
+        ]
 
         async def effect(cursor: AsyncCursor[TupleRow]) -> None:
-            await cursor.execute("SELECT pg_advisory_xact_lock(1)")  # two batches may open at the same moment
-            await cursor.execute("CREATE TABLE IF NOT EXISTS shelf (batch text, sku text, place text, quantity bigint)")
-            await cursor.execute("CREATE TABLE IF NOT EXISTS move (id bigserial, batch text, reference text, what text)")
+            # two batches may open at the same moment
+            await cursor.execute("SELECT pg_advisory_xact_lock(1)")
+            await cursor.execute(
+                "CREATE TABLE IF NOT EXISTS shelf (batch text, sku text, place text, quantity "
+                "bigint)"
+            )
+            await cursor.execute(
+                "CREATE TABLE IF NOT EXISTS move (id bigserial, batch text, reference text, what "
+                "text)"
+            )
             await cursor.executemany("INSERT INTO shelf VALUES (%s, %s, %s, %s)", rows)
 
         return effect
@@ -106,21 +152,28 @@ class PostgresStock:
         async def effect(cursor: AsyncCursor[TupleRow]) -> None:
             for change, place in changes:
                 await cursor.execute(
-                    "UPDATE shelf SET quantity = quantity + %s WHERE batch = %s AND sku = %s AND place = %s",
+                    "UPDATE shelf SET quantity = quantity + %s WHERE batch = %s AND sku = %s AND "
+                    "place = %s",
                     (change, order.batch, order.sku, place),
                 )
-            await cursor.execute("INSERT INTO move (batch, reference, what) VALUES (%s, %s, %s)", move)
+            await cursor.execute(
+                "INSERT INTO move (batch, reference, what) VALUES (%s, %s, %s)", move
+            )
 
         return effect
 
     def counted(self, batch: str, /) -> SqlEffect:
         async def effect(cursor: AsyncCursor[TupleRow]) -> object:
             shelves: dict[str, dict[str, int]] = {}
-            await cursor.execute("SELECT sku, place, quantity FROM shelf WHERE batch = %s", (batch,))
+            await cursor.execute(
+                "SELECT sku, place, quantity FROM shelf WHERE batch = %s", (batch,)
+            )
             for sku, place, quantity in await cursor.fetchall():
                 shelves.setdefault(sku, {})[place] = quantity
             moves: dict[str, list[str]] = {}
-            await cursor.execute("SELECT reference, what FROM move WHERE batch = %s ORDER BY id", (batch,))
+            await cursor.execute(
+                "SELECT reference, what FROM move WHERE batch = %s ORDER BY id", (batch,)
+            )
             for reference, what in await cursor.fetchall():
                 moves.setdefault(reference, []).append(what)
             return {"shelves": shelves, "moves": moves}
@@ -129,7 +182,9 @@ class PostgresStock:
 
 
 class RedisStock:
-    """A hash and a list beside the workflows'. Nothing is undone on Redis, so what can refuse comes before the first write."""
+    """A hash and a list beside the workflows'. Nothing is undone on Redis, so what can refuse comes
+    before the first write.
+    """
 
     def __init__(self, hash_key: Callable[[str], str]) -> None:
         self._hash_key = hash_key  # gives a key in the slot of the workflows
@@ -186,9 +241,12 @@ return cjson.encode({shelves = shelves, moves = moves})
 class MemoryStock:
     """A dict, for tests."""
 
-    def opened(self, batch: str, levels: Mapping[str, int], /) -> Callable[[dict[str, object]], object]:
+    def opened(
+        self, batch: str, levels: Mapping[str, int], /
+    ) -> Callable[[dict[str, object]], object]:
         shelves: dict[str, dict[str, int]] = {
-            sku: {place: level if place == "free" else 0 for place in _PLACES} for sku, level in levels.items()
+            sku: {place: level if place == "free" else 0 for place in _PLACES}
+            for sku, level in levels.items()
         }
 
         def effect(data: dict[str, object]) -> None:
@@ -196,7 +254,9 @@ class MemoryStock:
 
         return effect
 
-    def moved(self, order: Order, source: Place, target: Place, /) -> Callable[[dict[str, object]], object]:
+    def moved(
+        self, order: Order, source: Place, target: Place, /
+    ) -> Callable[[dict[str, object]], object]:
         def effect(data: dict[str, object]) -> None:
             count = data[order.batch]
             assert isinstance(count, Count)
@@ -204,7 +264,9 @@ class MemoryStock:
             for change, place in _changes(order, source, target):
                 shelf[place] += change
             moves = [*count.moves.get(order.id, ()), f"{source} to {target}"]
-            data[order.batch] = Count({**count.shelves, order.sku: shelf}, {**count.moves, order.id: moves})
+            data[order.batch] = Count(
+                {**count.shelves, order.sku: shelf}, {**count.moves, order.id: moves}
+            )
 
         return effect
 
@@ -219,5 +281,7 @@ def _on(sku: str, place: Place) -> str:
     return f"{sku}/{place}"
 
 
-def _changes(order: Order, source: Place, target: Place) -> tuple[tuple[int, Place], tuple[int, Place]]:
+def _changes(
+    order: Order, source: Place, target: Place
+) -> tuple[tuple[int, Place], tuple[int, Place]]:
     return (-order.quantity, source), (order.quantity, target)

@@ -1,4 +1,6 @@
-"""What there is to know about a store before its URL can be opened, and how to put up with one that is away for a while."""
+"""What there is to know about a store before its URL can be opened, and how to put up with one that
+is away for a while.
+"""
 
 from __future__ import annotations
 
@@ -17,12 +19,15 @@ PATIENCE: Final = 20.0
 
 def options(url: str) -> dict[str, object]:
     """Give what `open` needs beside the URL."""
-    # One warehouse for all orders: the store's keys and those of the stock are in one slot, also on a cluster.
+    # One warehouse for all orders: the store's keys and those of the stock are in one slot, also on
+    # a cluster.
     return {"partitions": 1} if url.startswith("redis") else {}
 
 
 async def insisted(call: Callable[[], Awaitable[T]], patience: float = PATIENCE) -> T:
-    """Ask again while the store is away, and only what is safe to repeat: each store raises its driver's own errors."""
+    """Ask again while the store is away, and only what is safe to repeat: each store raises its
+    driver's own errors.
+    """
     until, pause = time.monotonic() + patience, 0.05
     while True:
         try:

@@ -30,11 +30,17 @@ RETRY: Final = Retry(first=timedelta(seconds=0.2), most=timedelta(seconds=1))
 """How soon a workflow comes back when the gateway has let it down."""
 
 KILLS: Final = 50
-"""How often a workflow's worker may die under it. In earnest it is three times: then the workflow is what kills it."""
+"""How often a workflow's worker may die under it.
+
+In earnest it is three times: then the workflow is what kills it.
+"""
 
 
 AT_ONCE: Final = 4
-"""How many orders a worker has in hand. All that it has lapse with it, and what lapsed three times running is only run alone."""
+"""How many orders a worker has in hand.
+
+All that it has lapse with it, and what lapsed three times running is only run alone.
+"""
 
 
 def say(event: Event) -> None:
@@ -42,7 +48,9 @@ def say(event: Event) -> None:
     print(type(event).__name__, flush=True)
 
 
-async def serve(durable: Durable[E], stock: Stock[E], bank: Bank, observer: Callable[[Event], object]) -> None:
+async def serve(
+    durable: Durable[E], stock: Stock[E], bank: Bank, observer: Callable[[Event], object]
+) -> None:
     """Work until asked to end."""
     worker = Worker(durable, limit=AT_ONCE, retry=RETRY, observer=observer, crashes=KILLS)
     await worker.run(Shop(stock, bank, durable).bodies(), signals=(SIGTERM, SIGINT))
@@ -60,13 +68,19 @@ async def serve_at(store: str, bank: Bank, observer: Callable[[Event], object] =
             import durable_postgres
 
             async with AsyncExitStack() as exits:
-                postgres = await insisted(lambda: exits.enter_async_context(durable_postgres.open(store, lease=LEASE)))
+                postgres = await insisted(
+                    lambda: exits.enter_async_context(durable_postgres.open(store, lease=LEASE))
+                )
                 await serve(postgres, PostgresStock(), bank, observer)
         case "redis" | "rediss" | "redis+cluster" | "redis+sentinel":
             import durable_redis
 
             async with AsyncExitStack() as exits:
-                redis = await insisted(lambda: exits.enter_async_context(durable_redis.open(store, lease=LEASE, partitions=1)))
+                redis = await insisted(
+                    lambda: exits.enter_async_context(
+                        durable_redis.open(store, lease=LEASE, partitions=1)
+                    )
+                )
                 await serve(redis, RedisStock(redis.hash_key), bank, observer)
         case scheme:
             raise SystemExit(f"there is no stock for {scheme}://")

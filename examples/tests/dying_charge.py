@@ -1,4 +1,5 @@
-"""A worker for the page on cancelling that is killed, with SIGKILL, when the money was taken and nobody has saved it yet.
+"""A worker for the page on cancelling that is killed, with SIGKILL, when the money was taken and
+nobody has saved it yet.
 
 python -m examples.tests.dying_charge STORE
 """

@@ -26,11 +26,15 @@ APPROVAL = "support-1405fd31/2/refund/pay/approval"
 @pytest.mark.slow
 async def test_the_agent_survives_every_crash(tmp_path: Path) -> None:
     """With every tool, and the approval."""
-    survived = await crash_everywhere(support(Bank(tmp_path / "bank.db")), {APPROVAL: True}, value="Where is my tea?")
+    survived = await crash_everywhere(
+        support(Bank(tmp_path / "bank.db")), {APPROVAL: True}, value="Where is my tea?"
+    )
     assert survived.value == SAID
 
 
-async def test_the_console_shows_what_the_agent_wants_and_takes_a_no_with_a_reason(tmp_path: Path) -> None:
+async def test_the_console_shows_what_the_agent_wants_and_takes_a_no_with_a_reason(
+    tmp_path: Path,
+) -> None:
     """With the real agent, and the names of its records."""
     bank = Bank(tmp_path / "bank.db")
     async with MemoryDurable() as durable:
@@ -39,14 +43,23 @@ async def test_the_console_shows_what_the_agent_wants_and_takes_a_no_with_a_reas
         site = console(durable, may_write=True)
         page = (await ask(site, "/workflow?id=support/1")).text
         assert 'May the agent call <span class="id">refund</span>?' in page
-        assert re.findall(r'<dt>(\w+)</dt><dd class="id">([^<]+)', page) == [("cents", "450"), ("order", "7")]
-        await ask(site, "/answer", {"workflow": "support/1", "key": APPROVAL, "value": "false", "why": "it was found"})
+        assert re.findall(r'<dt>(\w+)</dt><dd class="id">([^<]+)', page) == [
+            ("cents", "450"),
+            ("order", "7"),
+        ]
+        await ask(
+            site,
+            "/answer",
+            {"workflow": "support/1", "key": APPROVAL, "value": "false", "why": "it was found"},
+        )
         await Worker(durable).settle({"support": support(bank)})
         assert await result(durable, "support/1", str) == Finished("I may not refund that, sorry. ")
 
 
 @pytest.mark.slow
-async def test_money_goes_back_once_though_the_worker_is_killed_before_that_is_recorded(store: str, tmp_path: Path) -> None:
+async def test_money_goes_back_once_though_the_worker_is_killed_before_that_is_recorded(
+    store: str, tmp_path: Path
+) -> None:
     """Another worker repeats that tool and nothing else, and a page that was cut off reads on."""
     bank = Bank(tmp_path / "bank.db")
     async with durable_core.open(store) as durable:
@@ -67,7 +80,9 @@ async def test_money_goes_back_once_though_the_worker_is_killed_before_that_is_r
         assert bank.refunds() == [(7, 450, 1)]
 
         async with Worker(durable).running({"support": support(bank)}):
-            assert await result(durable, "support/1", str, wait=timedelta(seconds=60)) == Finished(SAID)
+            assert await result(durable, "support/1", str, wait=timedelta(seconds=60)) == Finished(
+                SAID
+            )
 
         assert bank.refunds() == [(7, 450, 2)]
         last = int(shown[-1].split("\n")[0].removeprefix("id: "))
@@ -75,4 +90,7 @@ async def test_money_goes_back_once_though_the_worker_is_killed_before_that_is_r
         assert not set(rest) & set(shown)
         assert rest[-1].startswith("event: ended")
         written = await durable.checkpointer.history("support/1")
-        assert {key for key in written if key not in before} >= {"support-1405fd31/2/refund/pay", "support-1405fd31/3/model"}
+        assert {key for key in written if key not in before} >= {
+            "support-1405fd31/2/refund/pay",
+            "support-1405fd31/3/model",
+        }

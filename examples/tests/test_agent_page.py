@@ -25,7 +25,9 @@ async def listening(port: str) -> None:
 
 @pytest.mark.slow
 @pytest.mark.skipif(bool(MISSING), reason=MISSING)
-async def test_a_page_shows_an_answer_once_though_the_server_is_killed_in_the_middle_of_it(store: str, tmp_path: Path) -> None:
+async def test_a_page_shows_an_answer_once_though_the_server_is_killed_in_the_middle_of_it(
+    store: str, tmp_path: Path
+) -> None:
     """The page comes back by itself, clears the half sentence, and shows the whole one."""
     port, bank = str(free_port()), Bank(tmp_path / "bank.db")
     command = ("examples.agent", port, store, str(bank.path))

@@ -1,4 +1,6 @@
-"""The document service: each workflow with a crash after every record, and the whole of it by its requests."""
+"""The document service: each workflow with a crash after every record, and the whole of it by its
+requests.
+"""
 
 import time
 from collections.abc import Iterator
@@ -15,7 +17,10 @@ from examples.documents.workflows import Document, document, nightly
 @pytest.mark.parametrize(("approved", "state"), [(True, "published"), (False, "rejected")])
 async def test_a_document_survives_crashes(approved: bool, state: str) -> None:
     survived = await crash_everywhere(
-        document, {"approved": approved}, value=Document(title="Thesis", pages=4), ignore=[services.hung_up]
+        document,
+        {"approved": approved},
+        value=Document(title="Thesis", pages=4),
+        ignore=[services.hung_up],
     )
     assert (survived.value.state, survived.value.words) == (state, 406)
 
@@ -24,8 +29,15 @@ async def test_the_report_survives_crashes() -> None:
     await crash_everywhere(nightly, value="2026-10-23T03:00:00+02:00")
 
 
-@pytest.fixture(params=["sqlite", *(pytest.param(kind, marks=pytest.mark.slow) for kind in ("postgres", "redis"))])
-def client(request: pytest.FixtureRequest, store: str, monkeypatch: pytest.MonkeyPatch) -> Iterator[TestClient]:
+@pytest.fixture(
+    params=[
+        "sqlite",
+        *(pytest.param(kind, marks=pytest.mark.slow) for kind in ("postgres", "redis")),
+    ]
+)
+def client(
+    request: pytest.FixtureRequest, store: str, monkeypatch: pytest.MonkeyPatch
+) -> Iterator[TestClient]:
     """The service, on a store of its own."""
     match request.param:
         case "postgres":
@@ -47,8 +59,12 @@ def until(client: TestClient, path: str, state: str) -> str:
 
 
 def test_a_document_is_approved_and_another_one_cancelled(client: TestClient) -> None:
-    first, second = (f"/documents/{client.post('/documents', json={'title': 'Thesis', 'pages': 4}).json()}" for _ in range(2))
-    while client.post(f"{first}/approval", params={"approved": True}).status_code == 409:  # it is not asked for yet
+    first, second = (
+        f"/documents/{client.post('/documents', json={'title': 'Thesis', 'pages': 4}).json()}"
+        for _ in range(2)
+    )
+    # it is not asked for yet
+    while client.post(f"{first}/approval", params={"approved": True}).status_code == 409:
         time.sleep(0.01)
     assert '"words":406' in until(client, first, "published")
     assert client.post(f"{second}/cancellation").status_code == 200

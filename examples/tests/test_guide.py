@@ -1,4 +1,7 @@
-"""The workflows of the guide, with failures, and with a crash after every record. Its pages only define them."""
+"""The workflows of the guide, with failures, and with a crash after every record.
+
+Its pages only define them.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +36,9 @@ class Page(dict[str, object]):
     def __init__(self, name: str) -> None:
         super().__init__(__name__=name)
         text = (GUIDE / f"{name}.md").read_text()
-        for skipped, block in re.findall(r"(<!-- skip[^\n]*\n\s*)?^```python\n(.*?)^```", text, re.DOTALL | re.MULTILINE):
+        for skipped, block in re.findall(
+            r"(<!-- skip[^\n]*\n\s*)?^```python\n(.*?)^```", text, re.DOTALL | re.MULTILINE
+        ):
             if not skipped:
                 exec(compile(block, f"{name}.md", "exec", dont_inherit=True), self)
 
@@ -74,11 +79,15 @@ def durable(clock: ManualClock) -> MemoryDurable:
 async def test_steps() -> None:
     page = Page("steps")
     assert (await crash_everywhere(page.workflow("document"))).value == "the text of page 1"
-    assert (await crash_everywhere(page.workflow("payment"), value="ada")).value == "declined: no funds"
+    assert (
+        await crash_everywhere(page.workflow("payment"), value="ada")
+    ).value == "declined: no funds"
 
 
 @pytest.mark.parametrize(("failures", "calls"), [(4, 5), (5, 5)])
-async def test_a_step_is_tried_five_times(durable: MemoryDurable, clock: ManualClock, failures: int, calls: int) -> None:
+async def test_a_step_is_tried_five_times(
+    durable: MemoryDurable, clock: ManualClock, failures: int, calls: int
+) -> None:
     page, flaky = Page("steps"), Flaky(failures)
 
     async def read_page(number: int) -> str:
@@ -95,7 +104,10 @@ async def test_a_step_is_tried_five_times(durable: MemoryDurable, clock: ManualC
 async def test_many_at_once(durable: MemoryDurable, clock: ManualClock) -> None:
     page, flaky = Page("many-at-once"), Flaky(2)
     assert (await crash_everywhere(page.workflow("document"), value=["a b", "c"])).value == 3
-    assert (await crash_everywhere(page.workflow("trip"), value="Turin")).value == ["a flight to Turin", "a hotel in Turin"]
+    assert (await crash_everywhere(page.workflow("trip"), value="Turin")).value == [
+        "a flight to Turin",
+        "a hotel in Turin",
+    ]
 
     async def count_words(text: str) -> int:
         if text == "torn":
@@ -123,7 +135,9 @@ async def test_typed_values() -> None:
     assert cast("type", page["LaterOffer"])(price="1").currency == "EUR"
 
 
-async def test_the_next_version_goes_on_where_the_old_one_was(durable: MemoryDurable, clock: ManualClock) -> None:
+async def test_the_next_version_goes_on_where_the_old_one_was(
+    durable: MemoryDurable, clock: ManualClock
+) -> None:
     page, charged = Page("versioning"), Flaky(0)
 
     async def charge(customer: str) -> str:
@@ -144,31 +158,45 @@ async def test_the_replay_test_of_the_guide_passes():
 
 @pytest.mark.parametrize(("answers", "said"), [({"paid": True}, "shipped"), ({}, "released")])
 async def test_a_race_survives_a_crash(answers, said):
-    assert (await crash_everywhere(Page("determinism").workflow("order"), answers, explore=True)).value == said
+    assert (
+        await crash_everywhere(Page("determinism").workflow("order"), answers, explore=True)
+    ).value == said
 
 
 @pytest.mark.parametrize(("approved", "said"), [(True, "paid"), (False, "not approved")])
 async def test_an_answer_survives_a_crash(approved: bool, said: str) -> None:
     page = Page("waiting")
-    assert (await crash_everywhere(page.workflow("expense"), {"approved": approved}, value="a train")).value == said
+    assert (
+        await crash_everywhere(page.workflow("expense"), {"approved": approved}, value="a train")
+    ).value == said
     assert (await crash_everywhere(page.workflow("reminder"))).value is None
 
 
-async def test_the_first_answer_counts_and_silence_is_one(durable: MemoryDurable, clock: ManualClock) -> None:
+async def test_the_first_answer_counts_and_silence_is_one(
+    durable: MemoryDurable, clock: ManualClock
+) -> None:
     page = Page("waiting")
     decide = cast("Callable[[MemoryDurable, int, bool], Awaitable[str]]", page["decide"])
-    assert await decide(durable, 1, True) == "nobody waits for 'approved': there is no workflow 'expense/1'"
+    assert (
+        await decide(durable, 1, True)
+        == "nobody waits for 'approved': there is no workflow 'expense/1'"
+    )
     for number in 1, 2:
         await start(durable, f"expense/{number}", "a train")
     await settled(durable, clock, page.workflow("expense"))
     said = [await decide(durable, 1, approved) for approved in (True, True, False)]
     assert said == ["thank you", "thank you", "too late: it was decided otherwise"]
     await settled(durable, clock, page.workflow("expense"), hours=49)
-    assert [await result(durable, f"expense/{number}", str) for number in (1, 2)] == [Finished("paid"), Finished("not approved")]
+    assert [await result(durable, f"expense/{number}", str) for number in (1, 2)] == [
+        Finished("paid"),
+        Finished("not approved"),
+    ]
     assert await decide(durable, 2, True) == "too late: it was decided otherwise"
 
 
-async def test_messages_are_read_once_and_in_order(durable: MemoryDurable, clock: ManualClock) -> None:
+async def test_messages_are_read_once_and_in_order(
+    durable: MemoryDurable, clock: ManualClock
+) -> None:
     page = Page("waiting")
     add_item = cast("Callable[[MemoryDurable, str, str, str], Awaitable[None]]", page["add_item"])
     await start(durable, "basket/1")
@@ -193,7 +221,9 @@ async def test_who_cancels_gets_the_money_back(
 
 
 async def test_who_cancels_gets_the_money_back_that_nobody_has_saved(store: str) -> None:
-    """The process is killed inside `charge`, after the money was taken; then the workflow is cancelled."""
+    """The process is killed inside `charge`, after the money was taken; then the workflow is
+    cancelled.
+    """
     page, refunded = Page("cancelling"), list[str]()
 
     async def refund(payment: str) -> None:
@@ -213,7 +243,9 @@ async def test_who_cancels_gets_the_money_back_that_nobody_has_saved(store: str)
     assert refunded == [taken]
 
 
-async def test_a_book_is_counted_by_its_children(durable: MemoryDurable, clock: ManualClock) -> None:
+async def test_a_book_is_counted_by_its_children(
+    durable: MemoryDurable, clock: ManualClock
+) -> None:
     page = Page("children")
     bodies = {name: page.workflow(name) for name in ("book", "chapter")}
     await start(durable, "book/1", [["a b", "c"], ["d"]])
@@ -231,7 +263,9 @@ async def test_an_endless_loop_stays_short(durable: MemoryDurable, clock: Manual
     assert listed.records < 5
 
 
-async def test_eight_stays_eight_when_the_clocks_change(durable: MemoryDurable, clock: ManualClock) -> None:
+async def test_eight_stays_eight_when_the_clocks_change(
+    durable: MemoryDurable, clock: ManualClock
+) -> None:
     page, days = Page("schedules"), list[str]()
 
     async def report(day: datetime) -> None:
@@ -244,7 +278,11 @@ async def test_eight_stays_eight_when_the_clocks_change(durable: MemoryDurable, 
     await settled(durable, clock, page.workflow("morning"), hours=24 * 3)
     await cast("Callable[[MemoryDurable], Awaitable[None]]", page["holidays"])(durable)
     await settled(durable, clock, page.workflow("morning"), hours=24)
-    assert days[:3] == ["2026-10-24T08:00:00+02:00", "2026-10-25T08:00:00+01:00", "2026-10-26T08:00:00+01:00"]
+    assert days[:3] == [
+        "2026-10-24T08:00:00+02:00",
+        "2026-10-25T08:00:00+01:00",
+        "2026-10-26T08:00:00+01:00",
+    ]
     assert days[3:] == ["2026-12-24T08:00:00+00:00", "2026-10-27T08:00:00+01:00"]
 
 
@@ -268,7 +306,9 @@ async def test_no_more_than_five_pages_are_read_at_once(durable: MemoryDurable) 
     assert most == 5
 
 
-async def test_an_order_and_its_workflow_are_one_commit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_an_order_and_its_workflow_are_one_commit(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.chdir(tmp_path)
     page = Page("fastapi")
     place_order = cast("Callable[[Store, str], Awaitable[None]]", page["place_order"])
@@ -276,18 +316,24 @@ async def test_an_order_and_its_workflow_are_one_commit(tmp_path: Path, monkeypa
         with closing(sqlite3.connect("shop.db")) as file:
             file.execute("CREATE TABLE orders (number INTEGER PRIMARY KEY, customer TEXT UNIQUE)")
         await place_order(store, "ada")
-        assert await result(store, "order/1", str, wait=timedelta(seconds=30)) == Finished("receipt for ada")
+        assert await result(store, "order/1", str, wait=timedelta(seconds=30)) == Finished(
+            "receipt for ada"
+        )
         with pytest.raises(sqlite3.IntegrityError):
             await place_order(store, "ada")
         assert len(await store.workflows()) == 1
 
 
 @pytest.mark.parametrize("lifespan", ["lifespan", "lifespan_without_a_worker"])
-def test_requests_start_workflows(lifespan: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_requests_start_workflows(
+    lifespan: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.chdir(tmp_path)
     page = Page("fastapi")
     app = cast("FastAPI", page["app"])
-    app.router.lifespan_context = cast("Callable[[FastAPI], AbstractAsyncContextManager[None]]", page[lifespan])
+    app.router.lifespan_context = cast(
+        "Callable[[FastAPI], AbstractAsyncContextManager[None]]", page[lifespan]
+    )
     with TestClient(app) as client:
         for _ in range(2):
             assert client.post("/orders/42", params={"customer": "ada"}).status_code == 202
@@ -299,4 +345,7 @@ def test_requests_start_workflows(lifespan: str, tmp_path: Path, monkeypatch: py
 def test_what_coding_agents_read_runs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     text = (GUIDE.parent / "llms.txt").read_text()
-    exec("\n".join(re.findall(r"^```python\n(.*?)^```", text, re.DOTALL | re.MULTILINE)), {"__name__": "__main__"})
+    exec(
+        "\n".join(re.findall(r"^```python\n(.*?)^```", text, re.DOTALL | re.MULTILINE)),
+        {"__name__": "__main__"},
+    )

@@ -1,4 +1,6 @@
-"""The payments example on Redis, while more than its workers dies: its server, or a master of its cluster."""
+"""The payments example on Redis, while more than its workers dies: its server, or a master of its
+cluster.
+"""
 
 import subprocess
 import sys
@@ -12,10 +14,25 @@ pytestmark = [pytest.mark.slow, pytest.mark.timing]
 
 
 def _run(store: str, trouble: Callable[[], object]) -> str:
-    """Run the example, and make trouble once some of the orders have ended; gives what it printed. It has to end well."""
-    command = [sys.executable, "-m", "examples.payments", "--orders", "8", "--seed", "11", "--store", store]
+    """Run the example, and make trouble once some of the orders have ended; gives what it printed.
+
+    It has to end well.
+    """
+    command = [
+        sys.executable,
+        "-m",
+        "examples.payments",
+        "--orders",
+        "8",
+        "--seed",
+        "11",
+        "--store",
+        store,
+    ]
     printed, made = "", False
-    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
+    with subprocess.Popen(
+        command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+    ) as process:
         assert process.stdout is not None
         for line in process.stdout:
             printed += line
@@ -41,7 +58,9 @@ def test_its_books_balance_when_the_server_is_killed() -> None:
 
 
 def test_its_books_balance_when_a_master_fails_over() -> None:
-    """A cluster of three masters and three replicas: the master that has the orders and the stock dies, its replica goes on."""
+    """A cluster of three masters and three replicas: the master that has the orders and the stock
+    dies, its replica goes on.
+    """
     with redis_cluster("redis") as cluster:
         hosts = ",".join(f"127.0.0.1:{node.port}" for node in cluster.nodes)
         owner = cluster.owner("{durable}")

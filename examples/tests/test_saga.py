@@ -1,4 +1,6 @@
-"""The payments' saga, with a worker that is killed inside the compensation, and the short one, which is cancelled."""
+"""The payments' saga, with a worker that is killed inside the compensation, and the short one,
+which is cancelled.
+"""
 
 import asyncio
 from contextlib import closing
@@ -23,7 +25,9 @@ PATIENCE = timedelta(seconds=30)
 
 
 async def dies(durable: Durable, store: str, port: str, key: str) -> None:
-    """Submit the order, approved beforehand, to a worker that is killed once the key is recorded."""
+    """Submit the order, approved beforehand, to a worker that is killed once the key is
+    recorded.
+    """
     async with program("examples.tests.dying_worker", store, port, key) as worker:
         await start(durable, "opening/b", {"banjo": 10})
         await result(durable, "opening/b", object, wait=PATIENCE)
@@ -33,9 +37,19 @@ async def dies(durable: Durable, store: str, port: str, key: str) -> None:
             assert await worker.wait() == KILLED
 
 
-@pytest.mark.parametrize("key", ["failed:charged", *(pytest.param(key, marks=pytest.mark.slow) for key in ("released", "told"))])
-async def test_a_worker_killed_inside_the_compensation_changes_no_mind(store: str, tmp_path: Path, key: str) -> None:
-    """K07, RUN-STEP-FAILURES: the card has money again, and still the stock goes back once, nothing is charged, nothing ships."""
+@pytest.mark.parametrize(
+    "key",
+    [
+        "failed:charged",
+        *(pytest.param(key, marks=pytest.mark.slow) for key in ("released", "told")),
+    ],
+)
+async def test_a_worker_killed_inside_the_compensation_changes_no_mind(
+    store: str, tmp_path: Path, key: str
+) -> None:
+    """K07, RUN-STEP-FAILURES: the card has money again, and still the stock goes back once, nothing
+    is charged, nothing ships.
+    """
     async with (
         program("examples.payments.gateway", str(tmp_path / "gateway.db"), "1") as gateway,
         durable_core.open(store) as durable,

@@ -1,4 +1,6 @@
-"""The bodies of the payments example on the memory double: whatever record they crash after, they end as if they had not."""
+"""The bodies of the payments example on the memory double: whatever record they crash after, they
+end as if they had not.
+"""
 
 import pytest
 

@@ -40,8 +40,17 @@ no trip: there is no car
 }
 
 
-@pytest.mark.parametrize(("how", "name"), [*(("examples/{}.py", name) for name in sorted(SAID)), ("-mexamples.{}", "saga")])
+@pytest.mark.parametrize(
+    ("how", "name"),
+    [*(("examples/{}.py", name) for name in sorted(SAID)), ("-mexamples.{}", "saga")],
+)
 def test_a_short_example_runs(store: str, how: str, name: str) -> None:
     """As a file, and one as a module, too."""
-    ran = subprocess.run([sys.executable, how.format(name), store], capture_output=True, text=True, timeout=60, check=False)
+    ran = subprocess.run(
+        [sys.executable, how.format(name), store],
+        capture_output=True,
+        text=True,
+        timeout=60,
+        check=False,
+    )
     assert (ran.stdout, ran.stderr, ran.returncode) == (SAID[name], "", 0)

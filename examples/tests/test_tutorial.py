@@ -61,13 +61,18 @@ def test_the_tutorial_goes_on_after_kill_9(tea: list[str]) -> None:
 
 
 def test_a_mended_workflow_goes_on(tea: list[str]) -> None:
-    """The mistake is told as the page shows it, Ctrl+C ends the program, and the next one boils no water."""
+    """The mistake is told as the page shows it, Ctrl+C ends the program, and the next one boils no
+    water.
+    """
     Path("tea.py").write_text(PROGRAM.replace("a pot of {leaves}", "a pot of {leavs}"))
     broken = subprocess.Popen(tea, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     assert broken.stdout is not None
     expected = said(SHOWN[4]).splitlines()[:4]
     for line in expected:
-        assert broken.stdout.readline().partition("; next try in")[0].rstrip() == line.partition("; next try in")[0]
+        assert (
+            broken.stdout.readline().partition("; next try in")[0].rstrip()
+            == line.partition("; next try in")[0]
+        )
     broken.send_signal(signal.SIGINT)
     assert "stopped by Ctrl+C" in broken.communicate(timeout=60)[0]
     Path("tea.py").write_text(PROGRAM)

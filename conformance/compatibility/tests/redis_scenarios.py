@@ -1,4 +1,6 @@
-"""What the first release does to Redis in `test_redis_migration.py`. Every release can import this module.
+"""What the first release does to Redis in `test_redis_migration.py`.
+
+Every release can import this module.
 
 python -m conformance.compatibility.tests.redis_scenarios SCENARIO URL OPTIONS    with the store's options as JSON
 """
@@ -17,7 +19,13 @@ from durable_core import start
 from durable_core.contract import Failed, Finished, Torn
 from durable_core.errors import EffectTorn
 from durable_core.worker import Worker
-from durable_redis import LuaEffect, RedisCheckpointer, RedisDurable, RedisScheduler, RedisStreamScheduler
+from durable_redis import (
+    LuaEffect,
+    RedisCheckpointer,
+    RedisDurable,
+    RedisScheduler,
+    RedisStreamScheduler,
+)
 
 HOUR = timedelta(hours=1)
 NOW = timedelta(0)
@@ -50,23 +58,44 @@ CODECS = {None: None, "bytes": BytesCodec(), "envelope": EnvelopeCodec()}
 
 
 @asynccontextmanager
-async def opened(url, *, split=False, cluster=False, stream=False, codec=None, retention=False, queue="default", **layout):
+async def opened(
+    url,
+    *,
+    split=False,
+    cluster=False,
+    stream=False,
+    codec=None,
+    retention=False,
+    queue="default",
+    **layout,
+):
     """Opens a store with whichever release this process runs. It is not prepared."""
     layout.pop("prepared", None)
     kind = RedisStreamScheduler if stream else RedisScheduler
     async with aclosing((RedisCluster if cluster else Redis).from_url(url)) as client:
         if not split:
-            options = {"codec": CODECS[codec], "retention": HOUR if retention else None, "queue": queue, **layout}
+            options = {
+                "codec": CODECS[codec],
+                "retention": HOUR if retention else None,
+                "queue": queue,
+                **layout,
+            }
             async with aclosing(RedisDurable(client, scheduler=kind, **options)) as durable:
                 yield durable
             return
         is_first_release = not hasattr(RedisScheduler, "make_due")
-        of_records = {name: value for name, value in layout.items() if not (is_first_release and name == "partitions")}
+        of_records = {
+            name: value
+            for name, value in layout.items()
+            if not (is_first_release and name == "partitions")
+        }
         async with (
             aclosing(RedisCheckpointer(client, codec=CODECS[codec], **of_records)) as checkpointer,
             aclosing(kind(client, queue=queue, **layout)) as scheduler,
         ):
-            module = importlib.import_module("durable_core.split" if is_first_release else "durable_split")
+            module = importlib.import_module(
+                "durable_core.split" if is_first_release else "durable_split"
+            )
             yield module.SplitDurable(checkpointer, scheduler)
 
 
@@ -86,11 +115,15 @@ async def some(durable):
 
     turn = await begin("effects")
     ledger = checkpointer.hash_key("effects", "ledger")
-    await checkpointer.transact(turn.holder, "count", LuaEffect("redis.call('HINCRBY', KEYS[1], 'n', 7)", [ledger]))
+    await checkpointer.transact(
+        turn.holder, "count", LuaEffect("redis.call('HINCRBY', KEYS[1], 'n', 7)", [ledger])
+    )
     expiring = checkpointer.hash_key("effects", "expiring")
     with suppress(EffectTorn):
         await checkpointer.transact(
-            turn.holder, "torn", LuaEffect("redis.call('SETEX', KEYS[1], 3600, 1) error('half')", [expiring])
+            turn.holder,
+            "torn",
+            LuaEffect("redis.call('SETEX', KEYS[1], 3600, 1) error('half')", [expiring]),
         )
     await durable.pause(turn, None)
 
@@ -111,7 +144,10 @@ def key_of(durable, options, workflow, name):
 
 async def check_some(url, options):
     """With the code of a later release: checks what `some` wrote."""
-    async with opened(url, **options) as durable, (RedisCluster if "cluster" in options else Redis).from_url(url) as client:
+    async with (
+        opened(url, **options) as durable,
+        (RedisCluster if "cluster" in options else Redis).from_url(url) as client,
+    ):
         checkpointer = durable.checkpointer
         assert await durable.result("finished") == Finished("done")
         assert await durable.result("failed") == Failed("=a|reason")
@@ -128,7 +164,10 @@ async def check_some(url, options):
         if "split" not in options:
             states = {one.workflow: one.state for one in await durable.workflows()}
             waiting = dict.fromkeys([ODD, "effects", "inbox"], "waiting")
-            assert states == {name: name for name in ("finished", "failed", "retrying", "due")} | waiting
+            assert (
+                states
+                == {name: name for name in ("finished", "failed", "retrying", "due")} | waiting
+            )
             counts = {state: count for state, count in (await durable.counts()).items() if count}
             assert counts == {"finished": 1, "failed": 1, "retrying": 1, "due": 1, "waiting": 3}
             assert {one.workflow for one in await durable.recent()} == states.keys() - {"due"}
@@ -158,7 +197,9 @@ async def many(durable):
         await durable.deliver(workflow, number, once="id")
         holder = await checkpointer.claim(workflow, HOUR, HOUR)
         key = checkpointer.hash_key(workflow, f"ledger{number}")
-        await checkpointer.transact(holder, "count", LuaEffect("redis.call('INCR', KEYS[1])", [key]))
+        await checkpointer.transact(
+            holder, "count", LuaEffect("redis.call('INCR', KEYS[1])", [key])
+        )
         await checkpointer.release(holder)
     for number in range(LONG):
         await checkpointer.append("long", number, once=f"id {number}")

@@ -1,4 +1,6 @@
-"""The migration of Redis from format 1, beyond the fixtures: the first release itself writes each store."""
+"""The migration of Redis from format 1, beyond the fixtures: the first release itself writes each
+store.
+"""
 
 import asyncio
 import json
@@ -13,7 +15,16 @@ import pytest
 from redis.asyncio import Redis
 
 from conformance.compatibility.releases import RELEASES, ROOT
-from conformance.compatibility.tests.redis_scenarios import HOUR, LONG, MANY, NOW, ODD, check_some, key_of, opened
+from conformance.compatibility.tests.redis_scenarios import (
+    HOUR,
+    LONG,
+    MANY,
+    NOW,
+    ODD,
+    check_some,
+    key_of,
+    opened,
+)
 from durable_conformance import servers
 from durable_core.contract import Failed, Pass
 from durable_core.errors import Fenced, Misconfigured, SchemaMismatch
@@ -30,9 +41,18 @@ LAYOUTS = {
     "never prepared": {"prepared": False, "partitions": 2},
     "colon, never prepared": {"prepared": False, "namespace": "a:b"},
     "split": {"split": True},
-    "split, colon, stream, partitions": {"split": True, "namespace": "a:b", "stream": True, "partitions": 3},
+    "split, colon, stream, partitions": {
+        "split": True,
+        "namespace": "a:b",
+        "stream": True,
+        "partitions": 3,
+    },
 }
-MOVES = {"in place": {"stream": True}, "colon": {"namespace": "a:b", "partitions": 2}, "split": {"split": True}}
+MOVES = {
+    "in place": {"stream": True},
+    "colon": {"namespace": "a:b", "partitions": 2},
+    "split": {"split": True},
+}
 
 
 def each(layouts):
@@ -46,16 +66,27 @@ class Released:
         self.environment = environment
 
     def _command(self, scenario, url, options):
-        return [sys.executable, "-m", "conformance.compatibility.tests.redis_scenarios", scenario, url, json.dumps(options)]
+        return [
+            sys.executable,
+            "-m",
+            "conformance.compatibility.tests.redis_scenarios",
+            scenario,
+            url,
+            json.dumps(options),
+        ]
 
     def write(self, scenario, url, **options):
         command = self._command(scenario, url, options)
-        return subprocess.run(command, cwd=ROOT, env=self.environment, check=True, stdout=subprocess.PIPE, timeout=120).stdout
+        return subprocess.run(
+            command, cwd=ROOT, env=self.environment, check=True, stdout=subprocess.PIPE, timeout=120
+        ).stdout
 
     @contextmanager
     def running(self, scenario, url, **options):
         pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
-        with subprocess.Popen(self._command(scenario, url, options), cwd=ROOT, env=self.environment, **pipes) as process:
+        with subprocess.Popen(
+            self._command(scenario, url, options), cwd=ROOT, env=self.environment, **pipes
+        ) as process:
             try:
                 assert process.stdout.readline() == b"working\n", process.stderr.read()
                 yield process
@@ -85,7 +116,15 @@ def command_in(error, url):
 
 def migrate_command(url, options):
     flags = [f"--{name}={options[name]}" for name in ("namespace", "partitions") if name in options]
-    return [sys.executable, "-m", "durable_redis", "migrate", url, *flags, *["--split"] * ("split" in options)]
+    return [
+        sys.executable,
+        "-m",
+        "durable_redis",
+        "migrate",
+        url,
+        *flags,
+        *["--split"] * ("split" in options),
+    ]
 
 
 def run(command):
@@ -102,7 +141,9 @@ async def test_everything_is_migrated(old, server, options):
 @pytest.mark.parametrize("flavour", ["redis", "valkey"])
 async def test_everything_is_migrated_on_a_cluster(old, flavour):
     with servers.redis_cluster(flavour) as cluster:
-        for number, layout in enumerate([{}, {"stream": True, "namespace": "a:b"}, {"split": True}]):
+        for number, layout in enumerate(
+            [{}, {"stream": True, "namespace": "a:b"}, {"split": True}]
+        ):
             options = {"cluster": True, "partitions": 4, "namespace": f"n{number}", **layout}
             old.write("some", cluster.url, **options)
             await check_some(cluster.url, options)
@@ -111,7 +152,9 @@ async def test_everything_is_migrated_on_a_cluster(old, flavour):
 @each(MOVES)
 @pytest.mark.parametrize("codec", ["bytes", "envelope"])
 @pytest.mark.parametrize("by_command", [False, True])
-async def test_a_codec_reads_every_record_whoever_has_migrated(old, server, options, codec, by_command):
+async def test_a_codec_reads_every_record_whoever_has_migrated(
+    old, server, options, codec, by_command
+):
     old.write("some", server.url, codec=codec, **options)
     if by_command:
         run(migrate_command(server.url, options))
@@ -136,14 +179,18 @@ async def test_a_workflow_that_waits_takes_an_answer_that_has_to_be_asked_for(ol
 
 
 @each(MOVES)
-async def test_a_claim_stays_until_it_lapses_and_its_holder_is_fenced(old, server, options, monkeypatch):
+async def test_a_claim_stays_until_it_lapses_and_its_holder_is_fenced(
+    old, server, options, monkeypatch
+):
     monkeypatch.setattr(old_workers, "_WATCHING", 0)
     token = int(old.write("held", server.url, **options))
     async with opened(server.url, **options) as durable:
         assert await durable.checkpointer.claim("held", HOUR, HOUR) is None
         assert await durable.scheduler.next_delivery(NOW) is None
         with pytest.raises(Fenced):
-            await durable.checkpointer.record(Pass("held", token, await durable.scheduler.now()), "step", 1)
+            await durable.checkpointer.record(
+                Pass("held", token, await durable.scheduler.now()), "step", 1
+            )
         if "split" not in options:
             assert (await durable.counts())["running"] == 1
 
@@ -165,20 +212,28 @@ async def check_many(url, options):
     async with opened(url, **options) as durable, Redis.from_url(url) as client:
         checkpointer = durable.checkpointer
         assert list((await checkpointer.load("long")).values()) == [*range(LONG), 1]
-        assert (await checkpointer.append("long", "a repeat", once=f"id {LONG - 1}")).value == LONG - 1
+        assert (
+            await checkpointer.append("long", "a repeat", once=f"id {LONG - 1}")
+        ).value == LONG - 1
         delivered = []
         while delivery := await durable.scheduler.next_delivery(NOW):
             delivered.append(delivery.workflow)
         assert sorted(delivered) == sorted(f"w{number}" for number in range(MANY))
         for number in range(MANY):
             assert list((await checkpointer.load(f"w{number}")).values()) == [number, None, 1]
-            assert await client.get(key_of(durable, options, f"w{number}", f"ledger{number}")) == b"1"
+            assert (
+                await client.get(key_of(durable, options, f"w{number}", f"ledger{number}")) == b"1"
+            )
         assert await client.keys("*:layout:[^s]*") == []
 
 
 def scripts_run(server):
     stats = server.info("commandstats")
-    return sum(int(stats[name].split(",")[0].removeprefix("calls=")) for name in stats if name.startswith("cmdstat_eval"))
+    return sum(
+        int(stats[name].split(",")[0].removeprefix("calls="))
+        for name in stats
+        if name.startswith("cmdstat_eval")
+    )
 
 
 @each(MOVES)
@@ -221,7 +276,9 @@ async def test_a_store_waits_for_a_stalled_process_and_takes_over(old, server, o
 
 
 @each(MOVES)
-async def test_several_open_together_and_the_progress_is_logged(old, server, options, monkeypatch, caplog):
+async def test_several_open_together_and_the_progress_is_logged(
+    old, server, options, monkeypatch, caplog
+):
     monkeypatch.setattr(session, "_REPORTING", 0)
     old.write("many", server.url, **options)
 
@@ -238,10 +295,14 @@ async def test_several_open_together_and_the_progress_is_logged(old, server, opt
 
 @each(MOVES)
 @pytest.mark.parametrize("scenario", ["work", "renew"])
-async def test_old_workers_are_noticed_and_the_error_names_the_command(old, server, options, scenario):
+async def test_old_workers_are_noticed_and_the_error_names_the_command(
+    old, server, options, scenario
+):
     with old.running(scenario, server.url, **options):
         async with opened(server.url, **options) as durable:
-            with pytest.raises(SchemaMismatch, match="workers of that format still use it") as refused:
+            with pytest.raises(
+                SchemaMismatch, match="workers of that format still use it"
+            ) as refused:
                 await durable.checkpointer.load("w/1")
         assert server.call("KEYS", "*:layout:*") == []
     run(command_in(refused.value, server.url))
@@ -267,7 +328,10 @@ async def test_a_checkpointer_finds_a_workflow_that_its_search_has_missed(old, s
     monkeypatch.setattr(_format.FormatCheck, "_search", lambda *_: asyncio.sleep(0, False))
     old.write("some", server.url, split=True)
     server.call("DEL", *server.call("KEYS", "{durable}:q:*"))
-    async with Redis.from_url(server.url) as client, aclosing(RedisCheckpointer(client)) as checkpointer:
+    async with (
+        Redis.from_url(server.url) as client,
+        aclosing(RedisCheckpointer(client)) as checkpointer,
+    ):
         assert (await checkpointer.supply("new", "input", 1)).first
         assert not (await checkpointer.supply("finished", "input", "another")).first
 
@@ -309,7 +373,9 @@ async def test_a_partition_is_not_taken_for_a_namespace(old, server):
 
 
 @pytest.mark.parametrize("options", [{}, {"namespace": "a:b"}, {"split": True}])
-async def test_another_number_of_partitions_is_refused_before_anything_is_written(old, server, options):
+async def test_another_number_of_partitions_is_refused_before_anything_is_written(
+    old, server, options
+):
     old.write("some", server.url, partitions=4, **options)
     before = contents(server)
     async with opened(server.url, **options) as durable:
@@ -318,7 +384,9 @@ async def test_another_number_of_partitions_is_refused_before_anything_is_writte
     assert contents(server) == before
 
 
-async def test_an_old_client_gets_an_error_and_the_command_migrates_what_it_has_started(old, server):
+async def test_an_old_client_gets_an_error_and_the_command_migrates_what_it_has_started(
+    old, server
+):
     with old.running("late", server.url) as client:
         async with opened(server.url) as durable:
             await durable.prepare()
@@ -332,7 +400,9 @@ async def test_an_old_client_gets_an_error_and_the_command_migrates_what_it_has_
 def test_the_second_release_shares_a_migrated_store(old, checkout, server, options):
     old.write("some", server.url, **options)
     run(migrate_command(server.url, options))
-    second = checkout(RELEASES["a24a3ba"]).environment("durable-core", "durable-redis", "durable-split")
+    second = checkout(RELEASES["a24a3ba"]).environment(
+        "durable-core", "durable-redis", "durable-split"
+    )
     Released(second).write("check", server.url, **options)
 
 

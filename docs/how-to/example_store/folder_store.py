@@ -1,7 +1,9 @@
-"""A store in a folder of files: one for each workflow's records and claim, one for each queue's wakeups.
+"""A store in a folder of files: one for each workflow's records and claim, one for each queue's
+wakeups.
 
-It is complete and small, and meant to be read. Every change is made under one lock for the whole folder, and replaces a file in one
-step; the clock is the machine's, which all processes that share the folder have.
+It is complete and small, and meant to be read. Every change is made under one lock for the whole
+folder, and replaces a file in one step; the clock is the machine's, which all processes that share
+the folder have.
 """
 
 import asyncio
@@ -18,7 +20,15 @@ from pathlib import Path
 from typing import Never
 
 from durable_core.codec import Coding
-from durable_core.contract import CheckpointCodec, Delivery, Description, Entry, Pass, Recorded, Written
+from durable_core.contract import (
+    CheckpointCodec,
+    Delivery,
+    Description,
+    Entry,
+    Pass,
+    Recorded,
+    Written,
+)
 from durable_core.errors import Fenced, Misconfigured
 from durable_core.home import Home
 from durable_core.keys import (
@@ -43,13 +53,16 @@ from durable_core.keys import (
 )
 
 POLL = timedelta(milliseconds=20)
-PATIENCE = 2.0  # seconds that a call may wait for the lock, which a process may hold that stands still
+# seconds that a call may wait for the lock, which a process may hold that stands still
+PATIENCE = 2.0
 LATEST = datetime.max.replace(tzinfo=UTC).timestamp()
 
 
 @dataclass
 class Record:
-    """One record: what the codec made of the value, when, by whom, and the sender's id of an entry."""
+    """One record: what the codec made of the value, when, by whom, and the sender's id of an
+    entry.
+    """
 
     encoded: str
     at: float
@@ -61,7 +74,10 @@ class Record:
 
 @dataclass
 class Workflow:
-    """One workflow's file. `token` is the last one issued; the claim is held while `now < min(seen + alive, until)`."""
+    """One workflow's file.
+
+    `token` is the last one issued; the claim is held while `now < min(seen + alive, until)`.
+    """
 
     records: dict[str, Record] = field(default_factory=dict[str, Record])
     token: int = 0
@@ -71,7 +87,8 @@ class Workflow:
     alive: float = 0.0
     until: float = 0.0
     worker: str = ""
-    # Of the messages that went with a restart: each sender's id with its key, and the highest number.
+    # Of the messages that went with a restart: each sender's id with its key, and the highest
+    # number.
     sent: dict[str, str] = field(default_factory=dict[str, str])
     gone: int = 0
 
@@ -86,7 +103,9 @@ class Workflow:
 
 @dataclass
 class Wakeup:
-    """One workflow's right to run, from `due` on; with a receipt it is taken, and due again then unless it is answered."""
+    """One workflow's right to run, from `due` on; with a receipt it is taken, and due again then
+    unless it is answered.
+    """
 
     due: float
     attempt: int = 1
@@ -106,7 +125,9 @@ class Folder:
 
     @contextmanager
     def locked(self) -> Generator[float]:
-        """Have the folder alone, among all processes; gives the time, which was read when that was so."""
+        """Have the folder alone, among all processes; gives the time, which was read when that was
+        so.
+        """
         self._home.check()
         ends = time.monotonic() + PATIENCE
         with open(self._path / "lock", "a") as lock:
@@ -116,7 +137,9 @@ class Folder:
                     break
                 except BlockingIOError:
                     if time.monotonic() > ends:
-                        raise TimeoutError(f"somebody holds {self._path / 'lock'} for more than {PATIENCE} seconds") from None
+                        raise TimeoutError(
+                            f"somebody holds {self._path / 'lock'} for more than {PATIENCE} seconds"
+                        ) from None
                     time.sleep(0.001)
             yield time.time()
 
@@ -140,7 +163,9 @@ class Folder:
             text = path.read_text() if path.exists() else "{}"
             wakeups = {workflow: Wakeup(**wakeup) for workflow, wakeup in json.loads(text).items()}
             yield wakeups, now
-            self._replace(path, text, {workflow: asdict(wakeup) for workflow, wakeup in wakeups.items()})
+            self._replace(
+                path, text, {workflow: asdict(wakeup) for workflow, wakeup in wakeups.items()}
+            )
 
     def _file(self, kind: str, name: str) -> Path:
         # A digest, because ids may be longer than file names, and differ in what file systems fold.
@@ -178,7 +203,10 @@ def moment(at: float) -> datetime:
 
 
 class FolderCheckpointer:
-    """Keeps records, and lets one pass at a time write them. Note the bare form: it is a `Checkpointer`, and does not inherit from it."""
+    """Keeps records, and lets one pass at a time write them.
+
+    Note the bare form: it is a `Checkpointer`, and does not inherit from it.
+    """
 
     def __init__(self, path: Path, codec: CheckpointCodec[str] | None = None) -> None:
         self._folder = Folder(path)
@@ -188,7 +216,9 @@ class FolderCheckpointer:
         return self._coding.roundtrip(value)
 
     def _encoded(self, workflow: str, key: str, value: object) -> str:
-        """Encode a value; a refusal comes before anything is done, also of what could not be decoded again."""
+        """Encode a value; a refusal comes before anything is done, also of what could not be
+        decoded again.
+        """
         return self._coding.encode(workflow, key, value)[0]
 
     async def load(self, workflow: str, /, *, skip: int = 0) -> dict[str, object]:
@@ -196,9 +226,14 @@ class FolderCheckpointer:
         check_skip(skip)
         with self._folder.workflow(workflow) as (kept, _):
             records = dict(list(kept.records.items())[skip:])
-        return {key: self._coding.decode(workflow, key, record.encoded) for key, record in records.items()}
+        return {
+            key: self._coding.decode(workflow, key, record.encoded)
+            for key, record in records.items()
+        }
 
-    async def record(self, holder: Pass, key: str, value: object, /, *, took: timedelta | None = None) -> Recorded:
+    async def record(
+        self, holder: Pass, key: str, value: object, /, *, took: timedelta | None = None
+    ) -> Recorded:
         check_key(holder.workflow, key)
         encoded = self._encoded(holder.workflow, key, value)
         with self._folder.workflow(holder.workflow) as (kept, now):
@@ -206,12 +241,21 @@ class FolderCheckpointer:
                 raise Fenced(holder.workflow, holder.token, key)
             if kept.held:
                 kept.seen = now
-            record = Record(encoded, now, None, None if took is None else took.total_seconds(), kept.token, kept.worker)
+            record = Record(
+                encoded,
+                now,
+                None,
+                None if took is None else took.total_seconds(),
+                kept.token,
+                kept.worker,
+            )
             stored = kept.records.setdefault(key, record).encoded
         return Recorded(self._coding.decode(holder.workflow, key, stored), stored == encoded)
 
     async def transact(self, holder: Pass, key: str, effect: Never, /) -> object:
-        raise Misconfigured("a store in a folder has nothing that could be committed beside a record")
+        raise Misconfigured(
+            "a store in a folder has nothing that could be committed beside a record"
+        )
 
     async def supply(self, workflow: str, key: str, value: object, /) -> Recorded:
         check_key(workflow, key)
@@ -220,33 +264,53 @@ class FolderCheckpointer:
             stored = kept.records.setdefault(key, Record(encoded, now)).encoded
         return Recorded(self._coding.decode(workflow, key, stored), stored == encoded)
 
-    async def append(self, workflow: str, value: object, /, *, once: str | None = None) -> Entry[object]:
+    async def append(
+        self, workflow: str, value: object, /, *, once: str | None = None
+    ) -> Entry[object]:
         check_workflow(workflow)
         check_once(once)
         encoded = self._encoded(workflow, INBOX, value)
         with self._folder.workflow(workflow) as (kept, now):
-            sent = [key for key, record in kept.records.items() if once is not None and record.once == once]
+            sent = [
+                key
+                for key, record in kept.records.items()
+                if once is not None and record.once == once
+            ]
             if once in kept.sent:
                 return Entry(kept.sent[once], self._coding.decode(workflow, INBOX, encoded))
             if sent:
                 key = sent[0]
             else:
-                key = inbox_key(1 + max(kept.gone, *(inbox_number(one) for one in kept.records if one.startswith(INBOX)), 0))
+                key = inbox_key(
+                    1
+                    + max(
+                        kept.gone,
+                        *(inbox_number(one) for one in kept.records if one.startswith(INBOX)),
+                        0,
+                    )
+                )
                 kept.records[key] = Record(encoded, now, once)
             stored = kept.records[key].encoded
         return Entry(key, self._coding.decode(workflow, key, stored))
 
-    async def claim(self, workflow: str, budget: timedelta, alive: timedelta, /, *, worker: str = "") -> Pass | None:
+    async def claim(
+        self, workflow: str, budget: timedelta, alive: timedelta, /, *, worker: str = ""
+    ) -> Pass | None:
         check_workflow(workflow)
         check_duration(budget, "budget")
         check_duration(alive, "alive")
         with self._folder.workflow(workflow) as (kept, now):
             if kept.held and now < kept.lapses_at():
-                kept.seen = min(kept.seen, now)  # the clock may have been set back: then the window counts from now
+                # the clock may have been set back: then the window counts from now
+                kept.seen = min(kept.seen, now)
                 return None
             kept.token += 1
             kept.held, kept.fenced, kept.worker = True, False, storable(worker)
-            kept.seen, kept.alive, kept.until = now, alive.total_seconds(), now + budget.total_seconds()
+            kept.seen, kept.alive, kept.until = (
+                now,
+                alive.total_seconds(),
+                now + budget.total_seconds(),
+            )
             return Pass(workflow, kept.token, moment(now), kept.worker)
 
     async def extend(self, holder: Pass, budget: timedelta, alive: timedelta, /) -> bool:
@@ -274,7 +338,10 @@ class FolderCheckpointer:
 
     async def restart(self, holder: Pass, value: object, /, *, after: str | None = None) -> None:
         last = check_after(after)
-        first = {key: self._encoded(holder.workflow, key, given) for key, given in ((INPUT, value), (LIFE, holder.token))}
+        first = {
+            key: self._encoded(holder.workflow, key, given)
+            for key, given in ((INPUT, value), (LIFE, holder.token))
+        }
         with self._folder.workflow(holder.workflow) as (kept, now):
             if not (kept.is_current(holder) and kept.held) or OUTCOME in kept.records:
                 if INPUT in kept.records and kept.records[INPUT].token == holder.token:
@@ -329,7 +396,9 @@ class FolderScheduler:
     async def now(self, /) -> datetime:
         return moment(time.time())
 
-    async def make_due(self, workflow: str, /, *, revive: bool = False, ahead: timedelta = timedelta(0)) -> None:
+    async def make_due(
+        self, workflow: str, /, *, revive: bool = False, ahead: timedelta = timedelta(0)
+    ) -> None:
         check_workflow(workflow)
         check_ahead(ahead)
         with self._folder.queue(self._queue) as (wakeups, now):
@@ -350,7 +419,11 @@ class FolderScheduler:
 
     def _take(self) -> Delivery | None:
         with self._folder.queue(self._queue) as (wakeups, now):
-            due = [(one.due, workflow) for workflow, one in wakeups.items() if one.reason is None and one.due <= now]
+            due = [
+                (one.due, workflow)
+                for workflow, one in wakeups.items()
+                if one.reason is None and one.due <= now
+            ]
             if not due:
                 return None
             was_due, workflow = min(due)
@@ -358,8 +431,12 @@ class FolderScheduler:
             lapsed = 0 if wakeup.receipt is None else 1
             receipt = os.urandom(12).hex()
             ends = now + self._lease.total_seconds()
-            wakeups[workflow] = Wakeup(ends, wakeup.attempt + lapsed, wakeup.lapses + lapsed, receipt)
-            return Delivery(workflow, receipt, wakeup.attempt + lapsed, wakeup.lapses + lapsed, moment(was_due))
+            wakeups[workflow] = Wakeup(
+                ends, wakeup.attempt + lapsed, wakeup.lapses + lapsed, receipt
+            )
+            return Delivery(
+                workflow, receipt, wakeup.attempt + lapsed, wakeup.lapses + lapsed, moment(was_due)
+            )
 
     async def renew(self, delivery: Delivery, /) -> Delivery:
         with self._folder.queue(self._queue) as (wakeups, now):
@@ -368,13 +445,17 @@ class FolderScheduler:
                 wakeup.due = now + self._lease.total_seconds()
         return delivery
 
-    async def wake_at(self, delivery: Delivery, when: datetime, /, *, attempt: int = 1, lapses: int = 0) -> None:
+    async def wake_at(
+        self, delivery: Delivery, when: datetime, /, *, attempt: int = 1, lapses: int = 0
+    ) -> None:
         due = check_moment(when, "when").timestamp()
         check_count(attempt, lapses)
         with self._folder.queue(self._queue) as (wakeups, now):
             wakeup = wakeups.get(delivery.workflow)
             if wakeup is not None and wakeup.receipt == delivery.receipt:
-                wakeups[delivery.workflow] = Wakeup(min(due, now) if wakeup.newer else due, attempt, lapses)
+                wakeups[delivery.workflow] = Wakeup(
+                    min(due, now) if wakeup.newer else due, attempt, lapses
+                )
 
     async def done(self, delivery: Delivery, /) -> None:
         with self._folder.queue(self._queue) as (wakeups, now):

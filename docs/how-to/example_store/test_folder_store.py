@@ -30,7 +30,9 @@ class FolderHarness(Harness[Never]):
 
     @asynccontextmanager
     async def open(self, at: Opening, /) -> AsyncGenerator[Durable[Never]]:
-        yield SplitDurable(FolderCheckpointer(at.folder, at.codec), FolderScheduler(at.folder, at.queue, at.lease))
+        yield SplitDurable(
+            FolderCheckpointer(at.folder, at.codec), FolderScheduler(at.folder, at.queue, at.lease)
+        )
 
 
 class TestFolderStore(Conformance):

@@ -1,4 +1,6 @@
-"""The lowest release of each framework that the package allows, and the newest one there is, which it may not allow yet."""
+"""The lowest release of each framework that the package allows, and the newest one there is, which
+it may not allow yet.
+"""
 
 import os
 import subprocess
@@ -19,23 +21,41 @@ PACKAGE = Path(__file__).parents[1]
     [
         ("langgraph", ["langgraph"], ["test_langgraph.py", "test_langgraph_saver.py"]),
         ("openai-agents", ["openai-agents"], ["test_openai_agents.py"]),
-        ("pydantic-ai", ["pydantic-ai-slim", "pydantic-graph"], ["test_pydantic_ai.py", "test_their_examples.py"]),
+        (
+            "pydantic-ai",
+            ["pydantic-ai-slim", "pydantic-graph"],
+            ["test_pydantic_ai.py", "test_their_examples.py"],
+        ),
     ],
 )
 def test_a_release_passes_the_same_tests(
     tmp_path: Path, extra: str, distributions: list[str], tests: list[str], release: str
 ) -> None:
-    """In front of the one that is installed. Where the newest fails, what is printed says what has to change here."""
-    extras = tomllib.loads((PACKAGE / "pyproject.toml").read_text())["project"]["optional-dependencies"]
+    """In front of the one that is installed.
+
+    Where the newest fails, what is printed says what has to change here.
+    """
+    extras = tomllib.loads((PACKAGE / "pyproject.toml").read_text())["project"][
+        "optional-dependencies"
+    ]
     lowest = extras[extra][0].partition(">=")[2].partition(",")[0]
     lowest += ".0" * (2 - lowest.count("."))
     packages = [f"{name}=={lowest}" if release == "lowest" else name for name in distributions]
-    subprocess.run(["uv", "pip", "install", "--quiet", "--no-deps", "--target", tmp_path, *packages], check=True)
+    subprocess.run(
+        ["uv", "pip", "install", "--quiet", "--no-deps", "--target", tmp_path, *packages],
+        check=True,
+    )
     environment = {**os.environ, "PYTHONPATH": str(tmp_path)}
 
     said = f"from importlib.metadata import version; print(version({distributions[0]!r}))"
-    version = subprocess.run([sys.executable, "-c", said], env=environment, capture_output=True, text=True, check=True)
+    version = subprocess.run(
+        [sys.executable, "-c", said], env=environment, capture_output=True, text=True, check=True
+    )
     assert release == "newest" or version.stdout.strip() == lowest
 
     files = [str(PACKAGE / "tests" / "frameworks" / name) for name in tests]
-    subprocess.run([sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "-m", "", *files], env=environment, check=True)
+    subprocess.run(
+        [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "-m", "", *files],
+        env=environment,
+        check=True,
+    )

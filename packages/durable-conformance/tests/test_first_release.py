@@ -46,7 +46,8 @@ def test_the_cases_of_the_first_release_keep_their_names():
 
 
 @pytest.mark.parametrize(
-    ("only", "verdict"), [("CKP-LOAD-EMPTY", "held"), ("CKP-RESTART", "not applicable"), ("STR-READ", "not applicable")]
+    ("only", "verdict"),
+    [("CKP-LOAD-EMPTY", "held"), ("CKP-RESTART", "not applicable"), ("STR-READ", "not applicable")],
 )
 def test_a_store_of_the_first_release_is_held_to_its_own_cases(only, verdict):
     assert {result.verdict for result in check(HalvesHarness, only=only).results} == {verdict}
@@ -56,12 +57,26 @@ def test_json_is_written_and_a_run_is_compared_with_it(tmp_path, capsys, monkeyp
     monkeypatch.setattr("sys.path", list(sys.path))
     kept = tmp_path / "report.json"
     with pytest.warns(DeprecationWarning, match="is deprecated"):
-        assert main([HalvesHarness.importable(), "--only", "CKP-LOAD-EMPTY", "--json", str(kept), "--power"]) == 0
+        assert (
+            main(
+                [
+                    HalvesHarness.importable(),
+                    "--only",
+                    "CKP-LOAD-EMPTY",
+                    "--json",
+                    str(kept),
+                    "--power",
+                ]
+            )
+            == 0
+        )
     assert "no mutant was run" in capsys.readouterr().err
     assert json.loads(kept.read_text())["stores"][0]["by_clause"]["CKP-LOAD-EMPTY"] == "held"
     result = check(HalvesHarness, only="CKP-LOAD-EMPTY").results[0]
     assert contradiction(kept, "Halves", result) is None
-    assert "says held, and it is gap" in contradiction(kept, "Halves", replace(result, verdict="gap"))
+    assert "says held, and it is gap" in contradiction(
+        kept, "Halves", replace(result, verdict="gap")
+    )
 
 
 def test_stores_is_a_generic_alias():

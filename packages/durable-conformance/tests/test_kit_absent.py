@@ -32,7 +32,9 @@ def test_what_is_declared_absent_is_not_applicable(monkeypatch: pytest.MonkeyPat
     """With the reason, wherever a test needs it; what does not need it is held as before."""
     monkeypatch.setattr(Checkpointer, "append", append)
     report = check(WithoutInbox, only="CKP-HISTORY-SAME")
-    assert {(one.verdict, one.seen) for one in report.results} == {("not applicable", "it has no append: it has no inbox")}
+    assert {(one.verdict, one.seen) for one in report.results} == {
+        ("not applicable", "it has no append: it has no inbox")
+    }
     assert check(WithoutInbox, only="CKP-LOAD-EMPTY").exit_code == 0
 
 
@@ -41,7 +43,10 @@ async def test_a_group_of_exceptions_is_told_by_what_it_holds() -> None:
     from durable_conformance.expect import Broken, answers
 
     async def several() -> None:
-        raise ExceptionGroup("unhandled errors", [ValueError("one"), ExceptionGroup("", [ValueError("one"), KeyError(2)])])
+        raise ExceptionGroup(
+            "unhandled errors",
+            [ValueError("one"), ExceptionGroup("", [ValueError("one"), KeyError(2)])],
+        )
 
     with pytest.raises(Broken) as raised:
         await answers(several(), "a call")

@@ -10,7 +10,9 @@ from mutants.tables import MUTANTS
 def test_clauses_are_read_from_the_docstrings_that_state_them() -> None:
     """An id, its words and the method that owes it."""
     found = clause("CKP-LOAD-EMPTY")
-    assert found.text == "Without records it MUST be an empty dict, and reading MUST create nothing."
+    assert (
+        found.text == "Without records it MUST be an empty dict, and reading MUST create nothing."
+    )
     assert (found.where, found.by_engine) == ("durable_core.contract, Checkpointer.load", False)
 
 

@@ -1,4 +1,6 @@
-"""The three doors to the one engine, as a stranger would go through them: in a folder of their own, in processes of their own."""
+"""The three doors to the one engine, as a stranger would go through them: in a folder of their own,
+in processes of their own.
+"""
 
 import os
 import shutil
@@ -61,9 +63,15 @@ def folder(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def ran(folder: Path, *arguments: str, environment: Mapping[str, str] | None = None) -> subprocess.CompletedProcess[str]:
+def ran(
+    folder: Path, *arguments: str, environment: Mapping[str, str] | None = None
+) -> subprocess.CompletedProcess[str]:
     """Run a module of Python's in a folder, and give what came of it."""
-    kept = {name: value for name, value in os.environ.items() if not name.startswith(("PYTEST", "DURABLE"))}
+    kept = {
+        name: value
+        for name, value in os.environ.items()
+        if not name.startswith(("PYTEST", "DURABLE"))
+    }
     return subprocess.run(
         [sys.executable, "-m", *arguments],
         cwd=folder,
@@ -74,7 +82,9 @@ def ran(folder: Path, *arguments: str, environment: Mapping[str, str] | None = N
     )
 
 
-def pytest_run(folder: Path, *arguments: str, environment: Mapping[str, str] | None = None) -> subprocess.CompletedProcess[str]:
+def pytest_run(
+    folder: Path, *arguments: str, environment: Mapping[str, str] | None = None
+) -> subprocess.CompletedProcess[str]:
     """Run pytest there, with warnings as errors and unknown markers refused."""
     strict = ["-q", "-W", "error", "--strict-markers", "--strict-config", "-p", "no:cacheprovider"]
     if "asyncio" not in arguments:
@@ -88,7 +98,9 @@ def modes() -> Sequence[Sequence[str]]:
     if find_spec("pytest_asyncio"):
         plain = ("-p", "asyncio", "-o", "asyncio_default_fixture_loop_scope=function")
         found += [(*plain, "-o", "asyncio_mode=strict"), (*plain, "-o", "asyncio_mode=auto")]
-        found.append((*plain, "-o", "asyncio_mode=auto", "-o", "asyncio_default_test_loop_scope=session"))
+        found.append(
+            (*plain, "-o", "asyncio_mode=auto", "-o", "asyncio_default_test_loop_scope=session")
+        )
     if find_spec("xdist"):
         found.append(("-n", "2"))
     return found
@@ -112,7 +124,12 @@ def test_a_vendored_copy_runs_without_the_plugin(folder: Path) -> None:
     assert home is not None
     shutil.copytree(Path(home).parent, folder / "vendored" / "durable_conformance")
     done = pytest_run(
-        folder, "-k", "CKP_LOAD", "-p", "no:durable-conformance", environment={"PYTHONPATH": str(folder / "vendored")}
+        folder,
+        "-k",
+        "CKP_LOAD",
+        "-p",
+        "no:durable-conformance",
+        environment={"PYTHONPATH": str(folder / "vendored")},
     )
     assert done.returncode == 0, done.stdout + done.stderr
 
@@ -121,8 +138,10 @@ def test_a_failure_tells_clause_promise_sight_and_where_to_read(folder: Path) ->
     """And the test's name has the clause's id."""
     broken = STORE.replace("yield MemoryDurable(memory", "yield Sorted(memory")
     sort = (
-        "\n\nclass Sorted(MemoryDurable):\n    def __init__(self, **options):\n        super().__init__(**options)\n"
-        "        load = self.checkpointer.load\n\n        async def sorted_load(workflow, /, *, skip=0):\n"
+        "\n\nclass Sorted(MemoryDurable):\n    def __init__(self, **options):\n        "
+        "super().__init__(**options)\n"
+        "        load = self.checkpointer.load\n\n        async def sorted_load(workflow, /, *, "
+        "skip=0):\n"
         "            return dict(sorted((await load(workflow, skip=skip)).items()))\n\n"
         "        self.checkpointer.load = sorted_load\n"
     )
@@ -148,7 +167,10 @@ def test_what_no_hook_covers_fails_until_a_gap_says_why(folder: Path) -> None:
     assert done.returncode == 1
     assert "the harness does not offer queues: 3 tests" in done.stdout
     assert "test_SCH_QUEUE_NAMED_queues_do_not_see_each_other" in done.stdout
-    gaps = [f'"{clause}" = "one queue only, so far"' for clause in ("SCH-QUEUE-NAMED", "DUR-ARRIVE-QUEUE", "CAT-QUEUE")]
+    gaps = [
+        f'"{clause}" = "one queue only, so far"'
+        for clause in ("SCH-QUEUE-NAMED", "DUR-ARRIVE-QUEUE", "CAT-QUEUE")
+    ]
     (folder / "gaps.toml").write_text("\n".join(["[some]", *gaps]))
     done = pytest_run(folder, "-k", "covered or QUEUE")
     assert done.returncode == 0, done.stdout
@@ -187,7 +209,9 @@ def test_the_command_line_runs_a_harness_by_name(folder: Path) -> None:
 def test_the_exit_code_of_the_command_line(folder: Path, name: str, only: str, code: int) -> None:
     """1: broken; 3: not covered; 2: could not be run."""
     support = str(Path(__file__).with_name("support"))
-    done = ran(folder, "durable_conformance", name, "--only", only, environment={"PYTHONPATH": support})
+    done = ran(
+        folder, "durable_conformance", name, "--only", only, environment={"PYTHONPATH": support}
+    )
     assert done.returncode == code, done.stdout + done.stderr
 
 
@@ -201,7 +225,9 @@ def test_the_command_line_lists_what_it_would_ask(folder: Path) -> None:
 def test_the_function_returns_a_report() -> None:
     """With what each case came to, as it came."""
     told: list[str] = []
-    report = check(LabHarness, only="CKP-LOAD-EMPTY", seed="7", told=lambda result: told.append(result.verdict))
+    report = check(
+        LabHarness, only="CKP-LOAD-EMPTY", seed="7", told=lambda result: told.append(result.verdict)
+    )
     assert told == ["held", "held"]
     assert (report.store, report.seed, report.exit_code, len(report.results)) == ("lab", "7", 0, 2)
     assert report.by_clause["CKP-LOAD-EMPTY"] == "held"
@@ -219,8 +245,10 @@ def test_a_report_of_a_mutant_is_broken_in_its_clause() -> None:
 def test_the_plugin_brings_nothing_of_the_kit_into_other_peoples_sessions(folder: Path) -> None:
     """A session without conformance tests loads neither the kit nor the core."""
     (folder / "test_some.py").write_text(
-        "import sys\n\ndef test_nothing():\n    assert 'durable_conformance.plugin' in sys.modules\n"
-        "    assert not {'durable_core', 'durable_conformance.case', 'hypothesis.stateful'} & set(sys.modules)\n"
+        "import sys\n\ndef test_nothing():\n    assert 'durable_conformance.plugin' in "
+        "sys.modules\n"
+        "    assert not {'durable_core', 'durable_conformance.case', 'hypothesis.stateful'} & "
+        "set(sys.modules)\n"
     )
     done = ran(folder, "pytest", "-q", "-p", "no:hypothesispytest", "-p", "no:cacheprovider")
     assert done.returncode == 0, done.stdout + done.stderr

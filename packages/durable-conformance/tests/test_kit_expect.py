@@ -11,7 +11,15 @@ from durable_core.errors import Fenced
 
 @pytest.mark.parametrize(
     ("one", "other"),
-    [(1, True), (1, 1.0), ([1], (1,)), ({"a": 1}, {"a": 1.0}), ({"a": 1, "b": 2}, {"b": 2, "a": 1}), ([1], [1, 2]), ("a", b"a")],
+    [
+        (1, True),
+        (1, 1.0),
+        ([1], (1,)),
+        ({"a": 1}, {"a": 1.0}),
+        ({"a": 1, "b": 2}, {"b": 2, "a": 1}),
+        ([1], [1, 2]),
+        ("a", b"a"),
+    ],
 )
 def test_values_of_other_types_or_order_are_not_alike(one: object, other: object) -> None:
     """Equal in Python is not enough."""

@@ -5,17 +5,30 @@ import pytest
 from durable_conformance.case import cases
 from durable_conformance.engine import Session
 from durable_conformance.harness import AnyHarness
-from mutants.harness import FileHarness, LabHarness, LocalClockHarness, NeverHarness, SplitHarness, TearingHarness
+from mutants.harness import (
+    FileHarness,
+    LabHarness,
+    LocalClockHarness,
+    NeverHarness,
+    SplitHarness,
+    TearingHarness,
+)
 from mutants.registry import Mutant
 from mutants.tables import MUTANTS
 
 FILES = [one for one in MUTANTS if issubclass(one.on, FileHarness)]
-FIRST = {one.clause: one for one in reversed(MUTANTS) if one not in FILES[1:]}  # one for each clause; the others are slow
+# one for each clause; the others are slow
+FIRST = {one.clause: one for one in reversed(MUTANTS) if one not in FILES[1:]}
 
 
 @pytest.mark.parametrize(
     "mutant",
-    [pytest.param(one, id=str(one), marks=[] if one is FIRST.get(one.clause) else [pytest.mark.slow]) for one in MUTANTS],
+    [
+        pytest.param(
+            one, id=str(one), marks=[] if one is FIRST.get(one.clause) else [pytest.mark.slow]
+        )
+        for one in MUTANTS
+    ],
 )
 def test_a_case_of_its_clause_sees_the_mutant(mutant: Mutant) -> None:
     """It sees a promise broken, and not merely an error."""
@@ -32,7 +45,8 @@ def test_a_case_of_its_clause_sees_the_mutant(mutant: Mutant) -> None:
 @pytest.mark.parametrize(
     ("harness", "words"),
     [
-        pytest.param(LabHarness, "", marks=pytest.mark.slow),  # as the memory store, which is held to all of it by default
+        # as the memory store, which is held to all of it by default
+        pytest.param(LabHarness, "", marks=pytest.mark.slow),
         pytest.param(SplitHarness, "", marks=pytest.mark.slow),
         (NeverHarness, "TRANSACT DESCRIBE"),
         (TearingHarness, "TRANSACT DESCRIBE"),
@@ -40,11 +54,15 @@ def test_a_case_of_its_clause_sees_the_mutant(mutant: Mutant) -> None:
         pytest.param(LocalClockHarness, "BACK", marks=pytest.mark.slow),
     ],
 )
-def test_the_store_that_mutants_are_made_of_keeps_every_clause(harness: type[AnyHarness], words: str) -> None:
+def test_the_store_that_mutants_are_made_of_keeps_every_clause(
+    harness: type[AnyHarness], words: str
+) -> None:
     """Unmutated, nothing is seen broken."""
     with Session(harness()) as session:
         for case in cases():
-            if not words or any(word in case.clause.id or word in case.needs for word in words.split()):
+            if not words or any(
+                word in case.clause.id or word in case.needs for word in words.split()
+            ):
                 result = session.run(case)
                 assert result.verdict in ("held", "not applicable", "not covered"), str(result)
 
@@ -56,5 +74,9 @@ def test_every_case_is_failed_by_a_mutant() -> None:
     left = {case.name for case in cases()}
     for mutant in MUTANTS:
         with mutant.applied() as harness, Session(harness()) as session:
-            left -= {case.name for case in mutant.cases() if case.name in left and session.run(case).verdict == "broken"}
+            left -= {
+                case.name
+                for case in mutant.cases()
+                if case.name in left and session.run(case).verdict == "broken"
+            }
     assert left == set()

@@ -1,4 +1,6 @@
-"""The other process: it opens the same datastore, answers, refuses, is stopped and killed, and is gone with its parent."""
+"""The other process: it opens the same datastore, answers, refuses, is stopped and killed, and is
+gone with its parent.
+"""
 
 import asyncio
 import os
@@ -101,12 +103,14 @@ def test_a_harness_is_found_by_module_and_by_file(tmp_path: Path) -> None:
     """And what is none is refused."""
     path = tmp_path / "mine.py"
     path.write_text(
-        "from durable_conformance import Harness\n\n\nclass Mine(Harness):\n    class Inner(Harness):\n        pass\n"
+        "from durable_conformance import Harness\n\n\nclass Mine(Harness):\n    class "
+        "Inner(Harness):\n        pass\n"
     )
     assert found(f"{path}:Mine").title() == "Mine"
     assert found(f"{path}:Mine.Inner").title() == "Inner"
     assert isinstance(found(FileHarness.importable()), FileHarness)
-    assert found(f"{path}:Mine.Inner").importable() == f"{path}:Mine.Inner"  # under whatever name it is loaded here
+    # under whatever name it is loaded here
+    assert found(f"{path}:Mine.Inner").importable() == f"{path}:Mine.Inner"
     assert FileHarness.importable() == "mutants.harness:FileHarness"
     with pytest.raises(ImportError, match="not a Harness"):
         found("durable_conformance.harness:Opening")
@@ -116,15 +120,19 @@ def test_nothing_is_left_running_when_the_parent_is_killed(tmp_path: Path) -> No
     """A child ends when the pipe to its parent does."""
     code = (
         "import asyncio, sys\nfrom pathlib import Path\nfrom datetime import timedelta\n"
-        "from durable_conformance.harness import Opening\nfrom mutants.harness import FileHarness\n"
+        "from durable_conformance.harness import Opening\nfrom mutants.harness import "
+        "FileHarness\n"
         "from durable_conformance.processes import Process\n"
         "async def main():\n"
-        f"    made = await Process.started(FileHarness(), Opening(Path({str(tmp_path)!r}), 'n', '', 'q', timedelta(1)))\n"
+        f"    made = await Process.started(FileHarness(), Opening(Path({str(tmp_path)!r}), 'n', "
+        "'', 'q', timedelta(1)))\n"
         "    print(made.pid, flush=True)\n    await asyncio.sleep(60)\n"
         "asyncio.run(main())\n"
     )
     environment = {**os.environ, "PYTHONPATH": str(Path(__file__).with_name("support"))}
-    with subprocess.Popen([sys.executable, "-c", code], env=environment, stdout=subprocess.PIPE, text=True) as parent:
+    with subprocess.Popen(
+        [sys.executable, "-c", code], env=environment, stdout=subprocess.PIPE, text=True
+    ) as parent:
         assert parent.stdout is not None
         child = int(parent.stdout.readline())
         parent.send_signal(signal.SIGKILL)

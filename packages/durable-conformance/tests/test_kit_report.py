@@ -15,13 +15,18 @@ from durable_conformance.gaps import Gaps
 from durable_conformance.report import Report, terminal, to_junit, to_markdown
 from durable_core.contract import Description
 
-SAID = Description("store", "1", "yes", "no", "no", True, True, True, True, True, True, timedelta(0))
+SAID = Description(
+    "store", "1", "yes", "no", "no", True, True, True, True, True, True, timedelta(0)
+)
 
 
 def report(verdicts: dict[str, Verdict] | None = None, rest: Verdict = "held") -> Report:
     """Make a report in which each clause has a verdict."""
     chosen = verdicts or {}
-    results = [Result(case, chosen.get(case.clause.id, rest), "seen", "promised", 0.0, "0") for case in cases()]
+    results = [
+        Result(case, chosen.get(case.clause.id, rest), "seen", "promised", 0.0, "0")
+        for case in cases()
+    ]
     return Report("store", SAID, results, "0", False, 1.0)
 
 
@@ -32,7 +37,9 @@ def test_a_store_that_holds_everything_is_graded_by_all_clauses() -> None:
     assert whole.exit_code == 0
 
 
-@pytest.mark.parametrize("verdict", ["broken", "error", "closed", "not covered", "gap", "not applicable"])
+@pytest.mark.parametrize(
+    "verdict", ["broken", "error", "closed", "not covered", "gap", "not applicable"]
+)
 def test_nothing_but_holding_raises_the_grade(verdict: Verdict) -> None:
     """What was left out, or is a gap, or does not apply is not held."""
     assert report({"CKP-LOAD-EMPTY": verdict}).held == report().held - 1
@@ -41,7 +48,15 @@ def test_nothing_but_holding_raises_the_grade(verdict: Verdict) -> None:
 
 @pytest.mark.parametrize(
     ("verdict", "code"),
-    [("held", 0), ("gap", 0), ("not applicable", 0), ("broken", 1), ("error", 1), ("closed", 1), ("not covered", 3)],
+    [
+        ("held", 0),
+        ("gap", 0),
+        ("not applicable", 0),
+        ("broken", 1),
+        ("error", 1),
+        ("closed", 1),
+        ("not covered", 3),
+    ],
 )
 def test_the_exit_code_says_so(verdict: Verdict, code: int) -> None:
     """One clause decides; what is broken outweighs what is not covered."""
@@ -59,7 +74,8 @@ def test_a_clause_is_as_good_as_its_worst_case() -> None:
     """One case that is broken, or not covered, is what is told of the clause."""
     whole = report()
     results: Sequence[Result] = [
-        replace(one, verdict="not covered") if one.case.name == cases()[0].name else one for one in whole.results
+        replace(one, verdict="not covered") if one.case.name == cases()[0].name else one
+        for one in whole.results
     ]
     assert replace(whole, results=results).by_clause[cases()[0].clause.id] == "not covered"
 
@@ -68,7 +84,11 @@ def test_a_gap_is_told_with_its_reason_and_what_was_seen() -> None:
     """It neither fails nor counts as held."""
     case = cases()[0]
     applied = Gaps({case.name: "not yet"}).applied(Result(case, "broken", "seen", "promised"))
-    assert (applied.verdict, applied.promised, applied.seen) == ("gap", "not yet", "promised; seen: seen")
+    assert (applied.verdict, applied.promised, applied.seen) == (
+        "gap",
+        "not yet",
+        "promised; seen: seen",
+    )
 
 
 def test_a_gap_that_holds_fails_the_run() -> None:
@@ -93,7 +113,9 @@ def test_a_gaps_file_with_an_unknown_name_or_no_reason_is_refused(tmp_path: Path
 
 def test_junit_has_the_clauses_ids() -> None:
     """A failure is a failure, and what was left out is skipped and not passed."""
-    root = ElementTree.fromstring(to_junit([report({"CKP-LOAD-EMPTY": "broken", "CKP-LOAD-ORDER": "not covered"})]))
+    root = ElementTree.fromstring(
+        to_junit([report({"CKP-LOAD-EMPTY": "broken", "CKP-LOAD-ORDER": "not covered"})])
+    )
     suite = root.find("testsuite")
     assert suite is not None
     broken = [one for one in suite.findall("testcase") if one.find("failure") is not None]
@@ -101,7 +123,9 @@ def test_junit_has_the_clauses_ids() -> None:
     assert all("CKP-LOAD-EMPTY" in (one.findtext("failure") or "") for one in broken)
     properties = suite.findall("testcase/properties/property[@name='clause']")
     assert len(properties) == len(cases())
-    assert suite.attrib["skipped"] == str(sum(case.clause.id == "CKP-LOAD-ORDER" for case in cases()))
+    assert suite.attrib["skipped"] == str(
+        sum(case.clause.id == "CKP-LOAD-ORDER" for case in cases())
+    )
 
 
 def test_markdown_has_stores_across_and_clauses_down() -> None:
@@ -114,10 +138,15 @@ def test_markdown_has_stores_across_and_clauses_down() -> None:
 
 
 def test_what_is_not_covered_is_told_by_its_reason() -> None:
-    """The reason once, with the tests under it, and the one of most tests first: in the terminal and in Markdown."""
+    """The reason once, with the tests under it, and the one of most tests first: in the terminal
+    and in Markdown.
+    """
     whole = report()
     reasons = ["few", "many", "many"]
-    some = [replace(one, verdict="not covered", seen=reason) for one, reason in zip(whole.results[:3], reasons, strict=True)]
+    some = [
+        replace(one, verdict="not covered", seen=reason)
+        for one, reason in zip(whole.results[:3], reasons, strict=True)
+    ]
     told = replace(whole, results=[*some, *whole.results[3:]])
     one, *others = [result.case.name for result in some]
     assert terminal(told).splitlines()[:6] == [

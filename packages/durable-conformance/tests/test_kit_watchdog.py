@@ -79,7 +79,9 @@ def verdicts(report: Report) -> Sequence[str]:
 
 
 @pytest.mark.parametrize("scheduler", [Spinning, Stubborn, Blocking, Lingering])
-def test_a_call_that_keeps_the_loop_from_turning_is_broken_and_the_next_case_runs(scheduler: type[Scheduler]) -> None:
+def test_a_call_that_keeps_the_loop_from_turning_is_broken_and_the_next_case_runs(
+    scheduler: type[Scheduler],
+) -> None:
     """No timeout of asyncio can end it; the cases after it are as they would have been."""
     harness = type("StuckHere", (StuckHarness,), {"scheduler": scheduler})
     report = check(harness, only="SCH_DONE_ANSWERS")
@@ -92,7 +94,9 @@ def test_outside_the_main_thread_a_call_that_spins_is_broken() -> None:
     """Where no signal can be taken, too."""
     harness = type("StuckHere", (StuckHarness,), {"scheduler": Spinning})
     with ThreadPoolExecutor(1) as thread:
-        assert verdicts(thread.submit(check, harness, only="SCH_DONE_ANSWERS").result()) == ["broken, stuck"]
+        assert verdicts(thread.submit(check, harness, only="SCH_DONE_ANSWERS").result()) == [
+            "broken, stuck"
+        ]
 
 
 PROFILED = """
@@ -124,7 +128,9 @@ print(*{one.verdict for one in report.results})
 
 @pytest.mark.parametrize(("store", "verdict"), [("sound", "held"), ("stuck", "broken")])
 def test_a_case_in_another_thread_leaves_nothing_on_its_way(store: str, verdict: str) -> None:
-    """An interrupt that is never taken hangs CPython 3.11 at the first function that is profiled afterwards."""
+    """An interrupt that is never taken hangs CPython 3.11 at the first function that is profiled
+    afterwards.
+    """
     ended = subprocess.run(
         [sys.executable, "-c", PROFILED, store],
         env={**os.environ, "PYTHONPATH": str(Path(__file__).with_name("support"))},

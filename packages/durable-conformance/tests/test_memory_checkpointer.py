@@ -1,4 +1,6 @@
-"""The memory double's checkpointer keeps what the reference alone cannot show: codec, refusals, effects, validation."""
+"""The memory double's checkpointer keeps what the reference alone cannot show: codec, refusals,
+effects, validation.
+"""
 
 import asyncio
 import threading
@@ -83,11 +85,15 @@ async def claimed(store: MemoryCheckpointer, workflow: str = "w") -> Pass:
     return holder
 
 
-# -------------------------------------------------------------------------------------------------- values (K13, K14)
+# -------------------------------------------------------------------------------- values (K13, K14)
 
 
 async def test_values_are_kept_as_they_were_when_handed_in(store: MemoryCheckpointer) -> None:
-    """Case 128: what is mutated afterwards, on either side, changes nothing; a tuple comes back a list. [CKP-LOAD-CODEC]"""
+    """Case 128: what is mutated afterwards, on either side, changes nothing; a tuple comes back a
+    list.
+
+    Clauses: [CKP-LOAD-CODEC]
+    """
     holder, value = await claimed(store), [1, [2]]
     recorded = await store.record(holder, "recorded", value)
     supplied = await store.supply("w", "supplied", value)
@@ -97,12 +103,19 @@ async def test_values_are_kept_as_they_were_when_handed_in(store: MemoryCheckpoi
     for held in (recorded.value, supplied.value, entry.value):
         mutable(held).append(4)
     loaded = await store.load("w")
-    assert loaded == {"recorded": [1, [2]], "supplied": [1, [2]], entry.key: [1, [2]], "tuple": [1, [2]]}
+    assert loaded == {
+        "recorded": [1, [2]],
+        "supplied": [1, [2]],
+        entry.key: [1, [2]],
+        "tuple": [1, [2]],
+    }
     loaded["recorded"] = "changed"
     assert (await store.load("w"))["recorded"] == [1, [2]]
 
 
-async def test_a_value_changed_while_the_call_is_under_way_is_recorded_as_it_was(store: MemoryCheckpointer) -> None:
+async def test_a_value_changed_while_the_call_is_under_way_is_recorded_as_it_was(
+    store: MemoryCheckpointer,
+) -> None:
     """Case 128: the encoding is taken when the call is made. [CKP-LOAD-CODEC]"""
     holder, value = await claimed(store), [1]
     recording = asyncio.ensure_future(store.record(holder, "k", value))
@@ -115,7 +128,10 @@ async def test_a_value_changed_while_the_call_is_under_way_is_recorded_as_it_was
 async def test_record_refused_names_workflow_and_key_and_leaves_the_claim_usable(
     store: MemoryCheckpointer, value: object
 ) -> None:
-    """Cases 53, 56, 60: refused alike by every method, with nothing written. [CKP-RECORD-REFUSED] [CDC-REFUSE]"""
+    """Cases 53, 56, 60: refused alike by every method, with nothing written.
+
+    Clauses: [CKP-RECORD-REFUSED] [CDC-REFUSE]
+    """
     holder = await claimed(store)
     for refused in (
         store.record(holder, "k", value),
@@ -133,8 +149,13 @@ async def test_record_refused_names_workflow_and_key_and_leaves_the_claim_usable
 
 
 @pytest.mark.parametrize("value", CARRIED, ids=kind)
-async def test_odd_and_empty_values_come_back_exactly(store: MemoryCheckpointer, value: object) -> None:
-    """Cases 58, 61, 132: NUL, huge integers and empty results are results, through every method. [CDC-ROUND]"""
+async def test_odd_and_empty_values_come_back_exactly(
+    store: MemoryCheckpointer, value: object
+) -> None:
+    """Cases 58, 61, 132: NUL, huge integers and empty results are results, through every method.
+
+    Clauses: [CDC-ROUND]
+    """
     holder = await claimed(store)
     assert await store.record(holder, "recorded", value) == Recorded(value, True)
     assert await store.supply("w", "supplied", value) == Recorded(value, True)
@@ -146,7 +167,10 @@ async def test_odd_and_empty_values_come_back_exactly(store: MemoryCheckpointer,
 
 
 async def test_a_codec_of_another_kind_is_used_both_ways() -> None:
-    """Encodings need not be text, and what cannot be decoded is said with workflow and key. [CKP-LOAD-CODEC]"""
+    """Encodings need not be text, and what cannot be decoded is said with workflow and key.
+
+    Clauses: [CKP-LOAD-CODEC]
+    """
 
     class Bytes:
         def encode(self, value: object, /) -> bytes:
@@ -164,23 +188,36 @@ async def test_a_codec_of_another_kind_is_used_both_ways() -> None:
         await store.supply("w", "b", "broken")
 
 
-# ------------------------------------------------------------------------------------------------------ races (K06, K18)
+# --------------------------------------------------------------------------------- races (K06, K18)
 
 
 async def test_record_once_of_two_writers_at_once(store: MemoryCheckpointer) -> None:
-    """Case 17: one wins, both get its value, and the loser moves nothing. [CKP-RECORD-ONCE] [CKP-RECORD-STILL]"""
+    """Case 17: one wins, both get its value, and the loser moves nothing.
+
+    Clauses: [CKP-RECORD-ONCE] [CKP-RECORD-STILL]
+    """
     holder = await claimed(store)
     for number in range(1_000):
         async with asyncio.TaskGroup() as group:
-            writers = [group.create_task(store.record(holder, f"k{number}", value)) for value in ("one", "other")]
+            writers = [
+                group.create_task(store.record(holder, f"k{number}", value))
+                for value in ("one", "other")
+            ]
         answers = [writer.result() for writer in writers]
         assert sorted(answer.first for answer in answers) == [False, True]
-        assert {answer.value for answer in answers} == {(await store.load("w", skip=number))[f"k{number}"]}
+        assert {answer.value for answer in answers} == {
+            (await store.load("w", skip=number))[f"k{number}"]
+        }
     assert list(await store.load("w")) == [f"k{number}" for number in range(1_000)]
 
 
-async def test_history_keeps_the_time_of_the_winning_write(store: MemoryCheckpointer, clock: ManualClock) -> None:
-    """Case 139: replays and losers move nothing; times are aware and never go back. [CKP-HISTORY-TIME] [CKP-HISTORY-RISING]"""
+async def test_history_keeps_the_time_of_the_winning_write(
+    store: MemoryCheckpointer, clock: ManualClock
+) -> None:
+    """Case 139: replays and losers move nothing; times are aware and never go back.
+
+    Clauses: [CKP-HISTORY-TIME] [CKP-HISTORY-RISING]
+    """
     holder, times = await claimed(store), list[datetime]()
     for number in range(5):
         times.append(clock.now())
@@ -199,8 +236,13 @@ async def test_history_keeps_the_time_of_the_winning_write(store: MemoryCheckpoi
     assert all(written.at.utcoffset() == timedelta(0) for written in history.values())
 
 
-async def test_append_once_of_many_senders_at_once_makes_one_entry(store: MemoryCheckpointer) -> None:
-    """Case 80: with `once` one entry for all, without it one for each call. [CKP-APPEND-ONCE] [CKP-APPEND-DISTINCT]"""
+async def test_append_once_of_many_senders_at_once_makes_one_entry(
+    store: MemoryCheckpointer,
+) -> None:
+    """Case 80: with `once` one entry for all, without it one for each call.
+
+    Clauses: [CKP-APPEND-ONCE] [CKP-APPEND-DISTINCT]
+    """
     async with asyncio.TaskGroup() as group:
         same = [group.create_task(store.append("w", "paid", once="id")) for _ in range(200)]
         others = [group.create_task(store.append("v", "paid")) for _ in range(200)]
@@ -211,16 +253,37 @@ async def test_append_once_of_many_senders_at_once_makes_one_entry(store: Memory
 
 async def test_load_isolated_ids_however_strange(store: MemoryCheckpointer) -> None:
     """No id sees another one's records or claim. [CKP-LOAD-ISOLATED] [CKP-LOAD-EMPTY]"""
-    ids = ["w", "W", " w", "w ", "w/", "{w}", "w:claim", "é", "e\u0301", "%", "inbox:", "\n", "w" * 1_000]
+    ids = [
+        "w",
+        "W",
+        " w",
+        "w ",
+        "w/",
+        "{w}",
+        "w:claim",
+        "é",
+        "e\u0301",
+        "%",
+        "inbox:",
+        "\n",
+        "w" * 1_000,
+    ]
     for number, workflow in enumerate(ids):
         assert await store.load(workflow) == {}
         await store.supply(workflow, "k", number)
         assert (await claimed(store, workflow)).workflow == workflow
-    assert [await store.load(workflow) for workflow in ids] == [{"k": number} for number in range(len(ids))]
+    assert [await store.load(workflow) for workflow in ids] == [
+        {"k": number} for number in range(len(ids))
+    ]
 
 
-async def test_discard_leaves_nothing_behind_and_the_next_token_is_higher(store: MemoryCheckpointer) -> None:
-    """A pass outstanding is fenced for good. [CKP-DISCARD-FENCE] [CKP-DISCARD-FREE] [CKP-DISCARD-UNKNOWN] [CKP-CLAIM-RISING]"""
+async def test_discard_leaves_nothing_behind_and_the_next_token_is_higher(
+    store: MemoryCheckpointer,
+) -> None:
+    """A pass outstanding is fenced for good.
+
+    Clauses: [CKP-DISCARD-FENCE] [CKP-DISCARD-FREE] [CKP-DISCARD-UNKNOWN] [CKP-CLAIM-RISING]
+    """
     holder = await claimed(store)
     assert await store.discard("w") == 0
     with pytest.raises(Fenced, match=rf"token {holder.token} .*'w', writing 'k'"):
@@ -234,10 +297,12 @@ async def test_discard_leaves_nothing_behind_and_the_next_token_is_higher(store:
     assert (await store.discard("w"), await store.discard("w"), store.data) == (1, 0, {})
 
 
-# ----------------------------------------------------------------------------------------------------- effects (K08, K29)
+# ------------------------------------------------------------------------------- effects (K08, K29)
 
 
-async def test_transact_applies_once_and_then_gives_what_is_recorded(store: MemoryCheckpointer) -> None:
+async def test_transact_applies_once_and_then_gives_what_is_recorded(
+    store: MemoryCheckpointer,
+) -> None:
     """[CKP-TRANSACT-ONCE] [CKP-TRANSACT-RECORDED]"""
     holder = await claimed(store)
 
@@ -250,8 +315,14 @@ async def test_transact_applies_once_and_then_gives_what_is_recorded(store: Memo
     assert (store.data, await store.load("w")) == ({"reserved": True}, {"k": [1, 2]})
 
 
-async def test_transact_atomic_an_effect_that_raises_leaves_the_dict_as_it_was(store: MemoryCheckpointer) -> None:
-    """Case 129: also what lies deep inside, and after an exception of any kind; the claim stays usable. [CKP-TRANSACT-ATOMIC]"""
+async def test_transact_atomic_an_effect_that_raises_leaves_the_dict_as_it_was(
+    store: MemoryCheckpointer,
+) -> None:
+    """Case 129: also what lies deep inside, and after an exception of any kind; the claim stays
+    usable.
+
+    Clauses: [CKP-TRANSACT-ATOMIC]
+    """
     holder = await claimed(store)
     store.data.update(shirts=[3], gone=1)
     before = store.data
@@ -285,7 +356,9 @@ async def test_transact_fenced_runs_nothing(store: MemoryCheckpointer, clock: Ma
 
 
 def driven(call: Coroutine[object, None, object]) -> object:
-    """Run a coroutine of the store to its end without an event loop, as a re-entering effect must."""
+    """Run a coroutine of the store to its end without an event loop, as a re-entering effect
+    must.
+    """
     while True:
         try:
             call.send(None)
@@ -293,8 +366,13 @@ def driven(call: Coroutine[object, None, object]) -> object:
             return end.value
 
 
-async def test_transact_supplied_by_the_effect_itself_undoes_the_effect(store: MemoryCheckpointer) -> None:
-    """Case 129: an effect that re-enters the store neither hangs nor corrupts; first writer wins. [CKP-TRANSACT-SUPPLIED]"""
+async def test_transact_supplied_by_the_effect_itself_undoes_the_effect(
+    store: MemoryCheckpointer,
+) -> None:
+    """Case 129: an effect that re-enters the store neither hangs nor corrupts; first writer wins.
+
+    Clauses: [CKP-TRANSACT-SUPPLIED]
+    """
     holder = await claimed(store)
 
     def effect(data: dict[str, object]) -> object:
@@ -328,7 +406,10 @@ async def test_transact_superseded_while_the_effect_runs_is_fenced_and_undone(
 async def test_transact_inside_an_effect_is_refused_at_once_and_everything_undone(
     store: MemoryCheckpointer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Case 129: one effect inside another could not be undone without its record. [CKP-TRANSACT-ATOMIC]"""
+    """Case 129: one effect inside another could not be undone without its record.
+
+    Clauses: [CKP-TRANSACT-ATOMIC]
+    """
     monkeypatch.setattr("durable_conformance.memory._store._EFFECT_PATIENCE", 3_600.0)
     holder = await claimed(store)
 
@@ -359,7 +440,9 @@ async def test_transact_refuses_what_is_no_plain_function(store: MemoryCheckpoin
     assert await store.load("w") == {}
 
 
-async def test_transact_live_is_a_sign_of_life(store: MemoryCheckpointer, clock: ManualClock) -> None:
+async def test_transact_live_is_a_sign_of_life(
+    store: MemoryCheckpointer, clock: ManualClock
+) -> None:
     """Whether its effect runs or is recorded already. [CKP-TRANSACT-LIVE]"""
     holder = await claimed(store)
     for _ in range(3):
@@ -368,7 +451,7 @@ async def test_transact_live_is_a_sign_of_life(store: MemoryCheckpointer, clock:
         assert await store.claim("w", BUDGET, LEASE) is None
 
 
-# ------------------------------------------------------------------------------------------- sharing, validation, words
+# ----------------------------------------------------------------------- sharing, validation, words
 
 
 async def test_load_shared_two_instances_on_one_memory_are_one_store() -> None:
@@ -406,7 +489,10 @@ async def test_valid_ids_are_refused_alike_by_every_method_before_anything_is_do
 
 
 async def test_valid_keys_durations_and_numbers(store: MemoryCheckpointer) -> None:
-    """Reserved keys pass, up to 1 032 bytes; an inbox key has twenty digits below 2^53. [ANY-VALID] [CKP-KEY-RESERVED]"""
+    """Reserved keys pass, up to 1 032 bytes; an inbox key has twenty digits below 2^53.
+
+    Clauses: [ANY-VALID] [CKP-KEY-RESERVED]
+    """
     holder = await claimed(store)
     for key in ("", "k" * 1_001, "inbox:1", f"inbox:{2**53:020d}", "until:" + "k" * 1_027):
         with pytest.raises(ValueError):
@@ -428,14 +514,29 @@ async def test_valid_keys_durations_and_numbers(store: MemoryCheckpointer) -> No
         await store.supply("w", key, 1)
     with pytest.raises(ValueError, match=r"'w'.*9007199254740992"):
         await store.append("w", 1)
-    assert list(await store.load("w")) == ["input", "outcome:", "until:" + "k" * 1_026, f"inbox:{2**53 - 1:020d}"]
+    assert list(await store.load("w")) == [
+        "input",
+        "outcome:",
+        "until:" + "k" * 1_026,
+        f"inbox:{2**53 - 1:020d}",
+    ]
 
 
 async def test_describe_says_what_the_double_is(store: MemoryCheckpointer) -> None:
-    """It survives nothing, undoes, does not interleave, and announces its wakeups. [DUR-DESCRIBE]"""
+    """It survives nothing, undoes, does not interleave, and announces its wakeups.
+
+    Clauses: [DUR-DESCRIBE]
+    """
     said = await store.describe()
     assert said == await MemoryDurable().describe()
-    assert (said.product, said.undoes, said.interleaves, said.co_commits, said.joins, said.lists) == (
+    assert (
+        said.product,
+        said.undoes,
+        said.interleaves,
+        said.co_commits,
+        said.joins,
+        said.lists,
+    ) == (
         "memory",
         True,
         False,
@@ -447,7 +548,9 @@ async def test_describe_says_what_the_double_is(store: MemoryCheckpointer) -> No
     assert said.poll == timedelta(0)
 
 
-async def test_cancelled_before_its_turn_a_write_is_not_there_and_the_store_goes_on(store: MemoryCheckpointer) -> None:
+async def test_cancelled_before_its_turn_a_write_is_not_there_and_the_store_goes_on(
+    store: MemoryCheckpointer,
+) -> None:
     """A cancelled await was done as a whole or not at all. [DUR-CO-COMMIT]"""
     holder = await claimed(store)
     recording = asyncio.ensure_future(store.record(holder, "k", 1))

@@ -64,7 +64,9 @@ def test_manual_clock_may_be_advanced_by_many_threads() -> None:
 
 
 def test_system_clock_never_goes_back_and_bounds_its_timers() -> None:
-    """It is anchored once and carried on by the monotonic clock; no timer is longer than an hour."""
+    """It is anchored once and carried on by the monotonic clock; no timer is longer than an
+    hour.
+    """
     clock = SystemClock()
     instants = [clock.now() for _ in range(1_000)]
     assert instants == sorted(instants)

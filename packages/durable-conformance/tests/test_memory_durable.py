@@ -45,11 +45,14 @@ def read(records: Mapping[str, object] | None) -> dict[str, object]:
     return dict(records)
 
 
-# --------------------------------------------------------------------------------------------------------- the client
+# --------------------------------------------------------------------------------------- the client
 
 
 async def test_arrive_before_any_pass_is_found_by_the_first(durable: MemoryDurable) -> None:
-    """Case 77: neither the value nor the message is lost. [DUR-ARRIVE] [DUR-DELIVER] [DUR-BEGIN-FRESH]"""
+    """Case 77: neither the value nor the message is lost.
+
+    Clauses: [DUR-ARRIVE] [DUR-DELIVER] [DUR-BEGIN-FRESH]
+    """
     assert await durable.arrive("w", "payment", 5) == Recorded(5, True)
     entry = await durable.deliver("w", "hello")
     assert read((await begun(durable)).records) == {"payment": 5, entry.key: "hello"}
@@ -57,28 +60,44 @@ async def test_arrive_before_any_pass_is_found_by_the_first(durable: MemoryDurab
 
 
 async def test_arrive_by_many_senders_is_one_value_and_one_wakeup(durable: MemoryDurable) -> None:
-    """Case 80: all calls succeed; delivered without `once` each makes an entry. [DUR-ARRIVE] [DUR-DELIVER]"""
+    """Case 80: all calls succeed; delivered without `once` each makes an entry.
+
+    Clauses: [DUR-ARRIVE] [DUR-DELIVER]
+    """
     async with asyncio.TaskGroup() as group:
-        arrivals = [group.create_task(durable.arrive("w", "order", number)) for number in range(200)]
+        arrivals = [
+            group.create_task(durable.arrive("w", "order", number)) for number in range(200)
+        ]
         plain = [group.create_task(durable.deliver("w", "paid")) for _ in range(200)]
         once = [group.create_task(durable.deliver("w", "paid", once="id")) for _ in range(200)]
     assert sum(arrival.result().first for arrival in arrivals) == 1
     assert len({arrival.result().value for arrival in arrivals}) == 1
-    assert (len({sender.result().key for sender in plain}), len({sender.result().key for sender in once})) == (200, 1)
+    assert (
+        len({sender.result().key for sender in plain}),
+        len({sender.result().key for sender in once}),
+    ) == (200, 1)
     assert len(await durable.begin(ZERO, BUDGET, limit=10)) == 1
     assert len(await durable.checkpointer.load("w")) == 202
 
 
 async def test_first_decision_stands_and_the_second_is_told_so(durable: MemoryDurable) -> None:
-    """Case 81: the late one returns normally, with the first value, and wakes too. [DUR-ARRIVE] [CKP-SUPPLY-ONCE]"""
+    """Case 81: the late one returns normally, with the first value, and wakes too.
+
+    Clauses: [DUR-ARRIVE] [CKP-SUPPLY-ONCE]
+    """
     assert await durable.arrive("w", "decision", "approve") == Recorded("approve", True)
     await durable.pause(await begun(durable), None)
     assert await durable.arrive("w", "decision", "reject") == Recorded("approve", False)
     assert read((await begun(durable)).records) == {"decision": "approve"}
 
 
-async def test_deliveries_during_and_after_the_last_pass_stay_readable(durable: MemoryDurable) -> None:
-    """Case 79: a finished workflow keeps them, and is answered without a turn. [CKP-APPEND-RECORD] [DUR-BEGIN] [DUR-FINISH]"""
+async def test_deliveries_during_and_after_the_last_pass_stay_readable(
+    durable: MemoryDurable,
+) -> None:
+    """Case 79: a finished workflow keeps them, and is answered without a turn.
+
+    Clauses: [CKP-APPEND-RECORD] [DUR-BEGIN] [DUR-FINISH]
+    """
     await durable.deliver("w", 1)
     turn = await begun(durable)
     await durable.deliver("w", 2)
@@ -90,7 +109,10 @@ async def test_deliveries_during_and_after_the_last_pass_stay_readable(durable: 
 
 
 async def test_delete_while_a_pass_is_inside(durable: MemoryDurable, clock: ManualClock) -> None:
-    """Case 91: the pass is fenced at its record, and its answer reinstates nothing. [DUR-DELETE] [SCH-WAKE-CANCELLED]"""
+    """Case 91: the pass is fenced at its record, and its answer reinstates nothing.
+
+    Clauses: [DUR-DELETE] [SCH-WAKE-CANCELLED]
+    """
     await durable.arrive("w", "input", 1)
     turn = await begun(durable)
     assert await durable.delete("w") == 1
@@ -104,18 +126,27 @@ async def test_delete_while_a_pass_is_inside(durable: MemoryDurable, clock: Manu
     await durable.hand_back(turn, ZERO)
     clock.advance(YEAR)
     assert (await durable.begin(ZERO, BUDGET), await durable.checkpointer.history("w")) == ([], {})
-    assert (await durable.workflows(), await durable.result("w"), repr(durable.memory)) == ([], None, "<Memory of 0 workflows>")
+    assert (await durable.workflows(), await durable.result("w"), repr(durable.memory)) == (
+        [],
+        None,
+        "<Memory of 0 workflows>",
+    )
 
 
 async def test_new_life_of_a_deleted_id_sees_nothing_of_the_old_one(durable: MemoryDurable) -> None:
-    """Case 92: not its records, nor the ids of its senders; and its tokens rise. [DUR-DELETE] [CKP-CLAIM-RISING]"""
+    """Case 92: not its records, nor the ids of its senders; and its tokens rise.
+
+    Clauses: [DUR-DELETE] [CKP-CLAIM-RISING]
+    """
     await durable.arrive("w", "input", "old")
     await durable.deliver("w", "old", once="id")
     old = await begun(durable)
     await durable.finish(old, "old")
     await durable.delete("w")
     await durable.arrive("w", "input", "new")
-    assert await durable.deliver("w", "new", once="id") == Entry("inbox:00000000000000000001", "new")
+    assert await durable.deliver("w", "new", once="id") == Entry(
+        "inbox:00000000000000000001", "new"
+    )
     new = await begun(durable)
     assert list(read(new.records).values()) == ["new", "new"]
     assert new.holder.token > old.holder.token
@@ -135,17 +166,25 @@ async def test_clients_may_not_use_reserved_keys_but_may_start(durable: MemoryDu
     assert await durable.workflows() == []
 
 
-# ---------------------------------------------------------------------------------------------------------- the turns
+# ---------------------------------------------------------------------------------------- the turns
 
 
 async def test_records_of_a_turn_decode_anew_on_each_access(durable: MemoryDurable) -> None:
-    """And they show what was there when the claim was granted. [DUR-BEGIN-FRESH] [CKP-LOAD-CODEC]"""
+    """And they show what was there when the claim was granted.
+
+    Clauses: [DUR-BEGIN-FRESH] [CKP-LOAD-CODEC]
+    """
     await durable.arrive("w", "input", [1])
     turn = await begun(durable)
     records = turn.records
     assert records is not None
     await durable.checkpointer.record(turn.holder, "k", 1)
-    assert (records["input"], records["input"] is records["input"], "k" in records, len(records)) == ([1], False, False, 1)
+    assert (
+        records["input"],
+        records["input"] is records["input"],
+        "k" in records,
+        len(records),
+    ) == ([1], False, False, 1)
     with pytest.raises(KeyError):
         records["k"]
     assert repr(records) == "<1 records of 'w'>"
@@ -160,10 +199,15 @@ async def test_begin_takes_a_batch_and_waits_for_the_first_only(durable: MemoryD
     assert [turn.holder.workflow for turn in await waiting] == ["a"]
     for workflow in "bcd":
         await durable.arrive(workflow, "input", 1)
-    assert [turn.holder.workflow for turn in await durable.begin(YEAR, BUDGET, limit=2)] == ["b", "c"]
+    assert [turn.holder.workflow for turn in await durable.begin(YEAR, BUDGET, limit=2)] == [
+        "b",
+        "c",
+    ]
 
 
-async def test_begin_contended_comes_back_when_the_claim_is_released(durable: MemoryDurable) -> None:
+async def test_begin_contended_comes_back_when_the_claim_is_released(
+    durable: MemoryDurable,
+) -> None:
     """Its counts are unchanged, and nothing looks in between. [DUR-BEGIN]"""
     holder = await durable.checkpointer.claim("w", BUDGET, LEASE)
     assert holder is not None
@@ -176,7 +220,9 @@ async def test_begin_contended_comes_back_when_the_claim_is_released(durable: Me
     assert (turn.delivery.attempt, turn.delivery.lapses) == (1, 0)
 
 
-async def test_begin_contended_comes_back_when_the_claim_lapses(durable: MemoryDurable, clock: ManualClock) -> None:
+async def test_begin_contended_comes_back_when_the_claim_lapses(
+    durable: MemoryDurable, clock: ManualClock
+) -> None:
     """And not before, however often it was renewed meanwhile. [DUR-BEGIN]"""
     holder = await durable.checkpointer.claim("w", BUDGET, LEASE)
     assert holder is not None
@@ -194,7 +240,10 @@ async def test_begin_contended_comes_back_when_the_claim_lapses(durable: MemoryD
 
 
 async def test_begin_after_the_taker_died(durable: MemoryDurable, clock: ManualClock) -> None:
-    """Claim and delivery lapse together; both counts rise, and the dead one is fenced. [SCH-NEXT-LAPSED] [DUR-TURN-FENCED]"""
+    """Claim and delivery lapse together; both counts rise, and the dead one is fenced.
+
+    Clauses: [SCH-NEXT-LAPSED] [DUR-TURN-FENCED]
+    """
     await durable.arrive("w", "input", 1)
     dead = await begun(durable)
     waiting = asyncio.ensure_future(durable.begin(YEAR, BUDGET))
@@ -209,7 +258,9 @@ async def test_begin_after_the_taker_died(durable: MemoryDurable, clock: ManualC
     assert await durable.finish(turn, 2) == Recorded(2, True)
 
 
-async def test_begin_gives_a_sleeper_no_earlier_than_its_due_instant(durable: MemoryDurable, clock: ManualClock) -> None:
+async def test_begin_gives_a_sleeper_no_earlier_than_its_due_instant(
+    durable: MemoryDurable, clock: ManualClock
+) -> None:
     """And the pass's clock is never behind it. [ANY-CLOCK] [DUR-PAUSE]"""
     await durable.arrive("w", "input", 1)
     due = clock.now() + timedelta(days=3, microseconds=1)
@@ -224,7 +275,9 @@ async def test_begin_gives_a_sleeper_no_earlier_than_its_due_instant(durable: Me
     assert turn.holder.at == turn.delivery.due == due
 
 
-async def test_wakeup_during_a_pass_is_due_at_once_after_it(durable: MemoryDurable, clock: ManualClock) -> None:
+async def test_wakeup_during_a_pass_is_due_at_once_after_it(
+    durable: MemoryDurable, clock: ManualClock
+) -> None:
     """Whatever deadline the pass chose. [SCH-WAKE-NEWER] [DUR-PAUSE]"""
     await durable.arrive("w", "input", 1)
     turn = await begun(durable)
@@ -244,7 +297,9 @@ async def test_finish_refused_by_the_codec_changes_nothing(durable: MemoryDurabl
     assert await durable.result("w") == Finished(None)
 
 
-async def test_fail_comes_back_later_and_hand_back_as_it_was(durable: MemoryDurable, clock: ManualClock) -> None:
+async def test_fail_comes_back_later_and_hand_back_as_it_was(
+    durable: MemoryDurable, clock: ManualClock
+) -> None:
     """Attempts rise by one a failure; a hand-back leaves both counts. [DUR-FAIL] [DUR-HAND-BACK]"""
     await durable.arrive("w", "input", 1)
     await durable.fail(await begun(durable), "why", SECOND)
@@ -255,7 +310,11 @@ async def test_fail_comes_back_later_and_hand_back_as_it_was(durable: MemoryDura
     turn = await begun(durable)
     await durable.hand_back(turn, ZERO)
     again = await begun(durable)
-    assert (again.delivery.attempt, again.delivery.lapses) == (turn.delivery.attempt, turn.delivery.lapses) == (3, 1)
+    assert (
+        (again.delivery.attempt, again.delivery.lapses)
+        == (turn.delivery.attempt, turn.delivery.lapses)
+        == (3, 1)
+    )
     await durable.fail(again, "at last", None)
     assert (await durable.begin(ZERO, BUDGET), await durable.result("w")) == ([], Failed("at last"))
 
@@ -282,7 +341,7 @@ async def test_arguments_are_checked_before_anything_is_done(durable: MemoryDura
     assert await durable.renew(turn) == turn
 
 
-# ---------------------------------------------------------------------------------------------- results and listings
+# ----------------------------------------------------------------------------- results and listings
 
 
 async def test_watch_returns_when_there_is_a_result(durable: MemoryDurable) -> None:
@@ -290,7 +349,10 @@ async def test_watch_returns_when_there_is_a_result(durable: MemoryDurable) -> N
     for workflow in ("finished", "failed"):
         await durable.arrive(workflow, "input", 1)
     finished, failed = await durable.begin(ZERO, BUDGET, limit=2)
-    watches = [asyncio.ensure_future(durable.watch(turn.holder.workflow, YEAR)) for turn in (finished, failed)]
+    watches = [
+        asyncio.ensure_future(durable.watch(turn.holder.workflow, YEAR))
+        for turn in (finished, failed)
+    ]
     await durable.checkpointer.record(finished.holder, "k", 1)
     await settled()
     assert [watch.done() for watch in watches] == [False, False]
@@ -314,7 +376,9 @@ async def test_watch_ends_with_the_wait(durable: MemoryDurable, clock: ManualClo
     assert await durable.result("w") is None
 
 
-async def test_workflows_pages_in_order_of_the_ids_and_reads_only(durable: MemoryDurable, clock: ManualClock) -> None:
+async def test_workflows_pages_in_order_of_the_ids_and_reads_only(
+    durable: MemoryDurable, clock: ManualClock
+) -> None:
     """By prefix, state and last id seen. [CAT-LIST]"""
     for workflow in ("b/2", "a/1", "b/1", "b/3"):
         await durable.arrive(workflow, "input", 1)
@@ -332,7 +396,9 @@ async def test_workflows_pages_in_order_of_the_ids_and_reads_only(durable: Memor
     assert repr(durable.memory.states("default")) == before
 
 
-async def test_sweep_discards_only_what_finished_before(durable: MemoryDurable, clock: ManualClock) -> None:
+async def test_sweep_discards_only_what_finished_before(
+    durable: MemoryDurable, clock: ManualClock
+) -> None:
     """Nor what is woken in another queue. [CAT-SWEEP]"""
     other = MemoryDurable(memory=durable.memory, queue="other")
     for workflow in ("early", "woken", "elsewhere", "late"):
@@ -348,13 +414,15 @@ async def test_sweep_discards_only_what_finished_before(durable: MemoryDurable, 
     assert [one.workflow for one in await durable.workflows()] == ["elsewhere", "late", "woken"]
 
 
-# -------------------------------------------------------------------------------------- instances, loops and threads
+# --------------------------------------------------------------------- instances, loops and threads
 
 
 async def test_second_instance_on_the_same_memory_sees_the_same(clock: ManualClock) -> None:
     """In the same queue, or only the records in another. [CKP-LOAD-SHARED] [SCH-QUEUE-NAMED]"""
     memory = Memory(clock)
-    one, same, other = (MemoryDurable(memory=memory, queue=queue) for queue in ("one", "one", "other"))
+    one, same, other = (
+        MemoryDurable(memory=memory, queue=queue) for queue in ("one", "one", "other")
+    )
     async with one, same, other:
         await one.prepare()
         await one.arrive("w", "input", 1)
@@ -371,7 +439,10 @@ async def test_second_instance_on_the_same_memory_sees_the_same(clock: ManualClo
 async def test_contended_in_another_queue_comes_back_too(clock: ManualClock) -> None:
     """A release is a release in every queue. [DUR-BEGIN]"""
     memory = Memory(clock)
-    one, other = MemoryDurable(memory=memory, queue="one"), MemoryDurable(memory=memory, queue="other")
+    one, other = (
+        MemoryDurable(memory=memory, queue="one"),
+        MemoryDurable(memory=memory, queue="other"),
+    )
     await one.arrive("w", "input", 1)
     turn = await begun(one)
     await other.scheduler.make_due("w")
@@ -382,7 +453,9 @@ async def test_contended_in_another_queue_comes_back_too(clock: ManualClock) -> 
     assert len(await waiting) == 1
 
 
-async def test_monotonic_passes_as_the_store_s_clock_does(durable: MemoryDurable, clock: ManualClock) -> None:
+async def test_monotonic_passes_as_the_store_s_clock_does(
+    durable: MemoryDurable, clock: ManualClock
+) -> None:
     """The engine measures a pass by it. [ANY-CLOCK]"""
     before = durable.monotonic()
     clock.advance(YEAR)
@@ -391,7 +464,10 @@ async def test_monotonic_passes_as_the_store_s_clock_does(durable: MemoryDurable
 
 
 async def test_cancelled_begin_leaves_no_half(durable: MemoryDurable) -> None:
-    """Whenever it is cancelled, the workflow is either untouched or wholly taken. [DUR-CO-COMMIT]"""
+    """Whenever it is cancelled, the workflow is either untouched or wholly taken.
+
+    Clauses: [DUR-CO-COMMIT]
+    """
     for turns in range(4):
         await durable.arrive("w", "input", 1)
         beginning = asyncio.ensure_future(durable.begin(YEAR, BUDGET))
@@ -407,7 +483,9 @@ async def test_cancelled_begin_leaves_no_half(durable: MemoryDurable) -> None:
 
 
 def in_threads(count: int, work: Callable[[int], Coroutine[object, object, object]]) -> None:
-    """Run the work in as many threads, each with an event loop of its own, and raise what any of them raised."""
+    """Run the work in as many threads, each with an event loop of its own, and raise what any of
+    them raised.
+    """
     failures: list[BaseException] = []
 
     def run(number: int) -> None:
@@ -426,7 +504,10 @@ def in_threads(count: int, work: Callable[[int], Coroutine[object, object, objec
 
 
 def test_hundred_threads_at_once_claim_record_and_apply_effects_once() -> None:
-    """Case 129: exclusion and fencing hold across threads and event loops, and no effect is lost. [CKP-CLAIM-ONE]"""
+    """Case 129: exclusion and fencing hold across threads and event loops, and no effect is lost.
+
+    Clauses: [CKP-CLAIM-ONE]
+    """
     memory, tokens = Memory(), list[int]()
 
     def reserve(data: dict[str, object]) -> object:
@@ -449,12 +530,18 @@ def test_hundred_threads_at_once_claim_record_and_apply_effects_once() -> None:
     in_threads(100, work)
     assert len(tokens) == 1
     inbox = asyncio.run(MemoryCheckpointer(memory).load("inbox"))
-    assert (memory.data, sorted(inbox.values(), key=str)) == ({"count": 100}, sorted(range(100), key=str))
+    assert (memory.data, sorted(inbox.values(), key=str)) == (
+        {"count": 100},
+        sorted(range(100), key=str),
+    )
     assert list(inbox) == sorted(inbox)
 
 
 def test_workers_in_several_threads_are_woken_by_another_one_and_share_the_work() -> None:
-    """Each workflow is begun once, and a waiting `begin` is woken across event loops. [SCH-NEXT-ONE] [SCH-NEXT-WAIT]"""
+    """Each workflow is begun once, and a waiting `begin` is woken across event loops.
+
+    Clauses: [SCH-NEXT-ONE] [SCH-NEXT-WAIT]
+    """
     memory, finished = Memory(), list[str]()
 
     async def work(number: int) -> None:
@@ -500,8 +587,13 @@ def test_manual_clock_advanced_in_a_thread_wakes_a_sleeper_in_another_loop() -> 
     asyncio.run(work())
 
 
-async def test_effect_in_another_thread_is_waited_for_and_a_joined_one_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Case 129: an effect that waits for an effect of another thread does not hang for ever. [CKP-TRANSACT-ATOMIC]"""
+async def test_effect_in_another_thread_is_waited_for_and_a_joined_one_is_refused(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Case 129: an effect that waits for an effect of another thread does not hang for ever.
+
+    Clauses: [CKP-TRANSACT-ATOMIC]
+    """
     monkeypatch.setattr("durable_conformance.memory._store._EFFECT_PATIENCE", 0.01)
     store, refused = MemoryCheckpointer(), list[BaseException]()
     holder = await store.claim("w", BUDGET, BUDGET)

@@ -8,7 +8,14 @@ from typing import TypeVar
 import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
-from hypothesis.stateful import Bundle, MultipleResults, RuleBasedStateMachine, invariant, multiple, rule
+from hypothesis.stateful import (
+    Bundle,
+    MultipleResults,
+    RuleBasedStateMachine,
+    invariant,
+    multiple,
+    rule,
+)
 
 from durable_conformance import reference
 from durable_conformance.clock import ManualClock
@@ -52,7 +59,7 @@ class MemoryMachine(RuleBasedStateMachine):
     def teardown(self) -> None:
         self.runner.close()
 
-    # ---------------------------------------------------------------------------------------------------- the means
+    # ------------------------------------------------------------------------------------ the means
 
     def now(self) -> datetime:
         return self.clock.now()
@@ -85,19 +92,27 @@ class MemoryMachine(RuleBasedStateMachine):
             return Entry(answer.key, self.codec.decode(answer.value))
         return answer
 
-    # ------------------------------------------------------------------------------------------------- checkpointer
+    # --------------------------------------------------------------------------------- checkpointer
 
     @rule(workflow=workflows, key=keys, value=values)
     def supply(self, workflow: str, key: str, value: object) -> None:
         encoded = self.codec.encode(value)
-        expected = self.step(workflow, lambda state: reference.supply(state, self.now(), key, encoded))
-        assert self.ask(self.durable.checkpointer.supply(workflow, key, value)) == self.coded(expected)
+        expected = self.step(
+            workflow, lambda state: reference.supply(state, self.now(), key, encoded)
+        )
+        assert self.ask(self.durable.checkpointer.supply(workflow, key, value)) == self.coded(
+            expected
+        )
 
     @rule(holder=passes, key=keys, value=values)
     def record(self, holder: Pass, key: str, value: object) -> None:
         encoded = self.codec.encode(value)
-        expected = self.step(holder.workflow, lambda state: reference.record(state, self.now(), holder, key, encoded))
-        assert self.fenced(self.durable.checkpointer.record(holder, key, value)) == self.coded(expected)
+        expected = self.step(
+            holder.workflow, lambda state: reference.record(state, self.now(), holder, key, encoded)
+        )
+        assert self.fenced(self.durable.checkpointer.record(holder, key, value)) == self.coded(
+            expected
+        )
 
     @rule(holder=passes, key=keys, value=values, raises=st.booleans())
     def transact(self, holder: Pass, key: str, value: object, raises: bool) -> None:
@@ -114,7 +129,10 @@ class MemoryMachine(RuleBasedStateMachine):
                 self.ask(transaction)
             return
         encoded = self.codec.encode(value)
-        expected = self.step(holder.workflow, lambda state: reference.transact(state, self.now(), holder, key, encoded))
+        expected = self.step(
+            holder.workflow,
+            lambda state: reference.transact(state, self.now(), holder, key, encoded),
+        )
         if isinstance(expected, Recorded):
             assert isinstance(expected.value, str)
             assert self.ask(transaction) == self.codec.decode(expected.value)
@@ -128,24 +146,37 @@ class MemoryMachine(RuleBasedStateMachine):
     @rule(workflow=workflows, value=values, once=senders)
     def append(self, workflow: str, value: object, once: str | None) -> None:
         encoded = self.codec.encode(value)
-        expected = self.step(workflow, lambda state: reference.append(state, self.now(), encoded, once))
-        assert self.ask(self.durable.checkpointer.append(workflow, value, once=once)) == self.coded(expected)
+        expected = self.step(
+            workflow, lambda state: reference.append(state, self.now(), encoded, once)
+        )
+        assert self.ask(self.durable.checkpointer.append(workflow, value, once=once)) == self.coded(
+            expected
+        )
 
     @rule(target=passes, workflow=workflows, budget=durations, alive=durations)
-    def claim(self, workflow: str, budget: timedelta, alive: timedelta) -> Pass | MultipleResults[Pass]:
+    def claim(
+        self, workflow: str, budget: timedelta, alive: timedelta
+    ) -> Pass | MultipleResults[Pass]:
         holder = self.ask(self.durable.checkpointer.claim(workflow, budget, alive))
         token = None if holder is None else holder.token
-        assert holder == self.step(workflow, lambda state: reference.claim(state, self.now(), budget, alive, token))
+        assert holder == self.step(
+            workflow, lambda state: reference.claim(state, self.now(), budget, alive, token)
+        )
         return multiple() if holder is None else holder
 
     @rule(holder=passes, budget=durations, alive=durations)
     def extend(self, holder: Pass, budget: timedelta, alive: timedelta) -> None:
-        expected = self.step(holder.workflow, lambda state: reference.extend(state, self.now(), holder, budget, alive))
+        expected = self.step(
+            holder.workflow,
+            lambda state: reference.extend(state, self.now(), holder, budget, alive),
+        )
         assert self.ask(self.durable.checkpointer.extend(holder, budget, alive)) is expected
 
     @rule(holder=passes, alive=durations)
     def renew_claim(self, holder: Pass, alive: timedelta) -> None:
-        expected = self.step(holder.workflow, lambda state: reference.renew(state, self.now(), holder, alive))
+        expected = self.step(
+            holder.workflow, lambda state: reference.renew(state, self.now(), holder, alive)
+        )
         assert self.ask(self.durable.checkpointer.renew(holder, alive)) is expected
 
     @rule(holder=passes)
@@ -158,7 +189,7 @@ class MemoryMachine(RuleBasedStateMachine):
         expected = self.step(workflow, reference.discard)
         assert self.ask(self.durable.checkpointer.discard(workflow)) == expected
 
-    # ---------------------------------------------------------------------------------------------------- scheduler
+    # ------------------------------------------------------------------------------------ scheduler
 
     @rule(workflow=workflows, revive=st.booleans())
     def make_due(self, workflow: str, revive: bool) -> None:
@@ -167,25 +198,36 @@ class MemoryMachine(RuleBasedStateMachine):
 
     @rule(target=deliveries)
     def next_delivery(self) -> Delivery | MultipleResults[Delivery]:
-        """Which one is the store's choice; it is due, and none that is due and unclaimed is passed over for ever."""
+        """Which one is the store's choice; it is due, and none that is due and unclaimed is passed
+        over for ever.
+        """
         delivery = self.ask(self.durable.scheduler.next_delivery(NOTHING))
         if delivery is None:
             assert not self.due_and_free()
             return multiple()
         receipt = delivery.receipt
-        expected = self.step(delivery.workflow, lambda state: reference.next_delivery(state, self.now(), LEASE, receipt))
+        expected = self.step(
+            delivery.workflow,
+            lambda state: reference.next_delivery(state, self.now(), LEASE, receipt),
+        )
         assert delivery == expected
         return delivery
 
     @rule(delivery=deliveries)
     def renew_delivery(self, delivery: Delivery) -> None:
-        expected = self.step(delivery.workflow, lambda state: reference.renew_delivery(state, self.now(), delivery, LEASE))
+        expected = self.step(
+            delivery.workflow,
+            lambda state: reference.renew_delivery(state, self.now(), delivery, LEASE),
+        )
         assert self.ask(self.durable.scheduler.renew(delivery)) == expected
 
     @rule(delivery=deliveries, again_in=durations, attempt=counts, lapses=counts)
     def wake_at(self, delivery: Delivery, again_in: timedelta, attempt: int, lapses: int) -> None:
         when = self.now() + again_in
-        self.move(delivery.workflow, lambda state: reference.wake_at(state, self.now(), delivery, when, attempt, lapses))
+        self.move(
+            delivery.workflow,
+            lambda state: reference.wake_at(state, self.now(), delivery, when, attempt, lapses),
+        )
         self.ask(self.durable.scheduler.wake_at(delivery, when, attempt=attempt, lapses=lapses))
 
     @rule(delivery=deliveries)
@@ -203,18 +245,22 @@ class MemoryMachine(RuleBasedStateMachine):
         self.move(workflow, reference.cancel)
         self.ask(self.durable.scheduler.cancel(workflow))
 
-    # ------------------------------------------------------------------------------------------------------ durable
+    # -------------------------------------------------------------------------------------- durable
 
     @rule(workflow=workflows, key=open_keys, value=values)
     def arrive(self, workflow: str, key: str, value: object) -> None:
         encoded = self.codec.encode(value)
-        expected = self.step(workflow, lambda state: reference.arrive(state, self.now(), key, encoded))
+        expected = self.step(
+            workflow, lambda state: reference.arrive(state, self.now(), key, encoded)
+        )
         assert self.ask(self.durable.arrive(workflow, key, value)) == self.coded(expected)
 
     @rule(workflow=workflows, value=values, once=senders)
     def deliver(self, workflow: str, value: object, once: str | None) -> None:
         encoded = self.codec.encode(value)
-        expected = self.step(workflow, lambda state: reference.deliver(state, self.now(), encoded, once))
+        expected = self.step(
+            workflow, lambda state: reference.deliver(state, self.now(), encoded, once)
+        )
         assert self.ask(self.durable.deliver(workflow, value, once=once)) == self.coded(expected)
 
     @rule(workflow=workflows)
@@ -224,7 +270,9 @@ class MemoryMachine(RuleBasedStateMachine):
 
     @rule(target=turns, budget=durations, limit=counts)
     def begin(self, budget: timedelta, limit: int) -> MultipleResults[Turn]:
-        """It answers for the finished ones that it meets; one that is still held may wait for the claim to end."""
+        """It answers for the finished ones that it meets; one that is still held may wait for the
+        claim to end.
+        """
         now, due = self.now(), self.due_and_free()
         turns = self.ask(self.durable.begin(NOTHING, budget, limit=limit))
         assert {turn.delivery.workflow for turn in turns} <= {state.workflow for state in due}
@@ -237,13 +285,20 @@ class MemoryMachine(RuleBasedStateMachine):
             if gone and OUTCOME in state.ledger.records and self.is_due(state):
                 self.states[workflow] = reference.cancel(state)
         if len(turns) < limit:
-            left = [state for state in self.states.values() if self.is_due(state) and OUTCOME in state.ledger.records]
+            left = [
+                state
+                for state in self.states.values()
+                if self.is_due(state) and OUTCOME in state.ledger.records
+            ]
             assert all(reference.held_until(state, now) is not None for state in left)
         return multiple(*turns)
 
     def began(self, turn: Turn, now: datetime, budget: timedelta) -> None:
         token, receipt = turn.holder.token, turn.delivery.receipt
-        expected = self.step(turn.holder.workflow, lambda state: reference.begin(state, now, LEASE, budget, receipt, token))
+        expected = self.step(
+            turn.holder.workflow,
+            lambda state: reference.begin(state, now, LEASE, budget, receipt, token),
+        )
         assert expected is not None
         assert (turn.holder, turn.delivery) == (expected.holder, expected.delivery)
         assert turn.records is not None
@@ -251,13 +306,17 @@ class MemoryMachine(RuleBasedStateMachine):
 
     @rule(turn=turns)
     def renew_turn(self, turn: Turn) -> None:
-        expected = self.step(turn.holder.workflow, lambda state: reference.renew_turn(state, self.now(), turn, LEASE))
+        expected = self.step(
+            turn.holder.workflow, lambda state: reference.renew_turn(state, self.now(), turn, LEASE)
+        )
         assert self.ask(self.durable.renew(turn)) == expected
 
     @rule(turn=turns, value=values)
     def finish(self, turn: Turn, value: object) -> None:
         encoded = self.codec.encode(value)
-        expected = self.step(turn.holder.workflow, lambda state: reference.finish(state, self.now(), turn, encoded))
+        expected = self.step(
+            turn.holder.workflow, lambda state: reference.finish(state, self.now(), turn, encoded)
+        )
         assert self.fenced(self.durable.finish(turn, value)) == self.coded(expected)
 
     @rule(turn=turns, again_in=st.none() | durations)
@@ -268,12 +327,18 @@ class MemoryMachine(RuleBasedStateMachine):
 
     @rule(turn=turns, again_in=st.none() | durations)
     def fail(self, turn: Turn, again_in: timedelta | None) -> None:
-        self.move(turn.holder.workflow, lambda state: reference.fail(state, self.now(), turn, "why", again_in))
+        self.move(
+            turn.holder.workflow,
+            lambda state: reference.fail(state, self.now(), turn, "why", again_in),
+        )
         self.ask(self.durable.fail(turn, "why", again_in))
 
     @rule(turn=turns, again_in=st.just(NOTHING) | durations)
     def hand_back(self, turn: Turn, again_in: timedelta) -> None:
-        self.move(turn.holder.workflow, lambda state: reference.hand_back(state, self.now(), turn, again_in))
+        self.move(
+            turn.holder.workflow,
+            lambda state: reference.hand_back(state, self.now(), turn, again_in),
+        )
         self.ask(self.durable.hand_back(turn, again_in))
 
     @rule(duration=durations)
@@ -287,7 +352,7 @@ class MemoryMachine(RuleBasedStateMachine):
             swept += self.step(workflow, lambda state: reference.sweep(state, self.now(), before))
         assert self.ask(self.durable.sweep(before)) == swept
 
-    # --------------------------------------------------------------------------------------------------- what holds
+    # ----------------------------------------------------------------------------------- what holds
 
     def is_due(self, state: State) -> bool:
         due = reference.due_at(state)
@@ -298,16 +363,22 @@ class MemoryMachine(RuleBasedStateMachine):
         return [
             state
             for state in self.states.values()
-            if self.is_due(state) and OUTCOME not in state.ledger.records and reference.held_until(state, self.now()) is None
+            if self.is_due(state)
+            and OUTCOME not in state.ledger.records
+            and reference.held_until(state, self.now()) is None
         ]
 
     @invariant()
     def reads_agree(self) -> None:
         for workflow, state in self.states.items():
             loaded = self.ask(self.durable.checkpointer.load(workflow))
-            assert [(key, self.codec.encode(value)) for key, value in loaded.items()] == list(reference.load(state).items())
+            assert [(key, self.codec.encode(value)) for key, value in loaded.items()] == list(
+                reference.load(state).items()
+            )
             history = self.ask(self.durable.checkpointer.history(workflow))
-            assert [written.at for written in history.values()] == [written.at for written in reference.history(state).values()]
+            assert [written.at for written in history.values()] == [
+                written.at for written in reference.history(state).values()
+            ]
             assert self.ask(self.durable.scheduler.given_up(workflow)) == reference.given_up(state)
             result, expected = self.ask(self.durable.result(workflow)), reference.result(state)
             if isinstance(expected, Finished):
@@ -328,9 +399,16 @@ class MemoryMachine(RuleBasedStateMachine):
     @invariant()
     def inboxes_rise(self) -> None:
         for state in self.states.values():
-            appended = [record for record in state.ledger.records.since(0) if record.once is not None]
-            assert [inbox_number(record.key) for record in appended] == sorted(inbox_number(record.key) for record in appended)
+            appended = [
+                record for record in state.ledger.records.since(0) if record.once is not None
+            ]
+            assert [inbox_number(record.key) for record in appended] == sorted(
+                inbox_number(record.key) for record in appended
+            )
 
 
-MemoryMachine.TestCase.settings = settings(max_examples=200, stateful_step_count=50, deadline=None, derandomize=False)
-TestMemoryMachine = pytest.mark.slow(pytest.mark.timeout(600)(MemoryMachine.TestCase))  # so that a failure can be made small
+MemoryMachine.TestCase.settings = settings(
+    max_examples=200, stateful_step_count=50, deadline=None, derandomize=False
+)
+# so that a failure can be made small
+TestMemoryMachine = pytest.mark.slow(pytest.mark.timeout(600)(MemoryMachine.TestCase))

@@ -37,8 +37,13 @@ async def settled() -> None:
         await asyncio.sleep(0)
 
 
-async def test_ready_during_a_pass_leads_to_exactly_one_further_delivery(store: MemoryScheduler) -> None:
-    """Case 86: three wakeups while it is out are one more delivery, at once. [SCH-READY-COALESCE] [SCH-DONE-NEWER]"""
+async def test_ready_during_a_pass_leads_to_exactly_one_further_delivery(
+    store: MemoryScheduler,
+) -> None:
+    """Case 86: three wakeups while it is out are one more delivery, at once.
+
+    Clauses: [SCH-READY-COALESCE] [SCH-DONE-NEWER]
+    """
     await store.make_due("w")
     delivery = await taken(store)
     for _ in range(3):
@@ -52,7 +57,10 @@ async def test_ready_during_a_pass_leads_to_exactly_one_further_delivery(store: 
 
 
 async def test_backlog_is_one_delivery(store: MemoryScheduler, clock: ManualClock) -> None:
-    """Case 90: a wakeup three days past, five more, and a lapsed delivery collapse to one. [SCH-READY-COALESCE]"""
+    """Case 90: a wakeup three days past, five more, and a lapsed delivery collapse to one.
+
+    Clauses: [SCH-READY-COALESCE]
+    """
     await store.make_due("w")
     await store.wake_at(await taken(store), clock.now() + SECOND)
     clock.advance(timedelta(days=3))
@@ -68,8 +76,13 @@ async def test_backlog_is_one_delivery(store: MemoryScheduler, clock: ManualCloc
     assert await store.next_delivery(ZERO) is None
 
 
-async def test_late_answer_changes_nothing_and_an_early_one_ends_it(store: MemoryScheduler, clock: ManualClock) -> None:
-    """Case 14: what was answered is not given out, and a stale receipt answers for nobody. [SCH-DONE-ANSWERS] [SCH-DONE-STALE]"""
+async def test_late_answer_changes_nothing_and_an_early_one_ends_it(
+    store: MemoryScheduler, clock: ManualClock
+) -> None:
+    """Case 14: what was answered is not given out, and a stale receipt answers for nobody.
+
+    Clauses: [SCH-DONE-ANSWERS] [SCH-DONE-STALE]
+    """
     await store.make_due("w")
     await store.done(await taken(store))
     clock.advance(LEASE)
@@ -98,10 +111,14 @@ async def test_oldest_goes_first(store: MemoryScheduler, clock: ManualClock) -> 
         await store.make_due(f"w{number}")
         if number % 7 == 0:
             clock.advance(timedelta(milliseconds=1))
-    assert [(await taken(store)).workflow for _ in range(1_000)] == [f"w{number}" for number in range(1_000)]
+    assert [(await taken(store)).workflow for _ in range(1_000)] == [
+        f"w{number}" for number in range(1_000)
+    ]
 
 
-async def test_oldest_goes_first_also_after_it_changed_its_mind(store: MemoryScheduler, clock: ManualClock) -> None:
+async def test_oldest_goes_first_also_after_it_changed_its_mind(
+    store: MemoryScheduler, clock: ManualClock
+) -> None:
     """An instant at which a workflow was once due counts no more. [SCH-NEXT-OLDEST]"""
     start = clock.now()
     for workflow in ("w", "v"):
@@ -116,8 +133,13 @@ async def test_oldest_goes_first_also_after_it_changed_its_mind(store: MemorySch
     assert [(await taken(store)).workflow for _ in range(2)] == ["v", "w"]
 
 
-async def test_what_a_take_touches_does_not_grow_with_the_queue(store: MemoryScheduler, clock: ManualClock) -> None:
-    """However often a workflow is renewed and woken, what is kept to find it stays small. [SCH-NEXT-DEEP]"""
+async def test_what_a_take_touches_does_not_grow_with_the_queue(
+    store: MemoryScheduler, clock: ManualClock
+) -> None:
+    """However often a workflow is renewed and woken, what is kept to find it stays small.
+
+    Clauses: [SCH-NEXT-DEEP]
+    """
     for number in range(20):
         await store.make_due(f"w{number}")
     deliveries = [await taken(store) for _ in range(20)]
@@ -129,7 +151,9 @@ async def test_what_a_take_touches_does_not_grow_with_the_queue(store: MemorySch
     assert len(store.memory._queue("default")._hints) < 200  # pyright: ignore[reportPrivateUsage]
     for delivery in deliveries:
         await store.wake_at(delivery, clock.now() + YEAR)
-    assert sorted([(await taken(store)).workflow for _ in range(20)]) == sorted(delivery.workflow for delivery in deliveries)
+    assert sorted([(await taken(store)).workflow for _ in range(20)]) == sorted(
+        delivery.workflow for delivery in deliveries
+    )
 
 
 async def test_next_wait_is_woken_by_what_becomes_ready(store: MemoryScheduler) -> None:
@@ -146,7 +170,10 @@ async def test_next_wait_is_woken_by_what_becomes_ready(store: MemoryScheduler) 
 async def test_next_wait_is_woken_by_a_sleeper_whose_time_comes_and_by_a_lapse(
     store: MemoryScheduler, clock: ManualClock
 ) -> None:
-    """Advancing the clock wakes whoever sleeps on it. [SCH-NEXT-WAIT] [SCH-WAKE-NOT-BEFORE] [SCH-NEXT-LAPSED]"""
+    """Advancing the clock wakes whoever sleeps on it.
+
+    Clauses: [SCH-NEXT-WAIT] [SCH-WAKE-NOT-BEFORE] [SCH-NEXT-LAPSED]
+    """
     await store.make_due("w")
     await store.wake_at(await taken(store), clock.now() + 2 * SECOND, attempt=3, lapses=1)
     waiting = asyncio.ensure_future(store.next_delivery(YEAR))
@@ -166,7 +193,9 @@ async def test_next_wait_is_woken_by_a_sleeper_whose_time_comes_and_by_a_lapse(
     assert (second.attempt, second.lapses) == (4, 2)
 
 
-async def test_next_wait_ends_when_the_wait_is_over(store: MemoryScheduler, clock: ManualClock) -> None:
+async def test_next_wait_ends_when_the_wait_is_over(
+    store: MemoryScheduler, clock: ManualClock
+) -> None:
     """By the store's clock, to the instant; nothing is asked in between. [SCH-NEXT-WAIT]"""
     assert await store.next_delivery(-SECOND) is None
     waiting = asyncio.ensure_future(store.next_delivery(timedelta(seconds=0.3)))
@@ -197,7 +226,9 @@ async def test_one_wakeup_goes_to_one_of_many_that_wait(store: MemoryScheduler) 
         for number in range(20):
             await store.make_due(f"w{number}")
     deliveries = [waiter.result() for waiter in waiting]
-    assert {delivery.workflow for delivery in deliveries if delivery} == {f"w{number}" for number in range(20)}
+    assert {delivery.workflow for delivery in deliveries if delivery} == {
+        f"w{number}" for number in range(20)
+    }
 
 
 async def test_a_wait_that_is_cancelled_takes_nothing_and_leaves_nothing_behind(
@@ -215,19 +246,28 @@ async def test_a_wait_that_is_cancelled_takes_nothing_and_leaves_nothing_behind(
     assert not clock._subscribers  # pyright: ignore[reportPrivateUsage]
 
 
-async def test_give_up_keeps_it_out_of_the_way_until_it_is_revived(store: MemoryScheduler, clock: ManualClock) -> None:
+async def test_give_up_keeps_it_out_of_the_way_until_it_is_revived(
+    store: MemoryScheduler, clock: ManualClock
+) -> None:
     """The reason stays readable. [SCH-BURY-KEEPS]"""
     await store.make_due("w")
     await store.give_up(await taken(store), "why")
     await store.make_due("w")
     clock.advance(YEAR)
-    assert (await store.next_delivery(ZERO), await store.given_up("w"), await store.given_up("v")) == (None, "why", None)
+    assert (
+        await store.next_delivery(ZERO),
+        await store.given_up("w"),
+        await store.given_up("v"),
+    ) == (None, "why", None)
     await store.make_due("w", revive=True)
     assert ((await taken(store)).attempt, await store.given_up("w")) == (1, None)
 
 
 async def test_cancel_takes_every_wakeup(store: MemoryScheduler, clock: ManualClock) -> None:
-    """Due, sleeping, taken and failed; what was out reinstates nothing. [SCH-CANCEL-ALL] [SCH-WAKE-CANCELLED]"""
+    """Due, sleeping, taken and failed; what was out reinstates nothing.
+
+    Clauses: [SCH-CANCEL-ALL] [SCH-WAKE-CANCELLED]
+    """
     for workflow in ("due", "sleeping", "taken", "failed"):
         await store.make_due(workflow)
     out = {delivery.workflow: delivery for delivery in [await taken(store) for _ in range(4)]}
@@ -255,7 +295,9 @@ async def test_queues_of_different_names_do_not_see_each_other(clock: ManualCloc
     assert (await one.next_delivery(ZERO), (await taken(other)).workflow) == (None, "w")
 
 
-async def test_naive_instants_and_nonsense_are_refused_before_anything_is_done(store: MemoryScheduler) -> None:
+async def test_naive_instants_and_nonsense_are_refused_before_anything_is_done(
+    store: MemoryScheduler,
+) -> None:
     """Case 97. [ANY-VALID]"""
     await store.make_due("w")
     delivery = await taken(store)

@@ -62,7 +62,9 @@ def proxy_answers(proxy: Proxy) -> bool:
         return connection.call("PING") == b"PONG"
 
 
-def test_it_carries_and_counts_round_trips(proxy: Proxy, client: Resp, server: servers.RedisServer) -> None:
+def test_it_carries_and_counts_round_trips(
+    proxy: Proxy, client: Resp, server: servers.RedisServer
+) -> None:
     """What goes through arrives, and each request with its answer is one round trip."""
     before = proxy.round_trips
     client.call("SET", "k", "v" * 200_000)
@@ -94,8 +96,12 @@ def test_cut_ends_connections_and_serves_new_ones(proxy: Proxy, client: Resp) ->
         assert another.call("PING") == b"PONG"
 
 
-def test_a_lost_reply_is_of_a_request_that_was_done(proxy: Proxy, client: Resp, server: servers.RedisServer) -> None:
-    """The server has done it, the client has only lost its connection, and the fault says that it struck."""
+def test_a_lost_reply_is_of_a_request_that_was_done(
+    proxy: Proxy, client: Resp, server: servers.RedisServer
+) -> None:
+    """The server has done it, the client has only lost its connection, and the fault says that it
+    struck.
+    """
     fault = proxy.lose_reply(b"INCR")
     assert fault.struck is False
 
@@ -107,7 +113,9 @@ def test_a_lost_reply_is_of_a_request_that_was_done(proxy: Proxy, client: Resp, 
     assert proxy_answers(proxy)
 
 
-def test_a_lost_request_was_not_done(proxy: Proxy, client: Resp, server: servers.RedisServer) -> None:
+def test_a_lost_request_was_not_done(
+    proxy: Proxy, client: Resp, server: servers.RedisServer
+) -> None:
     """The server never saw it, and the client cannot tell the difference."""
     fault = proxy.lose_request(b"INCR")
 
@@ -118,7 +126,9 @@ def test_a_lost_request_was_not_done(proxy: Proxy, client: Resp, server: servers
     assert server.call("GET", "k") is None
 
 
-def test_the_nth_match_is_hit_and_no_other(proxy: Proxy, client: Resp, server: servers.RedisServer) -> None:
+def test_the_nth_match_is_hit_and_no_other(
+    proxy: Proxy, client: Resp, server: servers.RedisServer
+) -> None:
     """Requests without the pattern are not counted, and one that has it twice counts once."""
     fault = proxy.lose_reply(b"victim", nth=2)
     client.call("MGET", "victim", "victim")
@@ -146,7 +156,9 @@ def test_closing_ends_what_is_going_on(server: servers.RedisServer) -> None:
 
 
 def test_a_fault_that_did_not_strike_says_so(proxy: Proxy, client: Resp) -> None:
-    """Waiting for a fault that nothing matches is an error, so no test passes on a fault that never was."""
+    """Waiting for a fault that nothing matches is an error, so no test passes on a fault that never
+    was.
+    """
     fault = proxy.lose_reply(b"nobody says this")
     client.call("PING")
 
@@ -154,7 +166,9 @@ def test_a_fault_that_did_not_strike_says_so(proxy: Proxy, client: Resp) -> None
         fault.wait(timedelta(0))
 
 
-def test_a_lost_reply_may_leave_the_client_waiting(proxy: Proxy, impatient: Resp, server: servers.RedisServer) -> None:
+def test_a_lost_reply_may_leave_the_client_waiting(
+    proxy: Proxy, impatient: Resp, server: servers.RedisServer
+) -> None:
     """Without a cut the connection stays open and nothing comes."""
     fault = proxy.lose_reply(b"INCR", cut=False)
 
@@ -165,7 +179,9 @@ def test_a_lost_reply_may_leave_the_client_waiting(proxy: Proxy, impatient: Resp
     assert server.call("GET", "k") == b"1"
 
 
-def test_a_lost_request_may_leave_the_client_waiting(proxy: Proxy, impatient: Resp, server: servers.RedisServer) -> None:
+def test_a_lost_request_may_leave_the_client_waiting(
+    proxy: Proxy, impatient: Resp, server: servers.RedisServer
+) -> None:
     """Without a cut the connection stays open, nothing comes, and nothing was done."""
     fault = proxy.lose_request(b"INCR", cut=False)
 
@@ -191,7 +207,9 @@ def test_a_pattern_may_arrive_in_pieces(proxy: Proxy, server: servers.RedisServe
 
 
 def test_replies_can_be_delayed(proxy: Proxy, impatient: Resp, server: servers.RedisServer) -> None:
-    """A delayed reply is one of a request that was done at once; without a delay all is as before."""
+    """A delayed reply is one of a request that was done at once; without a delay all is as
+    before.
+    """
     proxy.delay(replies=LONG)
     with pytest.raises(TimeoutError):
         impatient.call("INCR", "k")
@@ -202,7 +220,9 @@ def test_replies_can_be_delayed(proxy: Proxy, impatient: Resp, server: servers.R
     assert proxy_answers(proxy)
 
 
-def test_requests_can_be_delayed(proxy: Proxy, impatient: Resp, server: servers.RedisServer) -> None:
+def test_requests_can_be_delayed(
+    proxy: Proxy, impatient: Resp, server: servers.RedisServer
+) -> None:
     """A delayed request is not done yet."""
     proxy.delay(requests=LONG)
 
@@ -219,7 +239,9 @@ def test_a_short_delay_only_takes_time(proxy: Proxy, client: Resp) -> None:
     assert [client.call("INCR", "k") for _ in range(5)] == [1, 2, 3, 4, 5]
 
 
-def test_a_silenced_connection_stays_open_and_a_new_one_works(proxy: Proxy, server: servers.RedisServer) -> None:
+def test_a_silenced_connection_stays_open_and_a_new_one_works(
+    proxy: Proxy, server: servers.RedisServer
+) -> None:
     """The client gets no answer and no error, and the server gets no request."""
     with socket.create_connection(("127.0.0.1", proxy.port), timeout=MOMENT) as old:
         wait_until(lambda: proxy.connections == 1, "the connection")
@@ -232,7 +254,9 @@ def test_a_silenced_connection_stays_open_and_a_new_one_works(proxy: Proxy, serv
     assert server.call("GET", "k") is None
 
 
-def test_a_frozen_proxy_keeps_connections_and_carries_on_when_thawed(proxy: Proxy, server: servers.RedisServer) -> None:
+def test_a_frozen_proxy_keeps_connections_and_carries_on_when_thawed(
+    proxy: Proxy, server: servers.RedisServer
+) -> None:
     """Half open: the request waits, nobody is told, and after the thaw all of it arrives."""
     replies: list[object] = []
     with Resp(proxy.url) as client:
@@ -253,7 +277,9 @@ def test_a_frozen_proxy_keeps_connections_and_carries_on_when_thawed(proxy: Prox
 
 
 def test_refuse_is_for_new_connections_only(proxy: Proxy, client: Resp) -> None:
-    """Whoever is connected stays so; others are refused until it accepts again, on the same port."""
+    """Whoever is connected stays so; others are refused until it accepts again, on the same
+    port.
+    """
     proxy.refuse()
     assert client.call("PING") == b"PONG"
     with pytest.raises(ConnectionRefusedError):
@@ -339,7 +365,11 @@ def test_a_commit_that_is_lost_was_not_made(postgres: servers.PostgresServer) ->
 
 def test_it_leads_to_another_server_from_then_on(server: servers.RedisServer) -> None:
     """Who was connected is cut off, and finds the other one under the same URL."""
-    with servers.redis(appendfsync="no") as other, Proxy(server.url) as proxy, Resp(proxy.url) as client:
+    with (
+        servers.redis(appendfsync="no") as other,
+        Proxy(server.url) as proxy,
+        Resp(proxy.url) as client,
+    ):
         client.call("SET", "k", "the first")
         proxy.forward(other.url)
         with pytest.raises(OSError):

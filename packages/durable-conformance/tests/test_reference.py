@@ -35,7 +35,7 @@ def begun(state: State, now: datetime = NOW, receipt: str = "r1") -> tuple[State
     return state, turn
 
 
-# ----------------------------------------------------------------------------------------------------------- records
+# ------------------------------------------------------------------------------------------ records
 
 
 def test_records_grow_without_changing_what_was_read_before() -> None:
@@ -61,7 +61,10 @@ def test_records_share_what_they_grow_from() -> None:
 def test_records_of_two_branches_do_not_see_each_other() -> None:
     """Growing an older view copies, so that two histories may share a beginning."""
     trunk = Records().with_record(Record("a", "1", NOW))
-    left, right = trunk.with_record(Record("b", "left", NOW)), trunk.with_record(Record("b", "right", NOW))
+    left, right = (
+        trunk.with_record(Record("b", "left", NOW)),
+        trunk.with_record(Record("b", "right", NOW)),
+    )
     assert (dict(left), dict(right)) == ({"a": "1", "b": "left"}, {"a": "1", "b": "right"})
     assert left != right
 
@@ -83,11 +86,14 @@ def test_state_is_hashable_with_everything_in_it() -> None:
     assert len({State("w"), state, torn, reference.fail(state, NOW, turn, "why", None)}) == 4
 
 
-# ------------------------------------------------------------------------------------------------------ checkpointer
+# ------------------------------------------------------------------------------------- checkpointer
 
 
 def test_record_once_and_first_a_tie_is_a_win() -> None:
-    """The first writer wins, and an equal encoding is first too. [CKP-RECORD-ONCE] [CKP-RECORD-FIRST]"""
+    """The first writer wins, and an equal encoding is first too.
+
+    Clauses: [CKP-RECORD-ONCE] [CKP-RECORD-FIRST]
+    """
     state, holder = claimed(State("w"))
     state, answer = reference.record(state, NOW, holder, "k", "1")
     assert answer == Recorded("1", True)
@@ -99,7 +105,10 @@ def test_record_once_and_first_a_tie_is_a_win() -> None:
 
 
 def test_record_fenced_asks_for_the_last_token_issued_not_for_a_lower_one() -> None:
-    """Tokens below and above the last one are refused, and a claim that is gone fences. [CKP-RECORD-FENCED]"""
+    """Tokens below and above the last one are refused, and a claim that is gone fences.
+
+    Clauses: [CKP-RECORD-FENCED]
+    """
     state, old = claimed(State("w"))
     state = reference.release(state, NOW, old)
     state, holder = claimed(state)
@@ -120,7 +129,10 @@ def test_record_lapsed_may_write_until_somebody_claims() -> None:
 
 
 def test_record_live_is_a_sign_of_life_within_the_budget() -> None:
-    """A write keeps the claim for another window, and never past the budget. [CKP-RECORD-LIVE] [CKP-CLAIM-LAPSE]"""
+    """A write keeps the claim for another window, and never past the budget.
+
+    Clauses: [CKP-RECORD-LIVE] [CKP-CLAIM-LAPSE]
+    """
     state, holder = claimed(State("w"), alive=timedelta(seconds=40))
     state, _ = reference.record(state, NOW + timedelta(seconds=30), holder, "k", "1")
     assert reference.held_until(state, NOW + timedelta(seconds=45)) == NOW + BUDGET
@@ -128,7 +140,10 @@ def test_record_live_is_a_sign_of_life_within_the_budget() -> None:
 
 
 def test_release_final_no_write_takes_the_workflow_back() -> None:
-    """After the release a write lands until somebody claims, and is no sign of life. [CKP-RELEASE-FINAL] [CKP-RELEASE-FREE]"""
+    """After the release a write lands until somebody claims, and is no sign of life.
+
+    Clauses: [CKP-RELEASE-FINAL] [CKP-RELEASE-FREE]
+    """
     state, holder = claimed(State("w"))
     state = reference.release(state, NOW, holder)
     state, answer = reference.record(state, NOW, holder, "k", "1")
@@ -141,9 +156,15 @@ def test_release_final_no_write_takes_the_workflow_back() -> None:
 
 
 def test_claim_refused_while_live_and_granted_at_the_instant_it_lapses() -> None:
-    """At most one pass is live, and the window ends with its last instant excluded. [CKP-CLAIM-ONE] [CKP-CLAIM-LAPSE]"""
+    """At most one pass is live, and the window ends with its last instant excluded.
+
+    Clauses: [CKP-CLAIM-ONE] [CKP-CLAIM-LAPSE]
+    """
     state, _ = claimed(State("w"))
-    assert reference.claim(state, NOW + LEASE - timedelta(microseconds=1), BUDGET, LEASE) == (state, None)
+    assert reference.claim(state, NOW + LEASE - timedelta(microseconds=1), BUDGET, LEASE) == (
+        state,
+        None,
+    )
     assert claimed(state, NOW + LEASE)[1].token == 2
 
 
@@ -157,7 +178,10 @@ def test_claim_rising_refuses_a_token_that_does_not_rise() -> None:
 
 
 def test_extend_grants_from_now_and_never_brings_the_end_forward() -> None:
-    """A shorter budget leaves the end; a lapsed and spent claim is revived. [CKP-EXTEND-GRANT] [CKP-EXTEND-LAPSED]"""
+    """A shorter budget leaves the end; a lapsed and spent claim is revived.
+
+    Clauses: [CKP-EXTEND-GRANT] [CKP-EXTEND-LAPSED]
+    """
     state, holder = claimed(State("w"), alive=2 * BUDGET)
     shorter, granted = reference.extend(state, NOW, holder, SECOND, 2 * BUDGET)
     assert granted
@@ -201,7 +225,10 @@ def test_append_once_holds_as_long_as_there_are_records() -> None:
 
 
 def test_transact_says_whether_the_effect_counts_also_when_the_encodings_are_equal() -> None:
-    """An equal value supplied meanwhile is first: the effect is to be undone. [CKP-TRANSACT-SUPPLIED]"""
+    """An equal value supplied meanwhile is first: the effect is to be undone.
+
+    Clauses: [CKP-TRANSACT-SUPPLIED]
+    """
     state, holder = claimed(State("w"))
     assert reference.ask(state, holder, "k") is None
     _, answer = reference.transact(state, NOW, holder, "k", "1")
@@ -222,7 +249,9 @@ def test_torn_key_refuses_every_write_and_is_mended_in_its_place() -> None:
     assert dict(reference.load(state)) == {"t": torn, "u": "1"}
     mended, was_torn = reference.mend(state, "t", "2")
     assert was_torn
-    assert [(key, written.value, written.at) for key, written in reference.history(mended).items()] == [
+    assert [
+        (key, written.value, written.at) for key, written in reference.history(mended).items()
+    ] == [
         ("t", "2", NOW),
         ("u", "1", NOW + SECOND),
     ]
@@ -239,11 +268,14 @@ def test_load_skip_leaves_out_that_many_from_the_front() -> None:
     assert reference.load(state, 9) == {}
 
 
-# --------------------------------------------------------------------------------------------------------- scheduler
+# ---------------------------------------------------------------------------------------- scheduler
 
 
 def test_make_due_keeps_an_earlier_due_time_and_the_count() -> None:
-    """Of a sleeper it makes one that is due now; of a due one nothing new. [SCH-READY-EVENTUALLY] [SCH-READY-COALESCE]"""
+    """Of a sleeper it makes one that is due now; of a due one nothing new.
+
+    Clauses: [SCH-READY-EVENTUALLY] [SCH-READY-COALESCE]
+    """
     sleeping = State("w", wakeup=Wakeup(NOW + LEASE, 3, 1))
     assert reference.make_due(sleeping, NOW).wakeup == Wakeup(NOW, 3, 1)
     due = State("w", wakeup=Wakeup(NOW - LEASE, 3, 1))
@@ -251,7 +283,10 @@ def test_make_due_keeps_an_earlier_due_time_and_the_count() -> None:
 
 
 def test_make_due_on_a_taken_one_leaves_the_lease_and_leads_to_another_delivery() -> None:
-    """One after a take is another delivery, once the running one is answered. [SCH-READY-COALESCE] [SCH-DONE-NEWER]"""
+    """One after a take is another delivery, once the running one is answered.
+
+    Clauses: [SCH-READY-COALESCE] [SCH-DONE-NEWER]
+    """
     state, delivery = taken(reference.make_due(State("w"), NOW))
     state = reference.make_due(reference.make_due(state, NOW + SECOND), NOW + SECOND)
     assert reference.due_at(state) == NOW + LEASE
@@ -271,7 +306,10 @@ def test_what_has_failed_is_revived_only_by_asking_for_it() -> None:
 
 
 def test_lapse_adds_one_to_both_counts_under_a_new_receipt() -> None:
-    """The old receipt changes nothing any more. [SCH-NEXT-LAPSED] [SCH-DONE-STALE] [SCH-WAKE-STALE] [SCH-RENEW-SILENT]"""
+    """The old receipt changes nothing any more.
+
+    Clauses: [SCH-NEXT-LAPSED] [SCH-DONE-STALE] [SCH-WAKE-STALE] [SCH-RENEW-SILENT]
+    """
     state, first = taken(reference.make_due(State("w"), NOW))
     assert reference.next_delivery(state, NOW + LEASE - SECOND, LEASE, "r2") == (state, None)
     state, second = taken(state, NOW + LEASE, "r2")
@@ -283,11 +321,18 @@ def test_lapse_adds_one_to_both_counts_under_a_new_receipt() -> None:
 
 
 def test_wake_at_carries_exactly_the_counts_and_a_newer_wakeup_makes_it_due_at_once() -> None:
-    """The due time yields, the counts stand. [SCH-WAKE-COUNT] [SCH-WAKE-NEWER] [SCH-WAKE-NOT-BEFORE]"""
+    """The due time yields, the counts stand.
+
+    Clauses: [SCH-WAKE-COUNT] [SCH-WAKE-NEWER] [SCH-WAKE-NOT-BEFORE]
+    """
     state, delivery = taken(reference.make_due(State("w"), NOW))
-    assert reference.wake_at(state, NOW, delivery, NOW + BUDGET, 7, 3).wakeup == Wakeup(NOW + BUDGET, 7, 3)
+    assert reference.wake_at(state, NOW, delivery, NOW + BUDGET, 7, 3).wakeup == Wakeup(
+        NOW + BUDGET, 7, 3
+    )
     newer = reference.make_due(state, NOW)
-    assert reference.wake_at(newer, NOW + SECOND, delivery, NOW + BUDGET, 7, 3).wakeup == Wakeup(NOW + SECOND, 7, 3)
+    assert reference.wake_at(newer, NOW + SECOND, delivery, NOW + BUDGET, 7, 3).wakeup == Wakeup(
+        NOW + SECOND, 7, 3
+    )
 
 
 def test_cancelled_is_reinstated_by_nothing() -> None:
@@ -311,7 +356,7 @@ def test_renew_delivery_keeps_it_for_another_lease_and_never_shortens() -> None:
     assert reference.due_at(state) == NOW + 3 * LEASE
 
 
-# ----------------------------------------------------------------------------------------------------------- durable
+# ------------------------------------------------------------------------------------------ durable
 
 
 def test_begin_leaves_a_contended_workflow_as_it_is() -> None:
@@ -335,7 +380,11 @@ def test_finish_records_releases_and_answers_and_may_be_repeated() -> None:
     state, turn = begun(reference.make_due(State("w"), NOW))
     state, answer = reference.finish(reference.make_due(state, NOW), NOW, turn, "1")
     assert answer == Recorded("1", True)
-    assert (reference.result(state), state.wakeup, reference.held_until(state, NOW)) == (Finished("1"), None, None)
+    assert (reference.result(state), state.wakeup, reference.held_until(state, NOW)) == (
+        Finished("1"),
+        None,
+        None,
+    )
     assert reference.finish(state, NOW, turn, "1")[1] == Recorded("1", True)
     assert reference.finish(state, NOW, turn, "2")[1] == Recorded("1", False)
 
@@ -380,12 +429,14 @@ def test_renew_turn_leaves_the_delivery_alone_when_the_claim_is_lost() -> None:
     state, turn = begun(reference.make_due(State("w"), NOW))
     kept, same = reference.renew_turn(state, NOW + SECOND, turn, LEASE)
     assert same == turn
-    assert reference.due_at(kept) == reference.held_until(kept, NOW + SECOND) == NOW + SECOND + LEASE
+    assert (
+        reference.due_at(kept) == reference.held_until(kept, NOW + SECOND) == NOW + SECOND + LEASE
+    )
     lost = reference.release(state, NOW, turn.holder)
     assert reference.renew_turn(lost, NOW + SECOND, turn, LEASE) == (lost, None)
 
 
-# ----------------------------------------------------------------------------------------------------------- catalog
+# ------------------------------------------------------------------------------------------ catalog
 
 
 def test_listed_shows_the_first_state_that_applies() -> None:

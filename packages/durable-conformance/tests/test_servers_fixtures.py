@@ -1,4 +1,6 @@
-"""The fixtures: a missing server is a failure that says what to install, and a skip only where that was asked for."""
+"""The fixtures: a missing server is a failure that says what to install, and a skip only where that
+was asked for.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +26,9 @@ def test_a_missing_server_is_a_failure(monkeypatch: pytest.MonkeyPatch) -> None:
             pass
 
 
-def test_a_missing_server_is_a_skip_where_that_was_asked_for(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_missing_server_is_a_skip_where_that_was_asked_for(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """It is skipped where DURABLE_TEST_ALLOW_MISSING names its kind."""
     monkeypatch.setenv("DURABLE_TEST_ALLOW_MISSING", "redis,valkey")
 

@@ -20,7 +20,8 @@ from durable_conformance.servers._resp import call
 from durable_conformance.servers._server import wait_until
 
 pytestmark = pytest.mark.skipif(
-    os.environ.get("DURABLE_TEST_SERVERS") == "docker", reason="looks at processes of this machine, not of a container"
+    os.environ.get("DURABLE_TEST_SERVERS") == "docker",
+    reason="looks at processes of this machine, not of a container",
 )
 
 _EVERY_KIND = """
@@ -95,7 +96,9 @@ class _Started:
 
 @contextmanager
 def _process(program: str, **environ: str) -> Generator[_Started]:
-    with subprocess.Popen([sys.executable, "-c", program], stdout=subprocess.PIPE, env=os.environ | environ) as process:
+    with subprocess.Popen(
+        [sys.executable, "-c", program], stdout=subprocess.PIPE, env=os.environ | environ
+    ) as process:
         assert process.stdout is not None
         try:
             said = json.loads(process.stdout.readline())
@@ -122,7 +125,9 @@ def _wait_until_nothing_is_left(pids: Iterable[int], folders: Iterable[Path]) ->
 
 
 def test_servers_of_every_kind_go_when_the_tests_are_killed() -> None:
-    """SIGKILL to the process that tests: every server's every process ends, and their folders go."""
+    """SIGKILL to the process that tests: every server's every process ends, and their folders
+    go.
+    """
     with _process(_EVERY_KIND + _REPORT) as started:
         assert len(started.pids) > 17
         assert all(map(_alive, started.pids[:1]))
@@ -134,9 +139,16 @@ def test_servers_of_every_kind_go_when_the_tests_are_killed() -> None:
 
 @pytest.mark.slow
 def test_paused_servers_go_though_a_child_lives_on() -> None:
-    """Neither a server that was stopped with SIGSTOP nor a forked child that outlives its parent holds anything up."""
-    trouble = "\nimport os\n[server.pause() for server in everything]\nif not (child := os.fork()): time.sleep(600)\n"
-    with _process(_ONE_OF_EACH + trouble + _REPORT.replace('"pids": pids', '"pids": [*pids, child]')) as started:
+    """Neither a server that was stopped with SIGSTOP nor a forked child that outlives its parent
+    holds anything up.
+    """
+    trouble = (
+        "\nimport os\n[server.pause() for server in everything]\nif not (child := os.fork()): "
+        "time.sleep(600)\n"
+    )
+    with _process(
+        _ONE_OF_EACH + trouble + _REPORT.replace('"pids": pids', '"pids": [*pids, child]')
+    ) as started:
         *pids, child = started.pids
         try:
             started.kill()
@@ -149,7 +161,9 @@ def test_paused_servers_go_though_a_child_lives_on() -> None:
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux ends a process with its parent")
 def test_servers_go_when_their_keeper_is_killed() -> None:
-    """SIGKILL to the process that keeps the servers ends them too, also those that run as another user."""
+    """SIGKILL to the process that keeps the servers ends them too, also those that run as another
+    user.
+    """
     with tempfile.TemporaryDirectory() as folder:  # nobody is left to remove the servers' own
         os.chmod(folder, 0o755)
         with _process(_ONE_OF_EACH + _REPORT, TMPDIR=folder) as started:
@@ -160,9 +174,15 @@ def test_servers_go_when_their_keeper_is_killed() -> None:
 
 @pytest.mark.slow
 def test_a_shared_server_stays_until_its_last_user_is_killed() -> None:
-    """It does not matter who started it: it serves the others of its run, and ends with the last."""
+    """It does not matter who started it: it serves the others of its run, and ends with the
+    last.
+    """
     run = {"PYTEST_XDIST_TESTRUNUID": "shared-until-the-last"}
-    with _process(_SHARED, **run) as first, _process(_SHARED, **run) as second, _process(_SHARED) as stranger:
+    with (
+        _process(_SHARED, **run) as first,
+        _process(_SHARED, **run) as second,
+        _process(_SHARED) as stranger,
+    ):
         assert first.url == second.url != stranger.url
         first.kill()
         with servers.redis("valkey"):  # time enough for a keeper that is wrong
@@ -196,8 +216,21 @@ def test_workers_of_one_run_share_a_server(tmp_path: Path) -> None:
     """Under pytest-xdist all workers get the same server, and nothing is left after the run."""
     (tmp_path / "test_it.py").write_text(_TEST)
     seen = tmp_path / "seen"
-    plugins = ["-p", "durable_conformance.servers.fixtures", "-p", "xdist", "-p", "no:cacheprovider"]
-    options = ["--tx=2*popen", "--dist=each", f"--rootdir={tmp_path}", f"--confcutdir={tmp_path}", str(tmp_path)]
+    plugins = [
+        "-p",
+        "durable_conformance.servers.fixtures",
+        "-p",
+        "xdist",
+        "-p",
+        "no:cacheprovider",
+    ]
+    options = [
+        "--tx=2*popen",
+        "--dist=each",
+        f"--rootdir={tmp_path}",
+        f"--confcutdir={tmp_path}",
+        str(tmp_path),
+    ]
     environ = os.environ | {"SEEN": str(seen), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     command = [sys.executable, "-m", "pytest", "-q", *plugins, *options]
 

@@ -18,7 +18,8 @@ from durable_conformance.servers._units import own_keeper
 from durable_conformance.servers.fixtures import or_say_so
 
 ours = pytest.mark.skipif(
-    os.environ.get("DURABLE_TEST_SERVERS") == "docker", reason="looks at processes and files of this machine, not of a container"
+    os.environ.get("DURABLE_TEST_SERVERS") == "docker",
+    reason="looks at processes and files of this machine, not of a container",
 )
 
 
@@ -49,10 +50,14 @@ def test_it_is_safe_unless_asked_otherwise(steady: servers.PostgresServer) -> No
 @ours
 def test_settings_and_environment_are_taken() -> None:
     """Settings go to the server; so do variables such as LD_PRELOAD, and ours do not."""
-    with servers.postgres(settings={"fsync": "off", "max_connections": "17"}, env={"FOR_THE_SERVER": "1"}) as server:
+    with servers.postgres(
+        settings={"fsync": "off", "max_connections": "17"}, env={"FOR_THE_SERVER": "1"}
+    ) as server:
         assert (_one(server, "SHOW fsync"), _one(server, "SHOW max_connections")) == ("off", "17")
         assert server.settings == {"fsync": "off", "max_connections": "17"}
-        rows = server.query("CREATE TABLE e (line text); COPY e FROM PROGRAM 'env'; SELECT line FROM e")
+        rows = server.query(
+            "CREATE TABLE e (line text); COPY e FROM PROGRAM 'env'; SELECT line FROM e"
+        )
 
     assert ["FOR_THE_SERVER=1"] in rows
     assert not [line for (line,) in rows if str(line).startswith("PYTEST_CURRENT_TEST=")]
@@ -171,15 +176,20 @@ def test_a_fresh_database_is_empty_and_goes(steady: servers.PostgresServer) -> N
 
 
 def test_pgbouncer_stands_before_it(steady: servers.PostgresServer) -> None:
-    """Databases are reached through PgBouncer under the same names, in the mode that was asked for."""
+    """Databases are reached through PgBouncer under the same names, in the mode that was asked
+    for.
+    """
     with servers.fresh_database(steady) as url, or_say_so(servers.pgbouncer(steady)) as bouncer:
         through = urlsplit(url)._replace(netloc=urlsplit(bouncer.url).netloc).geturl()
         _pgwire.query(through, "CREATE TABLE t (n int)")
         assert _pgwire.query(url, "SELECT * FROM t") == []
 
         with _pgwire.PgWire(through) as one, _pgwire.PgWire(through) as other:
-            backends = {connection.query("SELECT pg_backend_pid()")[0][0] for connection in (one, other)}
-        assert len(backends) == 1  # one after another they have the same connection: transaction mode
+            backends = {
+                connection.query("SELECT pg_backend_pid()")[0][0] for connection in (one, other)
+            }
+        # one after another they have the same connection: transaction mode
+        assert len(backends) == 1
 
         bouncer.kill()
         bouncer.start()
@@ -193,7 +203,11 @@ def test_passwords_are_known(victim: servers.PostgresServer) -> None:
     rules = _one(victim, "SHOW hba_file")
 
     def demand(way: str) -> None:
-        _pgwire.query(right, f"COPY (SELECT 'host all all 127.0.0.1/32 {way}') TO '{rules}'; SELECT pg_reload_conf()")
+        _pgwire.query(
+            right,
+            f"COPY (SELECT 'host all all 127.0.0.1/32 {way}') TO '{rules}'; SELECT "
+            "pg_reload_conf()",
+        )
 
     def refused(url: str) -> bool:
         try:

@@ -16,7 +16,8 @@ from durable_conformance.servers._server import start_on_free_port, wait_until
 from durable_conformance.servers._units import own_keeper
 
 ours = pytest.mark.skipif(
-    os.environ.get("DURABLE_TEST_SERVERS") == "docker", reason="looks at processes and files of this machine, not of a container"
+    os.environ.get("DURABLE_TEST_SERVERS") == "docker",
+    reason="looks at processes and files of this machine, not of a container",
 )
 
 
@@ -42,7 +43,8 @@ def test_both_flavours_are_there(flavour: servers.Flavour) -> None:
         if flavour == "valkey" or sys.version_info < (3, 14):
             raise
         pytest.skip(
-            "there is no wheel with a Redis for this Python, nor another Redis here; tests that take either ran on Valkey"
+            "there is no wheel with a Redis for this Python, nor another Redis here; tests that "
+            "take either ran on Valkey"
         )
     with servers.redis(flavour) as server:
         assert server.kind == flavour
@@ -51,7 +53,9 @@ def test_both_flavours_are_there(flavour: servers.Flavour) -> None:
 
 def test_it_is_safe_unless_asked_otherwise(server: servers.RedisServer) -> None:
     """It flushes before it answers, and evicts nothing."""
-    assert [_setting(server, name) for name in ("appendonly", "appendfsync", "maxmemory-policy")] == [
+    assert [
+        _setting(server, name) for name in ("appendonly", "appendfsync", "maxmemory-policy")
+    ] == [
         "yes",
         "always",
         "noeviction",
@@ -61,10 +65,20 @@ def test_it_is_safe_unless_asked_otherwise(server: servers.RedisServer) -> None:
 def test_settings_are_taken() -> None:
     """Arguments and more of redis.conf go to the server; the latter wins."""
     with servers.redis(
-        appendonly=False, appendfsync="everysec", maxmemory="10mb", maxmemory_policy="allkeys-lru", config={"databases": "3"}
+        appendonly=False,
+        appendfsync="everysec",
+        maxmemory="10mb",
+        maxmemory_policy="allkeys-lru",
+        config={"databases": "3"},
     ) as server:
         asked = ("appendonly", "appendfsync", "maxmemory", "maxmemory-policy", "databases")
-        assert [_setting(server, name) for name in asked] == ["no", "everysec", "10485760", "allkeys-lru", "3"]
+        assert [_setting(server, name) for name in asked] == [
+            "no",
+            "everysec",
+            "10485760",
+            "allkeys-lru",
+            "3",
+        ]
 
 
 def test_it_listens_on_the_loopback_only(server: servers.RedisServer) -> None:
@@ -131,7 +145,9 @@ def test_its_data_may_be_put_elsewhere(tmp_path: Path) -> None:
 
 @ours
 def test_a_taken_port_is_exchanged_for_another(server: servers.RedisServer) -> None:
-    """A stranger that answers on the port is not taken for ours: the start goes on to another port."""
+    """A stranger that answers on the port is not taken for ours: the start goes on to another
+    port.
+    """
     ports = [server.port, servers.free_port()]
     wanted = ports[1]
 
@@ -191,12 +207,16 @@ def test_sentinels_promote_the_replica() -> None:
 
 @pytest.mark.slow
 def test_a_cluster_has_three_masters_and_three_replicas() -> None:
-    """All slots are served, every master has a replica, and a killed master's slots are taken over by it."""
+    """All slots are served, every master has a replica, and a killed master's slots are taken over
+    by it.
+    """
     with servers.redis_cluster() as cluster:
         assert [len(cluster.masters), len(cluster.replicas)] == [3, 3]
         roles = [node.info("replication") for node in cluster.nodes]
         assert [said["role"] for said in roles] == ["master"] * 3 + ["slave"] * 3
-        assert [int(said["master_port"]) for said in roles[3:]] == [master.port for master in cluster.masters]
+        assert [int(said["master_port"]) for said in roles[3:]] == [
+            master.port for master in cluster.masters
+        ]
 
         with servers.fresh_namespace(cluster) as prefix:
             for key in (f"{prefix}{number}" for number in range(20)):

@@ -29,7 +29,9 @@ async def test_one_pass_claims_resumes_and_releases() -> None:
     """With a durable or a bare checkpointer, by the store's own clock."""
     clock = ManualClock()
     durable = MemoryDurable(clock=clock)
-    assert await one_pass(durable, "job/1", body) == Sleeping("nap", clock.now() + DAY, ("nap",), ())
+    assert await one_pass(durable, "job/1", body) == Sleeping(
+        "nap", clock.now() + DAY, ("nap",), ()
+    )
     clock.advance(DAY)
     assert await one_pass(durable.checkpointer, "job/1", body) == Waiting(("answer",), ())
     await durable.checkpointer.supply("job/1", "answer", 2)

@@ -72,9 +72,18 @@ async def saga(run: Run[MemoryEffect]) -> str:
 
 async def test_a_body_that_keeps_to_its_run_survives() -> None:
     """RUN-SETTLE: it gives the value, the keys in order, and how often it was crashed."""
-    survived = await crash_everywhere(saga, {"approved": True, "read": Messages("a", "b")}, value="piano")
+    survived = await crash_everywhere(
+        saga, {"approved": True, "read": Messages("a", "b")}, value="piano"
+    )
     assert survived.value == "no money ['a', 'b']"
-    assert survived.keys[:6] == ("input", "quoted", "reserved", "clock:noted", "sleep:cooled", "until:approved")
+    assert survived.keys[:6] == (
+        "input",
+        "quoted",
+        "reserved",
+        "clock:noted",
+        "sleep:cooled",
+        "until:approved",
+    )
     assert survived.keys[-2:] == ("failed:charged", "released")
     assert survived.crashes == len(survived.keys) - 1  # the two messages came at once
 
@@ -142,7 +151,9 @@ async def test_effects_that_give_something_else_each_time_survive() -> None:
 
 
 async def test_a_retry_helper_around_a_step_survives() -> None:
-    """STEP-NAME: a failure that is tried again in the same pass, and by which nothing is decided."""
+    """STEP-NAME: a failure that is tried again in the same pass, and by which nothing is
+    decided.
+    """
     calls = 0
 
     async def flaky() -> str:
@@ -177,7 +188,9 @@ async def test_a_recorded_choice_makes_a_race_survive() -> None:
 
 
 async def test_at_most_once_steps_and_threads_survive() -> None:
-    """A crash between the beginning and the end of one is left out: it is unknown then, and rightly so."""
+    """A crash between the beginning and the end of one is left out: it is unknown then, and rightly
+    so.
+    """
 
     def block() -> str:
         time.sleep(0.001)
@@ -379,7 +392,9 @@ async def test_it_finds_what_no_type_checker_can_see(body: Body, said: str) -> N
     assert "workflow/1" in str(found.value)
 
 
-@pytest.mark.parametrize("body", [a_race_of_two_steps, a_race_that_keeps_the_loser, a_race_with_an_answer])
+@pytest.mark.parametrize(
+    "body", [a_race_of_two_steps, a_race_that_keeps_the_loser, a_race_with_an_answer]
+)
 async def test_a_race_between_calls_of_the_run_is_no_fault(body):
     """RUN-SETTLE, RUN-ORDER: its winner is recorded."""
     survived = await crash_everywhere(body, {"cancelled": "yes"})
@@ -452,7 +467,8 @@ async def test_the_message_says_where_and_what() -> None:
     lines = str(found.value).splitlines()
     assert lines[0] == "'workflow/1' does not survive every crash:"
     assert lines[1] == (
-        "- crashed just after 'input' (record 1 of 2) it ended with 'autumn', and with 'spring' without the crash"
+        "- crashed just after 'input' (record 1 of 2) it ended with 'autumn', and with 'spring' "
+        "without the crash"
     )
     assert len(lines) < 12
 

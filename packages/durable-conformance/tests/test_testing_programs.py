@@ -17,7 +17,18 @@ from durable_conformance.testing import Messages, crash_everywhere
 from durable_core import Run, StepFailed
 
 Kind: TypeAlias = Literal[
-    "step", "slow", "fails", "once", "transact", "sleep", "now", "await", "default", "receive", "pending", "flaky"
+    "step",
+    "slow",
+    "fails",
+    "once",
+    "transact",
+    "sleep",
+    "now",
+    "await",
+    "default",
+    "receive",
+    "pending",
+    "flaky",
 ]
 
 
@@ -62,16 +73,24 @@ class Runner:
             case Do(kind):
                 return await self._do(run, kind, f"{kind} {at}")
             case InTurn(parts):
-                return [await self._run(run, part, f"{at}.{number}") for number, part in enumerate(parts)]
+                return [
+                    await self._run(run, part, f"{at}.{number}")
+                    for number, part in enumerate(parts)
+                ]
             case AtOnce(parts):
                 async with asyncio.TaskGroup() as group:
-                    tasks = [group.create_task(self._run(run, part, f"{at}.{number}")) for number, part in enumerate(parts)]
+                    tasks = [
+                        group.create_task(self._run(run, part, f"{at}.{number}"))
+                        for number, part in enumerate(parts)
+                    ]
                 return [task.result() for task in tasks]
 
     async def _do(self, run: Run[MemoryEffect], kind: str, key: str) -> object:
         match kind:
             case "step" | "once":
-                return await run.step(key, self._give, key, returns=str, at_most_once=kind == "once")
+                return await run.step(
+                    key, self._give, key, returns=str, at_most_once=kind == "once"
+                )
             case "slow":
                 return await run.step(key, self._slowly, key, returns=str)
             case "fails":
@@ -121,7 +140,9 @@ def names(program: Program, at: str = "0") -> list[str]:
     """Give the names of all calls."""
     if isinstance(program, Do):
         return [f"{program.kind} {at}"]
-    return [name for number, part in enumerate(program.parts) for name in names(part, f"{at}.{number}")]
+    return [
+        name for number, part in enumerate(program.parts) for name in names(part, f"{at}.{number}")
+    ]
 
 
 EVERYTHING = [Do(kind) for kind in KINDS]
@@ -129,7 +150,12 @@ PROGRAMS = [
     InTurn(EVERYTHING),
     AtOnce(EVERYTHING),
     pytest.param(AtOnce([InTurn(EVERYTHING), InTurn(EVERYTHING[::-1])]), marks=pytest.mark.slow),
-    InTurn([AtOnce([Do("slow"), InTurn([Do("flaky"), Do("sleep")])]), AtOnce([Do("fails"), Do("once"), Do("now")])]),
+    InTurn(
+        [
+            AtOnce([Do("slow"), InTurn([Do("flaky"), Do("sleep")])]),
+            AtOnce([Do("fails"), Do("once"), Do("now")]),
+        ]
+    ),
     # Each of these was taken for wrong once: found by the search below.
     AtOnce([Do("receive"), InTurn([Do("await"), Do("receive")])]),
     AtOnce([Do("receive"), InTurn([Do("await"), Do("pending")])]),

@@ -25,7 +25,10 @@ async def do(what: str, seconds: float = 0) -> str:
 
 
 def racing(first, second, *, slips):
-    """Returns a workflow in which `first` usually wins. With `slips` the other path has an effect outside a step."""
+    """Returns a workflow in which `first` usually wins.
+
+    With `slips` the other path has an effect outside a step.
+    """
 
     async def body(run):
         tasks = [asyncio.ensure_future(first(run)), asyncio.ensure_future(second(run))]
@@ -47,9 +50,18 @@ def racing(first, second, *, slips):
 
 
 RACES = {
-    "after the next deadline": (lambda run: run.awaiting("paid", bool), lambda run: run.sleep("late", HOUR)),
-    "in reverse order": (lambda run: run.step("quick", do, "quick"), lambda run: run.step("slow", do, "slow", 0.02)),
-    "from the start": (lambda run: run.step("quick", do, "quick"), lambda run: run.awaiting("paid", bool)),
+    "after the next deadline": (
+        lambda run: run.awaiting("paid", bool),
+        lambda run: run.sleep("late", HOUR),
+    ),
+    "in reverse order": (
+        lambda run: run.step("quick", do, "quick"),
+        lambda run: run.step("slow", do, "slow", 0.02),
+    ),
+    "from the start": (
+        lambda run: run.step("quick", do, "quick"),
+        lambda run: run.awaiting("paid", bool),
+    ),
 }
 
 
@@ -71,5 +83,7 @@ async def test_a_correct_race_passes_and_no_effect_of_the_other_path_runs(said):
 async def test_with_explore_it_runs_the_effects_of_the_other_path():
     """RUN-SETTLE: once, and so it finds what comes after them."""
     with pytest.raises(AssertionError, match="slipped"):
-        await crash_everywhere(racing(*RACES["after the next deadline"], slips="after"), {"paid": True}, explore=True)
+        await crash_everywhere(
+            racing(*RACES["after the next deadline"], slips="after"), {"paid": True}, explore=True
+        )
     assert done.count("other") == 1

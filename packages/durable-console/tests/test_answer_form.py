@@ -23,7 +23,13 @@ class Decision:
     way: Literal["<b>card", "bank"] = "bank"
 
 
-FILLED = {"field:approved": "true", "field:key": "12", "field:until": "", "field:amount": "", "field:way": '"<b>card"'}
+FILLED = {
+    "field:approved": "true",
+    "field:key": "12",
+    "field:until": "",
+    "field:amount": "",
+    "field:way": '"<b>card"',
+}
 
 
 async def refund(run):
@@ -66,13 +72,19 @@ async def test_the_form_shows_each_field_and_what_it_takes(store):
     ("wrong", "why"),
     [
         ({"field:until": "25.12.2026"}, "'until' has to be a date such as 2026-12-25"),
-        pytest.param({"field:amount": "ten"}, "'amount' has to be a whole number", marks=pytest.mark.slow),
+        pytest.param(
+            {"field:amount": "ten"}, "'amount' has to be a whole number", marks=pytest.mark.slow
+        ),
         pytest.param({"field:approved": ""}, "'approved' is missing", marks=pytest.mark.slow),
-        pytest.param({"field:other": "1"}, "does not wait for these fields", marks=pytest.mark.slow),
+        pytest.param(
+            {"field:other": "1"}, "does not wait for these fields", marks=pytest.mark.slow
+        ),
     ],
 )
 async def test_a_wrong_field_is_named_and_the_corrected_form_counts(store, wrong, why):
     assert why in html.unescape((await send(store, FILLED | wrong)).text)
     assert (await send(store, FILLED)).status == 303
     await Worker(store).settle(refund)
-    assert await result(store, "refund", Decision) == Finished(Decision(True, "12", None, 10, "<b>card"))
+    assert await result(store, "refund", Decision) == Finished(
+        Decision(True, "12", None, 10, "<b>card")
+    )

@@ -54,7 +54,11 @@ def served() -> Generator[Served]:
     is_up, loops = threading.Event(), list[asyncio.AbstractEventLoop]()
     store = MemoryDurable()
     listening = socket.create_server(("127.0.0.1", 0))
-    server = uvicorn.Server(uvicorn.Config(console(store, name="shop", may_write=True), log_level="warning", lifespan="off"))
+    server = uvicorn.Server(
+        uvicorn.Config(
+            console(store, name="shop", may_write=True), log_level="warning", lifespan="off"
+        )
+    )
 
     async def serve() -> None:
         loops.append(asyncio.get_running_loop())
@@ -87,7 +91,9 @@ def browser(window: Browser) -> Browser:
 
 
 def test_a_page_follows_the_store_and_an_answer_is_typed_into_it(browser: Browser) -> None:
-    """Counts change without a reload, Enter sends what was typed, and nothing breaks the strict policy."""
+    """Counts change without a reload, Enter sends what was typed, and nothing breaks the strict
+    policy.
+    """
     with served() as shop:
         browser.open(f"{shop.url}/overview")
         assert browser.text("h1") == "3 workflows need you"
@@ -119,8 +125,13 @@ def process(*command: str) -> Generator[subprocess.Popen[str]]:
 
 
 @pytest.mark.slow
-def test_an_open_page_shows_that_a_worker_died_and_another_one_went_on(browser: Browser, tmp_path: Path) -> None:
-    """The command serves a file that worker processes work on. One of them is killed in the middle of a step."""
+def test_an_open_page_shows_that_a_worker_died_and_another_one_went_on(
+    browser: Browser, tmp_path: Path
+) -> None:
+    """The command serves a file that worker processes work on.
+
+    One of them is killed in the middle of a step.
+    """
     url, flag = f"sqlite:///{tmp_path / 'shop.db'}", tmp_path / "still"
     flag.touch()
 
@@ -152,8 +163,17 @@ def test_an_open_page_shows_that_a_worker_died_and_another_one_went_on(browser: 
 
 @pytest.mark.slow
 def test_five_thousand_steps_a_keyboard_and_a_phone(browser: Browser) -> None:
-    """Every view fits a narrow window in both schemes, opens quickly, and can be used without a mouse."""
-    views = ["overview", "list", "failed", "workflow?id=crawl/shop", "workflow?id=refund/8841", "workflow?id=invoice/3"]
+    """Every view fits a narrow window in both schemes, opens quickly, and can be used without a
+    mouse.
+    """
+    views = [
+        "overview",
+        "list",
+        "failed",
+        "workflow?id=crawl/shop",
+        "workflow?id=refund/8841",
+        "workflow?id=invoice/3",
+    ]
     with served() as shop:
         shop.do(shop.store.arrive("crawl/shop", "input", 5_000))
         shop.settle()
@@ -162,9 +182,13 @@ def test_five_thousand_steps_a_keyboard_and_a_phone(browser: Browser) -> None:
                 browser.look(width, 844, scheme)
                 for view in views:
                     browser.open(f"{shop.url}/{view}")
-                    assert browser.run("return document.documentElement.scrollWidth <= innerWidth"), (view, width)
+                    assert browser.run(
+                        "return document.documentElement.scrollWidth <= innerWidth"
+                    ), (view, width)
         browser.open(f"{shop.url}/workflow?id=crawl/shop")
-        assert "5\N{NARROW NO-BREAK SPACE}000" in str(browser.run("return document.querySelector('.facts').innerText"))
+        assert "5\N{NARROW NO-BREAK SPACE}000" in str(
+            browser.run("return document.querySelector('.facts').innerText")
+        )
         assert browser.run("return document.querySelectorAll('*').length < 1000")
         browser.open(f"{shop.url}/workflow?id=invoice/1")
         for _ in range(20):

@@ -28,13 +28,20 @@ def test_the_questions_of_a_night_shift_each_have_one_command(shop: str) -> None
     stuck = durable(shop, "list", "--stuck").output
     assert "invoice/3" in stuck
     assert re.search(r"^waiting +contract/lena .* for signed$", stuck, re.M)
-    assert "mailbox customer-3@post.example does not exist" in durable(shop, "show", "invoice/3").output
+    assert (
+        "mailbox customer-3@post.example does not exist"
+        in durable(shop, "show", "invoice/3").output
+    )
     assert "3      invoice  new  " in durable(shop, "list", "--group", "--since", "1h").output
     assert "3  failed" in durable(shop, "stats").output
     examined = durable(shop, "doctor").output
     assert "what it acknowledged survives a power cut" in examined
     assert "failover" not in examined, "no other server can take over a file"
-    assert re.search(r"^ +note  2 workflows wait for an answer: `durable list --asking` shows which$", examined, re.M)
+    assert re.search(
+        r"^ +note  2 workflows wait for an answer: `durable list --asking` shows which$",
+        examined,
+        re.M,
+    )
     asking = durable(shop, "list", "--asking").output
     assert re.findall(r"^(?:waiting|sleeping) +(\S+) .* for (\w+)", asking, re.M) == [
         ("contract/lena", "signed"),
@@ -43,7 +50,9 @@ def test_the_questions_of_a_night_shift_each_have_one_command(shop: str) -> None
 
 
 def test_a_state_has_the_name_that_it_has_in_python(shop: str) -> None:
-    assert re.search(r"^failed +invoice/3 ", durable(shop, "list", "--state", "failed").output, re.M)
+    assert re.search(
+        r"^failed +invoice/3 ", durable(shop, "list", "--state", "failed").output, re.M
+    )
 
 
 def test_a_workflow_of_another_queue_is_not_said_to_run_again(tmp_path: Path) -> None:
@@ -61,7 +70,11 @@ def test_a_workflow_of_another_queue_is_not_said_to_run_again(tmp_path: Path) ->
     asyncio.run(work("gpu", 1))
     asyncio.run(work("default", 101))
     assert "in the queue gpu: broken" in durable(url, "list", "gpu").output
-    for command in ["revive", "gpu/0"], ["delete", "gpu/0", "--yes"], ["revive", "--reason", "broken", "--yes"]:
+    for command in (
+        ["revive", "gpu/0"],
+        ["delete", "gpu/0", "--yes"],
+        ["revive", "--reason", "broken", "--yes"],
+    ):
         refused = durable(url, *command)
         assert refused.exit_code == 1
         assert "gpu/0 is in the queue gpu: start the command with --queue gpu" in refused.output
@@ -102,7 +115,9 @@ def test_what_failed_for_one_reason_runs_again(shop: str) -> None:
     assert durable(shop, "revive").exit_code == 2
 
 
-def test_what_failed_says_in_which_step_and_need_not_wait_for_its_next_attempt(tmp_path: Path) -> None:
+def test_what_failed_says_in_which_step_and_need_not_wait_for_its_next_attempt(
+    tmp_path: Path,
+) -> None:
     url, hour, prices = f"sqlite:///{tmp_path / 'prices.db'}", timedelta(hours=1), dict[str, int]()
 
     async def asked() -> int:
@@ -150,7 +165,9 @@ def test_one_can_follow_what_a_workflow_tells_and_records(tmp_path: Path) -> Non
     asyncio.run(work())
     watched = durable(url, "watch", "copy/1")
     assert watched.exit_code == 0
-    assert re.search(r"  copied: half of prices.csv\n.*  copied in \d+ ms  2\n", watched.output, re.S)
+    assert re.search(
+        r"  copied: half of prices.csv\n.*  copied in \d+ ms  2\n", watched.output, re.S
+    )
 
 
 def test_who_follows_a_workflow_reads_words_and_not_the_keys_of_records(tmp_path: Path) -> None:
@@ -163,7 +180,11 @@ def test_who_follows_a_workflow_reads_words_and_not_the_keys_of_records(tmp_path
 
     async def quote(run: Run) -> int:
         price = await run.step("asked", asked, retry=Retry(first=timedelta(milliseconds=1)))
-        return price if await run.awaiting("agreed", bool, timeout=timedelta(milliseconds=1), default=True) else 0
+        return (
+            price
+            if await run.awaiting("agreed", bool, timeout=timedelta(milliseconds=1), default=True)
+            else 0
+        )
 
     async def work() -> None:
         async with durable_core.open(url) as store:
@@ -185,15 +206,34 @@ def test_who_follows_a_workflow_reads_words_and_not_the_keys_of_records(tmp_path
 
 
 def test_programs_get_json(shop: str) -> None:
-    listed = [json.loads(line) for line in durable(shop, "list", "--json", "refund/").output.splitlines()]
-    assert [one["workflow"] for one in listed] == ["refund/0", "refund/1", "refund/2", "refund/8841"]
-    assert json.loads(durable(shop, "show", "refund/0", "--json").output)["history"]["approved"]["value"] is True
-    assert {json.loads(line)["verdict"] for line in durable(shop, "doctor", "--json").output.splitlines()} <= {"good", "note"}
+    listed = [
+        json.loads(line) for line in durable(shop, "list", "--json", "refund/").output.splitlines()
+    ]
+    assert [one["workflow"] for one in listed] == [
+        "refund/0",
+        "refund/1",
+        "refund/2",
+        "refund/8841",
+    ]
+    assert (
+        json.loads(durable(shop, "show", "refund/0", "--json").output)["history"]["approved"][
+            "value"
+        ]
+        is True
+    )
+    assert {
+        json.loads(line)["verdict"]
+        for line in durable(shop, "doctor", "--json").output.splitlines()
+    } <= {"good", "note"}
     assert json.loads(durable(shop, "stats", "--json").output)["counts"]["waiting"] == 1
 
 
 def test_no_escape_sequence_gets_through_to_the_terminal(shop: str) -> None:
-    for arguments in (["list"], ["show", f"note/{HIDDEN}", "--values"], ["show", HOSTILE, "--values"]):
+    for arguments in (
+        ["list"],
+        ["show", f"note/{HIDDEN}", "--values"],
+        ["show", HOSTILE, "--values"],
+    ):
         output = durable(shop, *arguments).output
         assert output
         assert all(letter.isprintable() or letter == "\n" for letter in output)
@@ -205,16 +245,30 @@ def test_no_escape_sequence_gets_through_to_the_terminal(shop: str) -> None:
         (["show", "invoice/33"], "there is no workflow invoice/33\n"),
         (["show", "refund/88"], "there is no workflow refund/88, but there is refund/8841\n"),
         (["list", "--since", "soon"], "'soon' is no time: write 14:00, 30d, 2h or 2026-12-01\n"),
-        (["answer", "contract/lena", "signed", "yes"], "'yes' is not JSON: write true, or put text into quotation marks\n"),
-        (["supply", "invoice/3", "sent", "true"], "failed with OutcomeUnknown, and 'sent' of invoice/3 did not\n"),
+        (
+            ["answer", "contract/lena", "signed", "yes"],
+            "'yes' is not JSON: write true, or put text into quotation marks\n",
+        ),
+        (
+            ["supply", "invoice/3", "sent", "true"],
+            "failed with OutcomeUnknown, and 'sent' of invoice/3 did not\n",
+        ),
         (["answer", "contract/lena", "paid", "true"], "waits for"),
-        (["delete", "contract/lena"], "nobody answered, and nothing was changed: --yes does it without the question\n"),
+        (
+            ["delete", "contract/lena"],
+            "nobody answered, and nothing was changed: --yes does it without the question\n",
+        ),
         (["stats", "--store", "sqlite:///no-such.db"], "no-such.db' does not exist\n"),
         (["stats", "--store", "mysql://shop"], "no store for mysql:// is installed"),
-        (["fork", "invoice/1", "invoice/1b", "--before", "posted"], "has no record 'posted' to fork before\n"),
+        (
+            ["fork", "invoice/1", "invoice/1b", "--before", "posted"],
+            "has no record 'posted' to fork before\n",
+        ),
     ],
 )
-def test_a_mistake_gets_a_sentence_and_no_traceback(shop: str, arguments: list[str], sentence: str) -> None:
+def test_a_mistake_gets_a_sentence_and_no_traceback(
+    shop: str, arguments: list[str], sentence: str
+) -> None:
     result = durable(shop, *arguments)
     assert sentence in result.output
     assert result.exit_code in (1, 2)
@@ -256,7 +310,9 @@ def test_what_is_at_work_says_for_how_long(tmp_path: Path) -> None:
 
 
 def test_what_waits_for_an_answer_says_how_to_give_one(shop: str) -> None:
-    assert durable(shop, "show", "contract/lena").output.endswith("answer with `durable answer contract/lena signed VALUE`\n")
+    assert durable(shop, "show", "contract/lena").output.endswith(
+        "answer with `durable answer contract/lena signed VALUE`\n"
+    )
 
 
 def test_who_approves_in_a_terminal_reads_what_the_agent_asks(tmp_path: Path) -> None:
@@ -276,7 +332,10 @@ def test_who_approves_in_a_terminal_reads_what_the_agent_asks(tmp_path: Path) ->
 
     asyncio.run(work())
     shown = durable(url, "show", "agent/1").output
-    assert 'may the agent call refund with {"order": 17}\nanswer with `durable answer agent/1 pay true`, or false' in shown
+    assert (
+        'may the agent call refund with {"order": 17}\nanswer with `durable answer agent/1 '
+        "pay true`, or false"
+    ) in shown
     assert durable(url, "answer", "agent/1", "pay", "true").output == "answered\n"
 
 
@@ -297,12 +356,17 @@ def test_who_waits_for_several_workflows_says_how_many(tmp_path: Path) -> None:
             await Worker(store).settle({"order": order, "parcel": parcel})
 
     asyncio.run(work())
-    assert durable(url, "show", "order/1").output.startswith("order/1 waiting for the end of parcel/a and 2 more\n")
+    assert durable(url, "show", "order/1").output.startswith(
+        "order/1 waiting for the end of parcel/a and 2 more\n"
+    )
 
 
 def test_one_answers_cancels_and_deletes(shop: str) -> None:
     assert durable(shop, "answer", "contract/lena", "signed", '"Lena"').output == "answered\n"
-    assert "had an answer to 'signed' already: Lena" in durable(shop, "answer", "contract/lena", "signed", "1").output
+    assert (
+        "had an answer to 'signed' already: Lena"
+        in durable(shop, "answer", "contract/lena", "signed", "1").output
+    )
     assert durable(shop, "cancel", "subscription/ada", answer="n\n").exit_code == 1
     assert '"cancel:"' not in durable(shop, "show", "subscription/ada", "--json").output
     assert durable(shop, "cancel", "subscription/ada", "--reason", "moved", "--yes").exit_code == 0
@@ -323,7 +387,10 @@ def test_a_redis_that_keeps_nothing_or_throws_away_is_told_with_what_to_set() ->
     with or_say_so(servers.redis(appendonly=False)) as forgetful:
         said = durable(forgetful.url, "doctor")
         assert (said.exit_code, said.output.count("may be lost in ")) == (1, 3)
-        assert "bad  what it acknowledged may be lost in a power cut: set appendonly to yes" in said.output
+        assert (
+            "bad  what it acknowledged may be lost in a power cut: set appendonly to yes"
+            in said.output
+        )
     with or_say_so(servers.redis(maxmemory="50mb", maxmemory_policy="allkeys-lru")) as evicting:
         said = durable(evicting.url, "doctor")
         assert (said.exit_code, "Set it to noeviction" in said.output) == (1, True)
@@ -334,8 +401,12 @@ def test_a_redis_that_keeps_nothing_or_throws_away_is_told_with_what_to_set() ->
 def test_the_other_stores_answer_the_same(server: str, request: pytest.FixtureRequest) -> None:
     given = request.getfixturevalue(server)
     url = filled(given if isinstance(given, str) else given.url)
-    assert re.search(r"^waiting +contract/lena .* for signed$", durable(url, "list", "--stuck").output, re.M)
-    assert "mailbox customer-3@post.example does not exist" in durable(url, "show", "invoice/3").output
+    assert re.search(
+        r"^waiting +contract/lena .* for signed$", durable(url, "list", "--stuck").output, re.M
+    )
+    assert (
+        "mailbox customer-3@post.example does not exist" in durable(url, "show", "invoice/3").output
+    )
     assert "3  failed" in durable(url, "stats").output
     assert "opened" in durable(url, "doctor").output
     assert "3 workflows run again" in durable(url, "revive", "--reason", "mailbox", "--yes").output

@@ -1,4 +1,6 @@
-"""A store with an encrypting codec: nothing is in the clear, and the command and the pages need the codec."""
+"""A store with an encrypting codec: nothing is in the clear, and the command and the pages need the
+codec.
+"""
 
 import asyncio
 import logging
@@ -39,7 +41,9 @@ WRITES = [
 
 
 def durable(url, *arguments, **environment):
-    return CliRunner().invoke(main, arguments, env={"DURABLE_URL": url, "DURABLE_APP": None, **environment})
+    return CliRunner().invoke(
+        main, arguments, env={"DURABLE_URL": url, "DURABLE_APP": None, **environment}
+    )
 
 
 def using(url, codec, act):
@@ -70,22 +74,39 @@ def url(originals, tmp_path, request):
 
 
 def sqlite_bytes(url):
-    return b"".join(file.read_bytes() for file in Path(url.removeprefix("sqlite:///")).parent.iterdir())
+    return b"".join(
+        file.read_bytes() for file in Path(url.removeprefix("sqlite:///")).parent.iterdir()
+    )
 
 
 def postgres_bytes(url):
     with psycopg.connect(url) as connection:
-        tables = connection.execute("SELECT schemaname, relname FROM pg_stat_user_tables").fetchall()
-        rows = [connection.execute(SQL("SELECT * FROM {}").format(Identifier(*table))).fetchall() for table in tables]
+        tables = connection.execute(
+            "SELECT schemaname, relname FROM pg_stat_user_tables"
+        ).fetchall()
+        rows = [
+            connection.execute(SQL("SELECT * FROM {}").format(Identifier(*table))).fetchall()
+            for table in tables
+        ]
     return repr(rows).encode()
 
 
 def redis_bytes(url):
-    reads = {b"string": ["GET"], b"hash": ["HGETALL"], b"set": ["SMEMBERS"], b"stream": ["XRANGE", "-", "+"]}
+    reads = {
+        b"string": ["GET"],
+        b"hash": ["HGETALL"],
+        b"set": ["SMEMBERS"],
+        b"stream": ["XRANGE", "-", "+"],
+    }
     reads |= {b"list": ["LRANGE", 0, -1], b"zset": ["ZRANGE", 0, -1]}
     with redis.Redis.from_url(url) as client:
         commands = {key: reads[client.type(key)] for key in client.scan_iter()}
-        return repr([(key, client.execute_command(name, key, *rest)) for key, (name, *rest) in commands.items()]).encode()
+        return repr(
+            [
+                (key, client.execute_command(name, key, *rest))
+                for key, (name, *rest) in commands.items()
+            ]
+        ).encode()
 
 
 @pytest.mark.parametrize(
@@ -96,7 +117,9 @@ def redis_bytes(url):
         pytest.param("redis", vault.Binary, marks=pytest.mark.slow),
     ],
 )
-def test_a_secret_is_neither_in_the_database_nor_in_the_log_nor_in_a_trace(kind, codec, request, tmp_path, caplog):
+def test_a_secret_is_neither_in_the_database_nor_in_the_log_nor_in_a_trace(
+    kind, codec, request, tmp_path, caplog
+):
     url, raw = {
         "sqlite": lambda: (f"sqlite:///{tmp_path}/vault.db", sqlite_bytes),
         "postgres": lambda: (request.getfixturevalue("postgres_database"), postgres_bytes),
@@ -109,7 +132,9 @@ def test_a_secret_is_neither_in_the_database_nor_in_the_log_nor_in_a_trace(kind,
     async def fill_and_read(store):
         await vault.fill(store, Telemetry(store, tracer_provider=provider))
         assert await result(store, "payout/1") == await store.result("payout/1") == Failed(REASON)
-        assert await result(store, "choice/cancelled") == Failed(f"{SECRET} is closed", cancelled=True)
+        assert await result(store, "choice/cancelled") == Failed(
+            f"{SECRET} is closed", cancelled=True
+        )
         assert (await status(store, "patient/1")).reason == f"step 'transfer': {REASON}"
         assert (await store.workflows(prefix="parent/"))[0].reason.endswith(REASON)
         assert REASON in (await store.failure("payout/1")).trace
@@ -139,7 +164,13 @@ def test_no_command_writes_past_the_codec(url, app):
 
 @pytest.mark.parametrize("url", ["Encrypting", "Envelope"], indirect=True)
 async def test_no_route_writes_past_the_codec(url):
-    form = {"workflow": "choice/1", "key": "account", "value": "none", "new": "choice/2", "step": "look up"}
+    form = {
+        "workflow": "choice/1",
+        "key": "account",
+        "value": "none",
+        "new": "choice/2",
+        "step": "look up",
+    }
     before = content(url)
     async with durable_core.open(url) as store:
         site = console(revealing(store, is_codec_assumed=True), may_write=True)
@@ -163,7 +194,10 @@ def test_a_workflow_without_records_is_not_written_to_without_the_codec(url, tmp
 def test_a_workflow_that_is_older_than_the_codec_is_not_written_to_without_it(url):
     using(url, None, lambda store: start(store, "choice/old", "plain"))
     assert "nothing was changed" in durable(url, "send", "choice/old", "12").output
-    assert durable(url, "send", "choice/old", "12", "--app", "durable_core:JsonCodec").output == "sent\n"
+    assert (
+        durable(url, "send", "choice/old", "12", "--app", "durable_core:JsonCodec").output
+        == "sent\n"
+    )
 
 
 def test_a_record_that_was_written_past_the_codec_does_not_block_a_cancellation(url):
@@ -171,12 +205,19 @@ def test_a_record_that_was_written_past_the_codec_does_not_block_a_cancellation(
     assert durable(url, "cancel", "choice/1", "--yes", "--app", "vault:codec").exit_code == 0
 
 
-@pytest.mark.parametrize("app", ["vault:codec", *(pytest.param(app, marks=pytest.mark.slow) for app in OTHER_APPS)])
+@pytest.mark.parametrize(
+    "app", ["vault:codec", *(pytest.param(app, marks=pytest.mark.slow) for app in OTHER_APPS)]
+)
 def test_with_the_application_a_command_reads_and_writes(url, app):
     environment = {"DURABLE_APP": app, "VAULT_URL": url}
     assert REASON in durable(url, "show", "payout/1", **environment).output
-    assert "has to be" in durable(url, "answer", "choice/1", "account", "another", **environment).output
-    assert durable(url, "answer", "choice/1", "account", SECRET, **environment).output == "answered\n"
+    assert (
+        "has to be"
+        in durable(url, "answer", "choice/1", "account", "another", **environment).output
+    )
+    assert (
+        durable(url, "answer", "choice/1", "account", SECRET, **environment).output == "answered\n"
+    )
     using(url, vault.codec, vault.work)
     assert using(url, vault.codec, lambda store: result(store, "choice/1")) == Finished(SECRET)
     assert SECRET.encode() not in sqlite_bytes(url)
@@ -189,9 +230,14 @@ async def test_a_mounted_console_shows_the_reason(url):
 
 
 def test_without_the_codec_reading_says_what_to_do(url):
-    assert "'input' of workflow 'payout/1': pass the application's codec" in durable(url, "show", "payout/1").output
+    assert (
+        "'input' of workflow 'payout/1': pass the application's codec"
+        in durable(url, "show", "payout/1").output
+    )
     assert "LookupError: (encoded: pass the application's codec" in durable(url, "list").output
-    [group] = [line for line in durable(url, "list", "--group").output.splitlines() if " payout " in line]
+    [group] = [
+        line for line in durable(url, "list", "--group").output.splitlines() if " payout " in line
+    ]
     assert group.split()[0] == "2"
 
 
@@ -211,5 +257,11 @@ def test_a_wrong_app_is_one_sentence(url, arguments, words):
 
 
 def test_a_typed_address_is_not_ignored_for_the_store_of_the_application(url):
-    for arguments in (("--store", "sqlite:///other.db", "list"), ("list", "--store", "sqlite:///other.db")):
-        assert "leave out --store" in durable(url, *arguments, "--app", "vault:store", VAULT_URL=url).output
+    for arguments in (
+        ("--store", "sqlite:///other.db", "list"),
+        ("list", "--store", "sqlite:///other.db"),
+    ):
+        assert (
+            "leave out --store"
+            in durable(url, *arguments, "--app", "vault:store", VAULT_URL=url).output
+        )

@@ -40,7 +40,9 @@ def test_the_command_says_what_becomes_of_a_failed_workflow(tmp_path):
 
     def cancel(workflow):
         asyncio.run(work(workflow))
-        return CliRunner().invoke(main, ["cancel", workflow, "--yes"], env={"DURABLE_URL": url}).output
+        return (
+            CliRunner().invoke(main, ["cancel", workflow, "--yes"], env={"DURABLE_URL": url}).output
+        )
 
     assert "it had failed: it runs again" in cancel("order/1")
     assert asyncio.run(work("order/1")) == Failed("", cancelled=True)
@@ -53,7 +55,10 @@ async def test_the_page_of_a_failed_workflow_offers_to_cancel_it():
     store = MemoryDurable()
     await start(store, "order/1")
     await Worker(store).settle(order)
-    assert 'action="cancel"' in (await ask(console(store, may_write=True), "/workflow?id=order/1")).text
+    assert (
+        'action="cancel"'
+        in (await ask(console(store, may_write=True), "/workflow?id=order/1")).text
+    )
 
 
 async def test_a_signal_is_shown_as_an_answer():
@@ -68,5 +73,8 @@ async def test_a_signal_is_shown_as_an_answer():
     await Worker(store).settle(expense)
     history = await store.checkpointer.history("expense/1")
     told = story(await status(store, "expense/1"), history, None, await store.scheduler.now())
-    assert {row.name: row.is_default for row in told.rows if row.kind == "answer"} == {"approved": False, "paid": False}
+    assert {row.name: row.is_default for row in told.rows if row.kind == "answer"} == {
+        "approved": False,
+        "paid": False,
+    }
     assert told.messages == ()

@@ -47,7 +47,9 @@ def durable(tmp_path, monkeypatch):
 
     asyncio.run(fill())
     shop.ran.clear()
-    yield lambda *arguments: CliRunner().invoke(main, ["replay", *arguments], env={"DURABLE_URL": url, "DURABLE_APP": None})
+    yield lambda *arguments: CliRunner().invoke(
+        main, ["replay", *arguments], env={"DURABLE_URL": url, "DURABLE_APP": None}
+    )
     del sys.modules["replayed_shop"]
     assert shop.ran == []
 
@@ -74,7 +76,9 @@ def test_the_exit_status_says_whether_the_code_fits(durable, arguments, status, 
 
 
 def test_json_has_one_line_for_each_workflow(durable):
-    lines = [json.loads(line) for line in durable("replayed_shop:broken", "--json").stdout.splitlines()]
+    lines = [
+        json.loads(line) for line in durable("replayed_shop:broken", "--json").stdout.splitlines()
+    ]
     assert [(line["workflow"], line["ok"], line["unread"]) for line in lines] == [
         ("order/1", False, ["charge"]),
         ("order/10", False, ["charge"]),

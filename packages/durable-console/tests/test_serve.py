@@ -17,10 +17,24 @@ def status(port: int, path: str, host: str) -> int:
 
 
 @pytest.mark.parametrize(
-    ("host", "is_open"), [pytest.param("127.0.0.1", True, id="this machine"), pytest.param("0.0.0.0", False, id="others")]
+    ("host", "is_open"),
+    [
+        pytest.param("127.0.0.1", True, id="this machine"),
+        pytest.param("0.0.0.0", False, id="others"),
+    ],
 )
 def test_others_need_the_token_that_is_printed(shop: str, host: str, is_open: bool) -> None:
-    command = [sys.executable, "-m", "durable_console", "console", shop, "--port", "0", "--host", host]
+    command = [
+        sys.executable,
+        "-m",
+        "durable_console",
+        "console",
+        shop,
+        "--port",
+        "0",
+        "--host",
+        host,
+    ]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as running:
         try:
             assert running.stdout is not None
@@ -29,6 +43,8 @@ def test_others_need_the_token_that_is_printed(shop: str, host: str, is_open: bo
             assert address.port is not None
             assert status(address.port, "/overview", "localhost") == (200 if is_open else 401)
             assert status(address.port, "/overview", "evil.example") == (421 if is_open else 401)
-            assert status(address.port, f"/?{address.query}", "shop.example") == (421 if is_open else 303)
+            assert status(address.port, f"/?{address.query}", "shop.example") == (
+                421 if is_open else 303
+            )
         finally:
             running.kill()

@@ -51,7 +51,9 @@ async def test_a_step_that_is_tried_again_cuts_no_pass_short() -> None:
 
 
 async def test_a_pass_that_nothing_explains_the_end_of_was_cut() -> None:
-    """A sleep and an answer explain that another worker went on; a failure, a death or a deploy does not wait for anything."""
+    """A sleep and an answer explain that another worker went on; a failure, a death or a deploy
+    does not wait for anything.
+    """
     clock = ManualClock()
     store, fails = MemoryDurable(clock=clock), [True]
 
@@ -69,7 +71,11 @@ async def test_a_pass_that_nothing_explains_the_end_of_was_cut() -> None:
         clock.advance(60 * SECOND)
         await settle(store, body, worker)
     found = await told(store, "job/1")
-    assert [(seen.worker, seen.was_cut) for seen in found.passes] == [("a", False), ("b", True), ("c", False)]
+    assert [(seen.worker, seen.was_cut) for seen in found.passes] == [
+        ("a", False),
+        ("b", True),
+        ("c", False),
+    ]
     assert [(row.name, row.kind) for row in found.rows] == [
         ("first", "step"),
         ("nap", "sleep"),
@@ -95,7 +101,10 @@ async def test_a_step_that_is_tried_again_shows_each_attempt() -> None:
     await start(store, "job/1")
     await settle(store, body, "a")
     open_row = (await told(store, "job/1")).rows[0]
-    assert (open_row.ended, [attempt.reason for attempt in open_row.attempts]) == (None, ["ConnectionError: reset"])
+    assert (open_row.ended, [attempt.reason for attempt in open_row.attempts]) == (
+        None,
+        ["ConnectionError: reset"],
+    )
     for _ in range(2):
         clock.advance(60 * SECOND)
         await settle(store, body, "a")
@@ -112,7 +121,9 @@ async def test_an_answer_that_never_came_is_called_so() -> None:
 
     await start(store, "job/1")
     await settle(store, body, "a")
-    assert [(row.name, row.ended) for row in (await told(store, "job/1")).rows] == [("approved", None)]
+    assert [(row.name, row.ended) for row in (await told(store, "job/1")).rows] == [
+        ("approved", None)
+    ]
     clock.advance(2 * SECOND)
     await settle(store, body, "a")
     assert [row.is_default for row in (await told(store, "job/1")).rows] == [True]
@@ -138,7 +149,10 @@ async def test_days_of_waiting_take_less_room_than_a_second_of_work() -> None:
     found = await told(store, "job/1")
     axis = Axis(found, await store.scheduler.now(), has_ended=True)
     assert [piece.folded for piece in axis.pieces] == [False, True, False]
-    work_room, fold = axis.pieces[0].right - axis.pieces[0].left, axis.pieces[1].right - axis.pieces[1].left
+    work_room, fold = (
+        axis.pieces[0].right - axis.pieces[0].left,
+        axis.pieces[1].right - axis.pieces[1].left,
+    )
     assert fold < work_room
     places = [axis.at(row.ended) for row in found.rows if row.ended is not None]
     assert places == sorted(places)
@@ -157,7 +171,9 @@ async def test_children_and_a_cancellation_are_told_on_both_sides() -> None:
     bodies: dict[str, Body] = {"book": parent, "page": page}
     await start(store, "book/1")
     await Worker(store).settle(bodies)
-    assert [(row.kind, row.child, row.ended) for row in (await told(store, "book/1")).rows] == [("child", "page/1", None)]
+    assert [(row.kind, row.child, row.ended) for row in (await told(store, "book/1")).rows] == [
+        ("child", "page/1", None)
+    ]
     assert (await told(store, "page/1")).parent == "book/1"
     assert [one.workflow for one in await look.stuck(store, limit=1)] == ["page/1"]
     now, waiting = await store.scheduler.now(), await store.workflows(state="waiting")
@@ -170,10 +186,14 @@ async def test_children_and_a_cancellation_are_told_on_both_sides() -> None:
     page_told = await told(store, "page/1")
     assert page_told.cancelled is not None
     assert (page_told.cancelled.value, page_told.was_cancelled) == ("no time", True)
-    assert [row.has_failed for row in (await told(store, "book/1")).rows if row.kind == "child"] == [True]
+    assert [
+        row.has_failed for row in (await told(store, "book/1")).rows if row.kind == "child"
+    ] == [True]
     listed = await store.workflows(prefix="page/")
     assert await look.results(store, listed) == {"page/1": look.Result("cancelled", "no time")}
-    assert tables.workflow(listed[0], page_told, None, now, values=False).startswith("page/1 cancelled no time\n")
+    assert tables.workflow(listed[0], page_told, None, now, values=False).startswith(
+        "page/1 cancelled no time\n"
+    )
 
 
 async def test_a_cancellation_cuts_no_pass_short() -> None:
@@ -201,7 +221,13 @@ async def test_a_cancellation_cuts_no_pass_short() -> None:
 async def test_steps_of_format_1_with_reserved_prefixes_are_shown_as_they_were() -> None:
     """Format 1 had no children and no cancellations, and its sleeps had no prefix."""
     store = MemoryDurable()
-    old = {"input": None, "sleep:1": "well", "child:1": "Ada", "outcome:": {"cancelled:": "two orders"}, "life:format": 1}
+    old = {
+        "input": None,
+        "sleep:1": "well",
+        "child:1": "Ada",
+        "outcome:": {"cancelled:": "two orders"},
+        "life:format": 1,
+    }
     for key, value in {**old, "sleep:2": "badly"}.items():
         await store.checkpointer.supply("w", key, value)
     seen = await told(store, "w")

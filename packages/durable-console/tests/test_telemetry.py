@@ -47,8 +47,19 @@ class Process:
         """The sum of a counter over all its attributes, or a gauge."""
         data = self.reader.get_metrics_data()
         assert data is not None
-        found = [one for of in data.resource_metrics for scope in of.scope_metrics for one in scope.metrics if one.name == name]
-        return sum(point.value for one in found for point in one.data.data_points if isinstance(point, NumberDataPoint))
+        found = [
+            one
+            for of in data.resource_metrics
+            for scope in of.scope_metrics
+            for one in scope.metrics
+            if one.name == name
+        ]
+        return sum(
+            point.value
+            for one in found
+            for point in one.data.data_points
+            if isinstance(point, NumberDataPoint)
+        )
 
 
 async def charge(receipt: str) -> str:
@@ -97,7 +108,9 @@ async def test_one_trace_goes_over_two_processes_and_replayed_steps_have_no_span
     assert {trace_of(span) for span in every} == {link_to("payment/42").trace_id}
     assert life.parent is None
     assert id_of(life) == link_to("payment/42").span_id
-    assert {span.parent and span.parent.span_id for span in every if "pass" in span.name} == {link_to("payment/42").span_id}
+    assert {span.parent and span.parent.span_id for span in every if "pass" in span.name} == {
+        link_to("payment/42").span_id
+    }
     assert (life.start_time or 0) <= min(span.start_time or 0 for span in every)
     assert [first.metric("durable.passes"), second.metric("durable.passes")] == [1, 1]
 
@@ -116,7 +129,9 @@ async def test_what_an_effect_traces_and_logs_belongs_to_its_step() -> None:
 
     async def payment(run: Run) -> None:
         await run.step("charge", charge, returns=object)
-        assert trace.get_current_span().get_span_context().span_id not in logged, "the step's span has left its task"
+        assert trace.get_current_span().get_span_context().span_id not in logged, (
+            "the step's span has left its task"
+        )
 
     handler = Keep()
     logging.getLogger("app").addHandler(handler)
@@ -130,7 +145,9 @@ async def test_what_an_effect_traces_and_logs_belongs_to_its_step() -> None:
 
 
 def test_a_takeover_is_one_trace_and_the_late_worker_has_lost() -> None:
-    """Two event loops are the two processes: the first stands still until the second has taken its workflow and ended it."""
+    """Two event loops are the two processes: the first stands still until the second has taken its
+    workflow and ended it.
+    """
     clock = ManualClock()
     store = MemoryDurable(clock=clock)
     late, other = Process(store), Process(MemoryDurable(memory=store.memory))
@@ -152,7 +169,9 @@ def test_a_takeover_is_one_trace_and_the_late_worker_has_lost() -> None:
 
         async def begin() -> asyncio.Task[None]:
             await start(store, "report/1")
-            working = asyncio.create_task(Worker(store, observer=late.telemetry).settle({"report": body}))
+            working = asyncio.create_task(
+                Worker(store, observer=late.telemetry).settle({"report": body})
+            )
             await at_work.wait()
             return working
 
@@ -170,14 +189,23 @@ def test_a_takeover_is_one_trace_and_the_late_worker_has_lost() -> None:
         second.run(take_over())
         first.run(wake_up(working))
 
-    assert sorted(other.names()) == ["hang", "report", "report pass", "report pass"], "fetch was replayed"
-    lapsed = next(span for span in other.spans() if (span.attributes or {}).get("durable.ending") == "lapsed")
+    assert sorted(other.names()) == ["hang", "report", "report pass", "report pass"], (
+        "fetch was replayed"
+    )
+    lapsed = next(
+        span for span in other.spans() if (span.attributes or {}).get("durable.ending") == "lapsed"
+    )
     assert (lapsed.name, lapsed.status.status_code) == ("report pass", trace.StatusCode.ERROR)
     assert lapsed.parent is not None
     assert lapsed.parent.span_id == link_to("report/1").span_id
-    assert {trace_of(span) for span in (*late.spans(), *other.spans())} == {link_to("report/1").trace_id}
+    assert {trace_of(span) for span in (*late.spans(), *other.spans())} == {
+        link_to("report/1").trace_id
+    }
     lost = next(span for span in late.spans() if span.name == "report pass")
-    assert (lost.status.status_code, late.metric("durable.lost_claims")) == (trace.StatusCode.ERROR, 1)
+    assert (lost.status.status_code, late.metric("durable.lost_claims")) == (
+        trace.StatusCode.ERROR,
+        1,
+    )
 
 
 async def test_failures_are_errors_with_their_type_and_are_counted() -> None:
@@ -190,7 +218,9 @@ async def test_failures_are_errors_with_their_type_and_are_counted() -> None:
         return await run.step("asked", refuse)
 
     await start(process.store, "sync/1")
-    worker = Worker(process.store, observer=process.telemetry, retry=Retry(attempts=1), log_messages=False)
+    worker = Worker(
+        process.store, observer=process.telemetry, retry=Retry(attempts=1), log_messages=False
+    )
     await worker.settle({"sync": body})
     assert (await ended(process, "asked")).status.description == "ConnectionError"
     assert (await ended(process, "sync")).status.status_code is trace.StatusCode.ERROR
@@ -206,7 +236,9 @@ async def test_a_trace_that_is_not_sampled_is_not_sampled_anywhere() -> None:
 
 
 async def test_health_is_progress_and_not_a_connection() -> None:
-    """With work that has been due for long and nobody who takes it, a worker is not well, however connected it is."""
+    """With work that has been due for long and nobody who takes it, a worker is not well, however
+    connected it is.
+    """
     clock = ManualClock()
     process = Process(MemoryDurable(clock=clock))
     assert process.telemetry.health().is_well
@@ -219,4 +251,6 @@ async def test_health_is_progress_and_not_a_connection() -> None:
             async with asyncio.timeout(5):
                 while process.telemetry.health().said.startswith("the event loop"):  # noqa: ASYNC110 it looks by itself
                     await asyncio.sleep(0)
-            assert process.telemetry.health() == Health(False, "a workflow has been due for 300 s, and this worker takes none")
+            assert process.telemetry.health() == Health(
+                False, "a workflow has been due for 300 s, and this worker takes none"
+            )

@@ -51,7 +51,9 @@ async def test_text_from_the_store_is_text_on_every_page(site: ASGIApp, view: st
     assert "<script>alert" not in answer.text
     assert "<img" not in answer.text
     assert "<b>kept" not in answer.text
-    assert not re.search("[\u200b\u202e]", re.sub(r'(value|name)="[^"]*"', "", answer.text)), "a character that cannot be seen"
+    assert not re.search("[\u200b\u202e]", re.sub(r'(value|name)="[^"]*"', "", answer.text)), (
+        "a character that cannot be seen"
+    )
 
 
 @pytest.mark.parametrize("view", VIEWS)
@@ -71,11 +73,18 @@ async def test_a_strict_policy_holds_because_nothing_is_inline(site: ASGIApp, vi
         ("/", "evil.example", 421),
     ],
 )
-async def test_every_answer_tells_the_browser_to_allow_little(site: ASGIApp, path: str, host: str, status: int) -> None:
-    """No other site may frame it, nothing is kept, a file is nothing but what it says, and forms and scripts stay here."""
+async def test_every_answer_tells_the_browser_to_allow_little(
+    site: ASGIApp, path: str, host: str, status: int
+) -> None:
+    """No other site may frame it, nothing is kept, a file is nothing but what it says, and forms
+    and scripts stay here.
+    """
     answer = await ask(site, path, host=host)
     assert answer.status == status
-    assert {part.split(" ")[0]: part.split(" ", 1)[1] for part in answer.headers["content-security-policy"].split("; ")} == {
+    assert {
+        part.split(" ")[0]: part.split(" ", 1)[1]
+        for part in answer.headers["content-security-policy"].split("; ")
+    } == {
         "default-src": "'none'",
         "style-src": "'self'",
         "script-src": "'self'",
@@ -85,16 +94,23 @@ async def test_every_answer_tells_the_browser_to_allow_little(site: ASGIApp, pat
         "base-uri": "'none'",
         "frame-ancestors": "'none'",
     }
-    named = [answer.headers[name] for name in ("x-content-type-options", "referrer-policy", "cache-control")]
+    named = [
+        answer.headers[name]
+        for name in ("x-content-type-options", "referrer-policy", "cache-control")
+    ]
     assert named == ["nosniff", "same-origin", "no-store"]
 
 
-async def test_the_first_line_says_whether_anybody_has_to_get_up(site: ASGIApp, store: MemoryDurable) -> None:
+async def test_the_first_line_says_whether_anybody_has_to_get_up(
+    site: ASGIApp, store: MemoryDurable
+) -> None:
     assert "3 workflows need you" in (await ask(site, "/overview")).text
     for workflow in ("invoice/3", "invoice/6", "invoice/9"):
         await store.delete(workflow)
     page = (await ask(site, "/overview")).text
-    assert re.search(r"<h1>2 workflows wait for an answer</h1>", page), "no fault, so there is no sign of alarm"
+    assert re.search(r"<h1>2 workflows wait for an answer</h1>", page), (
+        "no fault, so there is no sign of alarm"
+    )
     assert "1 is tried again</a>" in page
     for workflow in ("contract/lena", "refund/8841"):
         assert workflow in page.partition("The last hour")[0]
@@ -102,7 +118,9 @@ async def test_the_first_line_says_whether_anybody_has_to_get_up(site: ASGIApp, 
     assert "<h1>Nothing needs you</h1>" in (await ask(site, "/overview")).text
 
 
-async def test_an_answer_that_is_waited_for_is_seen_behind_hundreds_that_sleep(store: MemoryDurable) -> None:
+async def test_an_answer_that_is_waited_for_is_seen_behind_hundreds_that_sleep(
+    store: MemoryDurable,
+) -> None:
     for number in range(250):
         await store.arrive(f"nap/{number}", "input", None)
 
@@ -115,7 +133,9 @@ async def test_an_answer_that_is_waited_for_is_seen_behind_hundreds_that_sleep(s
     assert str(asking) == "at least 2 workflows wait for an answer"
 
 
-async def test_nobody_is_told_that_none_waits_where_not_all_were_looked_at(store: MemoryDurable, site: ASGIApp) -> None:
+async def test_nobody_is_told_that_none_waits_where_not_all_were_looked_at(
+    store: MemoryDurable, site: ASGIApp
+) -> None:
     for workflow in ("contract/lena", "refund/8841"):
         await store.delete(workflow)
     for number in range(100, 250):
@@ -131,11 +151,18 @@ async def test_nobody_is_told_that_none_waits_where_not_all_were_looked_at(store
     assert "Nothing needs you" not in page
     assert "some workflows may wait for an answer: durable list --asking says which" in page
     every = await look.asking(store, await store.counts(), "nap/", all_of_them=True)
-    assert (str(every), every.workflows[0].workflow) == ("1 workflow waits for an answer", "nap/249")
+    assert (str(every), every.workflows[0].workflow) == (
+        "1 workflow waits for an answer",
+        "nap/249",
+    )
 
 
-async def test_one_branch_may_ask_while_another_works_and_is_tried_again(store: MemoryDurable, site: ASGIApp) -> None:
-    """What was answered meanwhile is no longer asked, though the store still says what the pass waited for."""
+async def test_one_branch_may_ask_while_another_works_and_is_tried_again(
+    store: MemoryDurable, site: ASGIApp
+) -> None:
+    """What was answered meanwhile is no longer asked, though the store still says what the pass
+    waited for.
+    """
     goes_on = asyncio.Event()
 
     async def work() -> None:
@@ -150,7 +177,11 @@ async def test_one_branch_may_ask_while_another_works_and_is_tried_again(store: 
 
     async def until(state: State, *asked: str) -> None:
         async with asyncio.timeout(60):
-            while (one := await status(store, "both/1")) is None or one.state != state or not one.waiting:  # noqa: ASYNC110 # nothing tells
+            while (
+                (one := await status(store, "both/1")) is None
+                or one.state != state
+                or not one.waiting
+            ):  # noqa: ASYNC110 # nothing tells
                 await asyncio.sleep(0.01)
         page = (await ask(site, "/workflow?id=both/1")).text
         assert re.findall(r'name="key" value="(\w+)"', page) == list(asked)
@@ -166,7 +197,9 @@ async def test_one_branch_may_ask_while_another_works_and_is_tried_again(store: 
         await until("retrying", "signed")
 
 
-async def test_what_was_cancelled_is_not_called_finished(store: MemoryDurable, site: ASGIApp) -> None:
+async def test_what_was_cancelled_is_not_called_finished(
+    store: MemoryDurable, site: ASGIApp
+) -> None:
     await cancel(store, "contract/lena", "Lena moved")
     assert "asked to end" in (await ask(site, "/workflow?id=contract/lena")).text
     await Worker(store).settle(BODIES)
@@ -177,7 +210,9 @@ async def test_what_was_cancelled_is_not_called_finished(store: MemoryDurable, s
     assert re.search(r"cancelled +contract/lena +Lena moved", listed)
 
 
-async def test_a_page_on_which_nothing_changed_is_not_sent_again(site: ASGIApp, store: MemoryDurable) -> None:
+async def test_a_page_on_which_nothing_changed_is_not_sent_again(
+    site: ASGIApp, store: MemoryDurable
+) -> None:
     first = await ask(site, "/list")
     assert (await ask(site, "/list", if_none_match=first.headers["etag"])).status == 304
     await store.delete("invoice/1")
@@ -198,9 +233,13 @@ async def test_hundreds_of_steps_are_a_small_page(site: ASGIApp, store: MemoryDu
     assert len(answer.text) < 40_000
 
 
-async def test_an_answer_is_taken_once_and_only_where_it_is_asked_for(site: ASGIApp, store: MemoryDurable) -> None:
+async def test_an_answer_is_taken_once_and_only_where_it_is_asked_for(
+    site: ASGIApp, store: MemoryDurable
+) -> None:
     form = {"workflow": "refund/8841", "key": "approved", "value": "true"}
-    assert 'value="true"' in (await ask(site, "/workflow?id=refund/8841")).text, "others were answered this"
+    assert 'value="true"' in (await ask(site, "/workflow?id=refund/8841")).text, (
+        "others were answered this"
+    )
     assert (await ask(site, "/answer", form)).headers["location"] == "workflow?id=refund%2F8841"
     await Worker(store).settle(BODIES)
     assert await store.result("refund/8841") == Finished(True)
@@ -210,8 +249,12 @@ async def test_an_answer_is_taken_once_and_only_where_it_is_asked_for(site: ASGI
     assert "is not JSON" in (await ask(site, "/answer", form | {"value": "yes"})).text
 
 
-async def test_an_answer_form_asks_for_the_type_that_the_workflow_waits_for(store: MemoryDurable, site: ASGIApp) -> None:
-    """Yes or no are two buttons, also before anybody answered; and text needs no quotation marks."""
+async def test_an_answer_form_asks_for_the_type_that_the_workflow_waits_for(
+    store: MemoryDurable, site: ASGIApp
+) -> None:
+    """Yes or no are two buttons, also before anybody answered; and text needs no quotation
+    marks.
+    """
 
     async def review(run: Run) -> str:
         is_good = await run.awaiting("good", bool)
@@ -220,7 +263,10 @@ async def test_an_answer_form_asks_for_the_type_that_the_workflow_waits_for(stor
     await store.arrive("review/1", "input", None)
     await Worker(store).settle({"review": review})
     asked = (await ask(site, "/workflow?id=review/1")).text
-    assert re.findall(r'<button class="first" name="value" value="(\w+)"', asked) == ["true", "false"]
+    assert re.findall(r'<button class="first" name="value" value="(\w+)"', asked) == [
+        "true",
+        "false",
+    ]
     assert "as JSON" not in asked
     assert "Others were answered" not in asked
     await ask(site, "/answer", {"workflow": "review/1", "key": "good", "value": "true"})
@@ -246,10 +292,16 @@ async def test_what_nobody_answered_in_time_is_no_answer_of_others() -> None:
     await store.arrive("hire/3", "input", None)
     await Worker(store).settle({"hire": hire})
     clock.advance(timedelta(days=1))
-    assert "Its time is over" in (await ask(console(store, may_write=True), "/workflow?id=hire/3")).text
+    assert (
+        "Its time is over"
+        in (await ask(console(store, may_write=True), "/workflow?id=hire/3")).text
+    )
     await store.arrive("hire/2", "input", None)
     await Worker(store).settle({"hire": lambda run: run.awaiting("agreed", bool)})
-    assert "Others were answered" not in (await ask(console(store, may_write=True), "/workflow?id=hire/2")).text
+    assert (
+        "Others were answered"
+        not in (await ask(console(store, may_write=True), "/workflow?id=hire/2")).text
+    )
 
 
 class Size(Enum):
@@ -270,7 +322,9 @@ async def test_a_choice_is_made_with_buttons(store: MemoryDurable, site: ASGIApp
     assert choices == ["&#34;small&#34;", "&#34;not so small&#34;"]
     assert "as JSON" not in asked
     refused = await ask(site, "/answer", {"workflow": "plan/1", "key": "size", "value": "large"})
-    assert "has to be &#34;small&#34; or &#34;not so small&#34;, and was answered with" in refused.text
+    assert (
+        "has to be &#34;small&#34; or &#34;not so small&#34;, and was answered with" in refused.text
+    )
     await ask(site, "/answer", {"workflow": "plan/1", "key": "size", "value": '"not so small"'})
     await Worker(store).settle({"plan": plan})
     assert await store.result("plan/1") == Finished("not so small")
@@ -289,7 +343,10 @@ async def test_a_choice_is_made_with_buttons(store: MemoryDurable, site: ASGIApp
 async def test_who_approves_a_tool_of_an_agent_sees_what_it_is_called_with(
     store: MemoryDurable, site: ASGIApp, form: dict[str, str], given: object
 ) -> None:
-    """There is a yes, and a no that may have a reason. `examples/tests/test_agent.py` does it with a real agent."""
+    """There is a yes, and a no that may have a reason.
+
+    `examples/tests/test_agent.py` does it with a real agent.
+    """
 
     long = "x" * 9_000 + "and the end of a long text"
 
@@ -297,7 +354,11 @@ async def test_who_approves_a_tool_of_an_agent_sees_what_it_is_called_with(
         await run.step(
             "pay/asked",
             done,
-            {"kind": "approval", "tool": "<b>refund", "arguments": {"order": 17, "amount": "120.00", "why": long}},
+            {
+                "kind": "approval",
+                "tool": "<b>refund",
+                "arguments": {"order": 17, "amount": "120.00", "why": long},
+            },
         )
         return await run.awaiting("pay", cast("Parser[object]", bool | str))
 
@@ -305,7 +366,11 @@ async def test_who_approves_a_tool_of_an_agent_sees_what_it_is_called_with(
     await Worker(store).settle({"agent": agent})
     asked = (await ask(site, "/workflow?id=agent/1")).text
     assert 'May the agent call <span class="id">&lt;b&gt;refund</span>?' in asked
-    assert re.findall(r'<dt>(\w+)</dt><dd class="id">([^<]+)', asked) == [("order", "17"), ("amount", "120.00"), ("why", long)]
+    assert re.findall(r'<dt>(\w+)</dt><dd class="id">([^<]+)', asked) == [
+        ("order", "17"),
+        ("amount", "120.00"),
+        ("why", long),
+    ]
     assert re.findall(r'name="value" value="\w+">(\w+)<', asked) == ["Yes", "No"]
     assert "as JSON" not in asked
     assert (await ask(site, "/answer", {"workflow": "agent/1", "key": "pay"} | form)).status == 303
@@ -315,9 +380,14 @@ async def test_who_approves_a_tool_of_an_agent_sees_what_it_is_called_with(
 
 @pytest.mark.parametrize(
     "asked",
-    [{"interrupt": ["order 42: pay it back?"]}, {"interrupt": ["msgpack", "gaVvcmRlcg=="], "text": "order 42: pay it back?"}],
+    [
+        {"interrupt": ["order 42: pay it back?"]},
+        {"interrupt": ["msgpack", "gaVvcmRlcg=="], "text": "order 42: pay it back?"},
+    ],
 )
-async def test_a_question_of_a_graph_is_shown_with_its_answer(store: MemoryDurable, site: ASGIApp, asked: object) -> None:
+async def test_a_question_of_a_graph_is_shown_with_its_answer(
+    store: MemoryDurable, site: ASGIApp, asked: object
+) -> None:
     """LangGraph's `interrupt`, as durable-ai records it, also where JSON has no such value."""
 
     async def graph(run: Run) -> object:
@@ -326,10 +396,15 @@ async def test_a_question_of_a_graph_is_shown_with_its_answer(store: MemoryDurab
 
     await store.arrive("graph/1", "input", None)
     await Worker(store).settle({"graph": graph})
-    assert '<pre class="value">order 42: pay it back?</pre>' in (await ask(site, "/workflow?id=graph/1")).text
+    assert (
+        '<pre class="value">order 42: pay it back?</pre>'
+        in (await ask(site, "/workflow?id=graph/1")).text
+    )
 
 
-async def test_all_that_failed_for_one_reason_run_again(site: ASGIApp, store: MemoryDurable) -> None:
+async def test_all_that_failed_for_one_reason_run_again(
+    site: ASGIApp, store: MemoryDurable
+) -> None:
     reason = "mailbox customer-…@post.example does not exist"
     assert reason in (await ask(site, "/failed")).text
     assert (await ask(site, "/revive-group", {"body": "invoice", "reason": reason})).status == 303
@@ -340,7 +415,10 @@ async def test_all_that_failed_for_one_reason_run_again(site: ASGIApp, store: Me
 
 
 async def test_what_broke_since_a_time_is_one_link_and_only_that_runs_again() -> None:
-    """Also what is still tried again is there. What failed before, and for other reasons, is left alone."""
+    """Also what is still tried again is there.
+
+    What failed before, and for other reasons, is left alone.
+    """
     clock = ManualClock()
     store = MemoryDurable(clock=clock)
     site = console(store, may_write=True)
@@ -349,7 +427,9 @@ async def test_what_broke_since_a_time_is_one_link_and_only_that_runs_again() ->
     for workflow, number in (("invoice/30", 30), ("invoice/33", 33)):
         await store.arrive(workflow, "input", number)
     await store.arrive("stock/1", "input", None)
-    await Worker(store, retry=Retry(attempts=1), log_messages=False).settle(BODIES | {"stock": sync})
+    await Worker(store, retry=Retry(attempts=1), log_messages=False).settle(
+        BODIES | {"stock": sync}
+    )
     answer = (await ask(site, "/failed?since=0.4s")).text
     assert re.findall(r"<b>(\d+)</b>\n<div>\n<h2>([^<]+)", answer) == [
         ("2", "mailbox customer-…@post.example does not exist"),
@@ -357,13 +437,22 @@ async def test_what_broke_since_a_time_is_one_link_and_only_that_runs_again() ->
         ("1", "ConnectionError: smtp.shop.example:… refused the connection"),
     ]
     assert answer.count(">new</b>") == 1, "the one of sync had failed before, and only failed again"
-    assert "2 workflows failed" in (await ask(site, "/failed?since=0.4s&reason=ConnectionError")).text
-    form = {"body": "invoice", "reason": "mailbox customer-…@post.example does not exist", "since": "0.4s"}
+    assert (
+        "2 workflows failed" in (await ask(site, "/failed?since=0.4s&reason=ConnectionError")).text
+    )
+    form = {
+        "body": "invoice",
+        "reason": "mailbox customer-…@post.example does not exist",
+        "since": "0.4s",
+    }
     assert (await ask(site, "/revive-group", form)).status == 303
     async with asyncio.timeout(5):
         while (await store.counts())["due"] < 2:  # noqa: ASYNC110 the page goes on by itself, and tells only the store
             await asyncio.sleep(0)
-    assert {one.workflow for one in await store.workflows(state="due")} == {"invoice/30", "invoice/33"}
+    assert {one.workflow for one in await store.workflows(state="due")} == {
+        "invoice/30",
+        "invoice/33",
+    }
     assert "is no time" in (await ask(site, "/failed?since=soon")).text
 
 
@@ -381,7 +470,9 @@ async def test_what_waits_too_long_for_a_worker_is_seen_among_many() -> None:
     assert "62 workflows need you" in (await ask(console(store), "/overview")).text
 
 
-async def test_a_page_shows_what_steps_tell_and_reads_it_once(store: MemoryDurable, site: ASGIApp) -> None:
+async def test_a_page_shows_what_steps_tell_and_reads_it_once(
+    store: MemoryDurable, site: ASGIApp
+) -> None:
     async def work() -> None:
         for number in range(30):
             tell(f"<b>{number}</b> of 30")
@@ -393,7 +484,9 @@ async def test_a_page_shows_what_steps_tell_and_reads_it_once(store: MemoryDurab
     await Worker(store).settle({"copy": body})
     for _ in range(2):
         answer = (await ask(site, "/workflow?id=copy/1")).text
-        assert re.findall(r"&lt;b&gt;(\d+)&lt;/b&gt; of 30", answer) == [str(number) for number in range(18, 30)]
+        assert re.findall(r"&lt;b&gt;(\d+)&lt;/b&gt; of 30", answer) == [
+            str(number) for number in range(18, 30)
+        ]
 
 
 async def test_the_list_can_begin_at_a_time(store: MemoryDurable, site: ASGIApp) -> None:
@@ -430,7 +523,9 @@ async def test_without_write_nothing_can_be_changed(store: MemoryDurable) -> Non
         ({"host": "[::1]:8090"}, 303),
     ],
 )
-async def test_another_site_cannot_change_anything(site: ASGIApp, headers: dict[str, str], status: int) -> None:
+async def test_another_site_cannot_change_anything(
+    site: ASGIApp, headers: dict[str, str], status: int
+) -> None:
     assert (await ask(site, "/delete", {"workflow": "invoice/1"}, **headers)).status == status
 
 
@@ -443,6 +538,8 @@ async def test_beyond_this_machine_a_token_is_needed(store: MemoryDurable) -> No
     assert let_in.headers["location"] == "./overview"
     assert {"HttpOnly", "SameSite=strict"} <= set(let_in.headers["set-cookie"].split("; "))
     elsewhere = await ask(site, "/https:evil.example?token=secret", host="shop.example")
-    assert elsewhere.headers["location"] == "./https:evil.example", "a page of this console, and not another site"
+    assert elsewhere.headers["location"] == "./https:evil.example", (
+        "a page of this console, and not another site"
+    )
     cookie = let_in.headers["set-cookie"].partition(";")[0]
     assert (await ask(site, "/overview", host="shop.example", cookie=cookie)).status == 200

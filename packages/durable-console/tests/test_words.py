@@ -24,12 +24,16 @@ def test_a_length_has_two_units_at_most_and_none_is_full(seconds: float, said: s
     assert words.length(timedelta(seconds=seconds)) == said
 
 
-@pytest.mark.parametrize(("seconds", "said"), [(95, "95 s"), (4_800, "80 min"), (129_600, "36 h"), (259_200, "3 d")])
+@pytest.mark.parametrize(
+    ("seconds", "said"), [(95, "95 s"), (4_800, "80 min"), (129_600, "36 h"), (259_200, "3 d")]
+)
 def test_a_distance_has_one_unit(seconds: float, said: str) -> None:
     assert words.distance(timedelta(seconds=seconds)) == said
 
 
-@pytest.mark.parametrize("text", ["\x1b[2J", "\u202eexe", "\u200b", "\x9b0m", "\ue000\U000e0041"[1:]])
+@pytest.mark.parametrize(
+    "text", ["\x1b[2J", "\u202eexe", "\u200b", "\x9b0m", "\ue000\U000e0041"[1:]]
+)
 def test_what_cannot_be_seen_is_spelled_out(text: str) -> None:
     spelled = words.spelled(text)
     assert spelled.isprintable()
@@ -56,11 +60,16 @@ def test_what_is_no_time_is_refused_with_examples(text: str) -> None:
     [
         ("Late: order 12 took 5 s\nand more", "Late: order … took … s"),
         ("Http404: https://shop.example/items/0af31c", "Http404: https://shop.example/items/…"),
-        ("mailbox customer-592@post.example does not exist", "mailbox customer-…@post.example does not exist"),
+        (
+            "mailbox customer-592@post.example does not exist",
+            "mailbox customer-…@post.example does not exist",
+        ),
         ("no price: item 7", "no price: item …"),
     ],
 )
-def test_failures_that_differ_in_numbers_and_ids_have_one_pattern(reason: str, pattern: str) -> None:
+def test_failures_that_differ_in_numbers_and_ids_have_one_pattern(
+    reason: str, pattern: str
+) -> None:
     assert words.pattern(reason) == pattern
 
 
@@ -68,4 +77,7 @@ def test_a_moment_is_shown_in_the_zone_of_whoever_reads_it() -> None:
     """Midnight is there another one, and with it what today is."""
     now = datetime(2026, 3, 2, 22, 30, tzinfo=UTC)
     later = now + timedelta(hours=1)
-    assert [words.at(later, now), words.at(later, now, timezone(timedelta(hours=1)))] == ["23:30", "Tue 00:30"]
+    assert [words.at(later, now), words.at(later, now, timezone(timedelta(hours=1)))] == [
+        "23:30",
+        "Tue 00:30",
+    ]

@@ -11,7 +11,21 @@ import pytest
 
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import ManualClock, crash_everywhere
-from durable_core import Again, Cancelled, Failed, Finished, Retry, Run, Store, answer, cancel, result, send, serve, start
+from durable_core import (
+    Again,
+    Cancelled,
+    Failed,
+    Finished,
+    Retry,
+    Run,
+    Store,
+    answer,
+    cancel,
+    result,
+    send,
+    serve,
+    start,
+)
 from durable_core.errors import Misconfigured, NotAsked
 from durable_core.worker import Worker
 from durable_flow.fork import fork
@@ -58,7 +72,9 @@ async def test_again_does_not_lose_a_cancellation() -> None:
 
 
 async def test_again_after_a_cancellation_is_a_life_without_it() -> None:
-    """RUN-AGAIN: a body that was told of it, and begins again all the same, is told of the next one only."""
+    """RUN-AGAIN: a body that was told of it, and begins again all the same, is told of the next one
+    only.
+    """
     durable, told = MemoryDurable(), list[str]()
 
     async def stubborn(run: Run) -> Again[int]:
@@ -88,7 +104,9 @@ async def test_again_survives_every_crash() -> None:
 
 
 async def test_again_has_idempotency_keys_of_its_own_each_turn() -> None:
-    """RUN-AGAIN, RUN-STEP: a bank takes the money of each month once, also when the step runs again."""
+    """RUN-AGAIN, RUN-STEP: a bank takes the money of each month once, also when the step runs
+    again.
+    """
     clock, asked, paid = ManualClock(), list[str](), dict[str, int]()
     durable = MemoryDurable(clock=clock)
 
@@ -100,7 +118,9 @@ async def test_again_has_idempotency_keys_of_its_own_each_turn() -> None:
 
     async def subscription(run: Run) -> Again[int] | None:
         month = await run.input(int)
-        await run.step("charge", charge, run.idempotency_key("charge"), month, retry=Retry(attempts=2))
+        await run.step(
+            "charge", charge, run.idempotency_key("charge"), month, retry=Retry(attempts=2)
+        )
         return Again(month + 1) if month < 4 else None
 
     async def run_all() -> None:
@@ -114,14 +134,16 @@ async def test_again_has_idempotency_keys_of_its_own_each_turn() -> None:
     assert len(asked) == 8
 
     await fork(durable, "ada", "bob", before="charge")
-    assert list(await durable.checkpointer.load("bob")) == ["input"]  # a first life, whose keys begin again
+    # a first life, whose keys begin again
+    assert list(await durable.checkpointer.load("bob")) == ["input"]
     await run_all()
     assert list(paid.values()) == [1, 2, 3, 4, 4]
 
     await durable.delete("ada")
     await start(durable, "ada", 1)
     await run_all()
-    assert list(paid.values()) == [1, 2, 3, 4, 4, 2, 3, 4]  # the first month has the key that it had before
+    # the first month has the key that it had before
+    assert list(paid.values()) == [1, 2, 3, 4, 4, 2, 3, 4]
     assert (await crash_everywhere(subscription, value=1)).value == Again(2)
 
 
@@ -151,8 +173,13 @@ async def test_answer_is_taken_for_each_of_many_questions() -> None:
 
     async def board(run: Run) -> int:
         async with asyncio.TaskGroup() as group:
-            naps = [group.create_task(run.sleep(f"nap {number}", timedelta(days=1))) for number in range(30)]
-            votes = [group.create_task(run.awaiting(f"vote {number}", bool)) for number in range(30)]
+            naps = [
+                group.create_task(run.sleep(f"nap {number}", timedelta(days=1)))
+                for number in range(30)
+            ]
+            votes = [
+                group.create_task(run.awaiting(f"vote {number}", bool)) for number in range(30)
+            ]
         return len(naps) + sum(vote.result() for vote in votes)
 
     clock = ManualClock()

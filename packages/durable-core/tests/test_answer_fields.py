@@ -1,4 +1,6 @@
-"""An answer with a wrong field or format is refused where it is given, and the corrected one counts."""
+"""An answer with a wrong field or format is refused where it is given, and the corrected one
+counts.
+"""
 
 from dataclasses import dataclass
 from datetime import date, datetime
@@ -75,27 +77,66 @@ async def waiting_for(declared):
     [
         (date, "25.12.2026", "it has to be a date such as 2026-12-25", "2026-12-25"),
         (Decimal, "12,50", "it has to be a decimal number", "12.50"),
-        (datetime, "2026-12-25T14:00", "it has to be a time with an offset", "2026-12-25T14:00:00Z"),
+        (
+            datetime,
+            "2026-12-25T14:00",
+            "it has to be a time with an offset",
+            "2026-12-25T14:00:00Z",
+        ),
         (optional(UUID), "7", "it has to be a UUID or null", None),
-        (Decision, {"aproved": True}, "'aproved' is not a field: write 'approved'", {"approved_by": "ada", "line2": ""}),
-        (Decision, {"approved": "yes"}, "'approved' has to be true or false", Decision(True, then=Decision())),
+        (
+            Decision,
+            {"aproved": True},
+            "'aproved' is not a field: write 'approved'",
+            {"approved_by": "ada", "line2": ""},
+        ),
+        (
+            Decision,
+            {"approved": "yes"},
+            "'approved' has to be true or false",
+            Decision(True, then=Decision()),
+        ),
         (list[Line], [{"count": 1}, {}], "'[1].count' is missing", [{"count": 1}]),
         (dict[str, int], {"a": "1"}, "'a' has to be a whole number", {"a": 1}),
         (tuple[int, int], [1], "it has to have 2 items", [1, 2]),
-        (Refund, {"amount": "five"}, "'amount' has to be a whole number, more than 0", {"amount": "5", "urgent": "yes"}),
+        (
+            Refund,
+            {"amount": "five"},
+            "'amount' has to be a whole number, more than 0",
+            {"amount": "5", "urgent": "yes"},
+        ),
         (Refund, {"amount": 0}, "'amount' has to be a whole number, more than 0", Refund(amount=1)),
-        (Refund, {"amount": 1, "dueOn": "soon"}, "'dueOn' has to be a date", {"amount": 1, "dueOn": "2026-12-25T00:00:00"}),
+        (
+            Refund,
+            {"amount": 1, "dueOn": "soon"},
+            "'dueOn' has to be a date",
+            {"amount": 1, "dueOn": "2026-12-25T00:00:00"},
+        ),
         (Refund, {"amount": 1, "colour": 1}, "'colour' is not a field", {"amount": 1.0}),
-        (Tolerant, {"day": "25.12.2026"}, "'tags' is missing", {"day": "25.12.2026", "tags": "a,b"}),
-        (Move, {"toPlace": "x"}, "'toPlace' has to be text, of a length of at least 2", {"toPlace": "Lyon"}),
+        (
+            Tolerant,
+            {"day": "25.12.2026"},
+            "'tags' is missing",
+            {"day": "25.12.2026", "tags": "a,b"},
+        ),
+        (
+            Move,
+            {"toPlace": "x"},
+            "'toPlace' has to be text, of a length of at least 2",
+            {"toPlace": "Lyon"},
+        ),
         (Yes | No, {"kind": "no", "why": 5}, "has to be", {"kind": "no", "why": "too dear"}),
     ],
     ids=lambda given: getattr(given, "__name__", ""),
 )
-async def test_a_mistyped_answer_is_refused_and_the_corrected_one_counts(declared, wrong, why, right):
+async def test_a_mistyped_answer_is_refused_and_the_corrected_one_counts(
+    declared, wrong, why, right
+):
     """RUN-ANSWER-FIELDS"""
     store, body = await waiting_for(declared)
-    with pytest.raises(NotAsked, match="the answer to 'reply' of workflow 'w' is refused") as refused:
+    with pytest.raises(
+        NotAsked, match="the answer to 'reply' of workflow 'w' is refused"
+    ) as refused:
         await answer(store, "w", "reply", wrong)
     assert why in refused.value.problem
     assert (await answer(store, "w", "reply", right)).first
@@ -105,12 +146,18 @@ async def test_a_mistyped_answer_is_refused_and_the_corrected_one_counts(declare
 
 def test_a_huge_class_is_described_less_deeply():
     """RUN-ANSWER-FIELDS: the description is stored with each waiting workflow."""
-    inner = pydantic.create_model("Inner", **{f"field_{number}": (int, ...) for number in range(20)})
-    outer = pydantic.create_model("Outer", **{f"part_{number}": (inner, ...) for number in range(20)})
+    inner = pydantic.create_model(
+        "Inner", **{f"field_{number}": (int, ...) for number in range(20)}
+    )
+    outer = pydantic.create_model(
+        "Outer", **{f"part_{number}": (inner, ...) for number in range(20)}
+    )
     assert "part_19" in type_stored(outer)
     assert "field_0" not in type_stored(outer)
 
 
-@pytest.mark.parametrize("declared", [bool, str, dict, dict[str, object], list, Literal["a", "b"], int | None])
+@pytest.mark.parametrize(
+    "declared", [bool, str, dict, dict[str, object], list, Literal["a", "b"], int | None]
+)
 def test_a_plain_type_needs_no_description(declared):
     assert "shape" not in type_stored(declared)

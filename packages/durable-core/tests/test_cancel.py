@@ -68,8 +68,12 @@ async def test_cancel_lets_the_body_clean_up_and_end() -> None:
 
 
 @pytest.mark.parametrize("went_on", [False, True])
-async def test_cancel_reaches_a_body_that_cannot_read_its_answer(went_on: bool, caplog: pytest.LogCaptureFixture) -> None:
-    """RUN-CANCEL: unless another version has read it and gone on: only that one knows what there is to undo."""
+async def test_cancel_reaches_a_body_that_cannot_read_its_answer(
+    went_on: bool, caplog: pytest.LogCaptureFixture
+) -> None:
+    """RUN-CANCEL: unless another version has read it and gone on: only that one knows what there is
+    to undo.
+    """
     shop = Shop()
     await start(shop.durable, "order/42")
     await shop.durable.arrive("order/42", "shipped", {"typed": "wrongly"})
@@ -79,7 +83,9 @@ async def test_cancel_reaches_a_body_that_cannot_read_its_answer(went_on: bool, 
         await shop.durable.checkpointer.supply("order/42", "invoice", "sent")
     await cancel(shop.durable, "order/42", "stuck")
     await shop.run("tomorrow", "the day after")
-    assert await result(shop.durable, "order/42", str) == (None if went_on else Failed("stuck", cancelled=True))
+    assert await result(shop.durable, "order/42", str) == (
+        None if went_on else Failed("stuck", cancelled=True)
+    )
     assert shop.ran == (["charge"] if went_on else ["charge", "refund charge", "mail"])
 
 
@@ -102,11 +108,16 @@ async def test_cancel_before_the_first_pass_begins_nothing() -> None:
     await start(shop.durable, "order/1")
     await cancel(shop.durable, "order/1", "at once")
     await shop.run()
-    assert (await result(shop.durable, "order/1"), shop.ran) == (Failed("at once", cancelled=True), [])
+    assert (await result(shop.durable, "order/1"), shop.ran) == (
+        Failed("at once", cancelled=True),
+        [],
+    )
 
 
 async def test_cancel_of_a_workflow_whose_input_cannot_be_read() -> None:
-    """RUN-CANCEL: it would be tried again for ever, and nothing has happened that could be taken back."""
+    """RUN-CANCEL: it would be tried again for ever, and nothing has happened that could be taken
+    back.
+    """
 
     async def reading(run: Run) -> int:
         return await run.input(int)
@@ -120,7 +131,9 @@ async def test_cancel_of_a_workflow_whose_input_cannot_be_read() -> None:
 
 
 async def test_cancel_can_be_declined() -> None:
-    """RUN-CANCEL: a body that catches it and returns has finished; what it does in between runs as usual."""
+    """RUN-CANCEL: a body that catches it and returns has finished; what it does in between runs as
+    usual.
+    """
     shop = Shop()
 
     async def stubborn(run: Run) -> str:
@@ -266,7 +279,9 @@ async def test_cancel_shows_a_clean_up_that_is_not_the_same_on_every_pass() -> N
     async def nothing() -> None:
         pass
 
-    with pytest.raises(AssertionError, match="cancelled just after 'input', and crashed just after"):
+    with pytest.raises(
+        AssertionError, match="cancelled just after 'input', and crashed just after"
+    ):
         await crash_everywhere(order, {"approved": True}, ignore=[passes])
 
 
@@ -284,7 +299,10 @@ async def test_cancel_is_no_complaint_of_the_event_loop(probe: Probe) -> None:
 
 
 async def test_cancel_does_not_hide_that_the_end_of_a_step_is_unknown() -> None:
-    """RUN-CANCEL: a worker died inside a charge. A body that took it for cancelled would not give the money back."""
+    """RUN-CANCEL: a worker died inside a charge.
+
+    A body that took it for cancelled would not give the money back.
+    """
     durable = MemoryDurable()
 
     async def charge() -> str:

@@ -6,7 +6,19 @@ from datetime import timedelta
 import pytest
 
 from durable_conformance.testing import ManualClock, MemoryDurable
-from durable_core import Cancelled, Failed, GiveUp, Retry, Run, StepFailed, Worker, cancel, result, send, start
+from durable_core import (
+    Cancelled,
+    Failed,
+    GiveUp,
+    Retry,
+    Run,
+    StepFailed,
+    Worker,
+    cancel,
+    result,
+    send,
+    start,
+)
 from durable_split import SplitDurable
 
 DAY = timedelta(days=1)
@@ -18,7 +30,9 @@ class Shop:
         self.clock, self.done = ManualClock(), []
         self.store = MemoryDurable(clock=self.clock)
         if is_split:
-            self.store = SplitDurable(self.store.checkpointer, self.store.scheduler, monotonic=self.clock.monotonic)
+            self.store = SplitDurable(
+                self.store.checkpointer, self.store.scheduler, monotonic=self.clock.monotonic
+            )
 
     async def do(self, what: str) -> str:
         self.done.append(what)
@@ -85,7 +99,14 @@ async def crash_on(_number: int) -> None:
 @pytest.mark.parametrize("rounds", [1, 10])
 @pytest.mark.parametrize(
     "trouble",
-    [gives_up, records_a_failure, runs_out_of_attempts, reads_a_wrong_result, reads_a_wrong_message, fails_in_two_branches],
+    [
+        gives_up,
+        records_a_failure,
+        runs_out_of_attempts,
+        reads_a_wrong_result,
+        reads_a_wrong_message,
+        fails_in_two_branches,
+    ],
 )
 async def test_a_body_is_told_at_the_call_that_made_it_fail(shop, trouble, rounds):
     """RUN-CANCEL-FAILED: whether it has failed or is still retried, it cleans up at once."""
@@ -193,5 +214,7 @@ async def test_a_cancellation_reaches_the_children_of_a_failed_workflow(shop, to
     assert "no flight" in (await result(shop.store, "trip/1")).reason
     await cancel(shop.store, first, "enough")
     await shop.work(bodies)
-    assert [await result(shop.store, one) for one in (first, "trip/1", "hotel/1")] == [CANCELLED] * 3
+    assert [await result(shop.store, one) for one in (first, "trip/1", "hotel/1")] == [
+        CANCELLED
+    ] * 3
     assert shop.done == []

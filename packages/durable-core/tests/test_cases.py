@@ -1,4 +1,6 @@
-"""Cases from people who do this job, as far as the engine alone decides them: control flow, types, decisions."""
+"""Cases from people who do this job, as far as the engine alone decides them: control flow, types,
+decisions.
+"""
 
 import asyncio
 import contextvars
@@ -35,7 +37,9 @@ def same(stored: object) -> object:
 
 
 async def test_case_21_losing_the_workflow_compensates_nothing(probe: Probe) -> None:
-    """Case 21: a pass that was taken over while it stalled in "ship" is Fenced past `except Exception`; nothing is refunded."""
+    """Case 21: a pass that was taken over while it stalled in "ship" is Fenced past
+    `except Exception`; nothing is refunded.
+    """
     charge, refund, stalled = Effect("charged"), Effect("refunded"), Held("shipped late")
 
     async def body(run: Run, ship: Effect) -> str:
@@ -58,7 +62,9 @@ async def test_case_21_losing_the_workflow_compensates_nothing(probe: Probe) -> 
 
 
 async def test_case_38_nested_scopes_and_an_outer_cancellation_at_once(probe: Probe) -> None:
-    """Case 38: a scope of the body and the worker's cancellation at one moment never make a finished pass."""
+    """Case 38: a scope of the body and the worker's cancellation at one moment never make a
+    finished pass.
+    """
     effect = Held("done")
 
     async def body(run: Run) -> str:
@@ -90,14 +96,21 @@ async def test_case_39_a_pause_for_a_human_is_not_an_exception(probe: Probe) -> 
 
 
 async def by_gather(run: Run, step: Awaitable[str]) -> None:
-    await asyncio.gather(run.awaiting("a", str), run.awaiting("b", str), step, return_exceptions=True)
+    await asyncio.gather(
+        run.awaiting("a", str), run.awaiting("b", str), step, return_exceptions=True
+    )
 
 
 async def by_wait(run: Run, step: Awaitable[str]) -> None:
     async def stepped() -> str:
         return await step
 
-    await asyncio.wait([asyncio.create_task(call) for call in (run.awaiting("a", str), run.awaiting("b", str), stepped())])
+    await asyncio.wait(
+        [
+            asyncio.create_task(call)
+            for call in (run.awaiting("a", str), run.awaiting("b", str), stepped())
+        ]
+    )
 
 
 @pytest.mark.parametrize("collect", [by_gather, by_wait])
@@ -119,7 +132,9 @@ async def test_case_40_exceptions_handed_back_as_values(
 
 @pytest.mark.slow
 async def test_case_44_results_belong_to_names_and_not_to_their_order() -> None:
-    """Case 44: after a crash anywhere, and whatever order the branches take next time, every step has its own value."""
+    """Case 44: after a crash anywhere, and whatever order the branches take next time, every step
+    has its own value.
+    """
     names = [f"step {number}" for number in range(20)]
     order = random.Random(44)
     for _ in range(100):
@@ -135,19 +150,27 @@ async def test_case_44_results_belong_to_names_and_not_to_their_order() -> None:
             return await run.step(name, effect, returns=str)
 
         async def body(run: Run, effects: dict[str, Effect] = effects) -> list[str]:
-            return sorted(await asyncio.gather(*(branch(run, effects[name], name) for name in order.sample(names, 20))))
+            return sorted(
+                await asyncio.gather(
+                    *(branch(run, effects[name], name) for name in order.sample(names, 20))
+                )
+            )
 
         with suppress(ConnectionError):
             await probe.advance(body)
         recorded = await probe.keys()
         probe.forget_rules()
         assert await probe.advance(body) == Completed(sorted(f"value of {name}" for name in names))
-        assert await probe.inner.load("w") == {name: f"value of {name}" for name in await probe.keys()}
+        assert await probe.inner.load("w") == {
+            name: f"value of {name}" for name in await probe.keys()
+        }
         assert {effects[name].runs for name in recorded} <= {1}
 
 
 async def test_case_45_one_name_for_two_in_any_form(probe: Probe) -> None:
-    """Case 45: always DuplicateStep, for waits too, on the first pass as on a replay; the second effect never runs."""
+    """Case 45: always DuplicateStep, for waits too, on the first pass as on a replay; the second
+    effect never runs.
+    """
     effects = [Effect("first"), Effect("second")]
 
     async def one_after_the_other(run: Run) -> None:
@@ -168,7 +191,9 @@ async def test_case_45_one_name_for_two_in_any_form(probe: Probe) -> None:
 
 
 async def test_case_48_from_threads_loops_and_effects(probe: Probe) -> None:
-    """Case 48: a call is recorded under the right workflow or refused at once; context variables of the body go along."""
+    """Case 48: a call is recorded under the right workflow or refused at once; context variables of
+    the body go along.
+    """
     variable = contextvars.ContextVar("variable", default="unset")
     effects = {name: Effect(name) for name in ("loop", "threadsafe", "inner")}
 
@@ -186,16 +211,24 @@ async def test_case_48_from_threads_loops_and_effects(probe: Probe) -> None:
                 return type(refused).__name__
 
         def threadsafe() -> str:
-            return asyncio.run_coroutine_threadsafe(run.step("threadsafe", effects["threadsafe"], returns=str), loop).result(10)
+            return asyncio.run_coroutine_threadsafe(
+                run.step("threadsafe", effects["threadsafe"], returns=str), loop
+            ).result(10)
 
         return [
             await run.step("outer", outer),
             await loop.run_in_executor(None, other_loop),
-            await run.step("thread", in_thread(threadsafe), returns=lambda value: f"{value} read by {variable.get()}"),
+            await run.step(
+                "thread",
+                in_thread(threadsafe),
+                returns=lambda value: f"{value} read by {variable.get()}",
+            ),
         ]
 
     for _ in range(2):
-        assert await probe.advance(body) == Completed(["inner of body", "Misconfigured", "threadsafe read by body"])
+        assert await probe.advance(body) == Completed(
+            ["inner of body", "Misconfigured", "threadsafe read by body"]
+        )
     assert await probe.keys() == ["inner", "outer", "threadsafe", "thread"]
     assert [effect.runs for effect in effects.values()] == [0, 1, 1]
 
@@ -303,7 +336,9 @@ async def test_case_50_a_decode_error_surfaces(call: str) -> None:
 
 
 async def test_case_50_what_decodes_to_nothing_is_refused_by_the_parser() -> None:
-    """Case 50: a codec that gives None for what it does not know is found by whoever expects something else."""
+    """Case 50: a codec that gives None for what it does not know is found by whoever expects
+    something else.
+    """
     codec = Failing(lambda encoded: None)
     checkpointer = MemoryCheckpointer(codec=codec)
     await checkpointer.supply("w", "key", {"a": 1})

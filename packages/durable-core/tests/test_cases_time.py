@@ -1,4 +1,6 @@
-"""Cases from people who do this job, as far as the engine alone decides them: time, deploys, crashes, parking."""
+"""Cases from people who do this job, as far as the engine alone decides them: time, deploys,
+crashes, parking.
+"""
 
 import asyncio
 import os
@@ -46,9 +48,13 @@ def _zone(request: pytest.FixtureRequest) -> Generator[None]:
 @pytest.mark.usefixtures("_zone")
 @pytest.mark.parametrize("month", [3, 10, 11])
 async def test_case_96_a_day_is_24_hours_in_every_zone(month: int) -> None:
-    """Case 96: the deadline of a sleep is an instant; what is recorded and what comes back has an offset."""
+    """Case 96: the deadline of a sleep is an instant; what is recorded and what comes back has an
+    offset.
+    """
     probe = Probe()
-    probe.clock.advance(datetime(2024, month, 1, tzinfo=UTC) + timedelta(days=8) - probe.clock.now())
+    probe.clock.advance(
+        datetime(2024, month, 1, tzinfo=UTC) + timedelta(days=8) - probe.clock.now()
+    )
     began = probe.clock.now()
 
     async def body(run: Run) -> str:
@@ -59,15 +65,23 @@ async def test_case_96_a_day_is_24_hours_in_every_zone(month: int) -> None:
         return now.isoformat()
 
     for _ in range(24):
-        assert await probe.advance(body) == Sleeping("day", began + timedelta(hours=24), ("day",), ())
+        assert await probe.advance(body) == Sleeping(
+            "day", began + timedelta(hours=24), ("day",), ()
+        )
         probe.tick(3_600)
     assert await probe.advance(body) == Completed(began.isoformat())
     assert str((await probe.inner.load("w"))["sleep:day"]).endswith("+00:00")
 
 
 async def test_case_97_instants_that_somebody_else_wrote(probe: Probe) -> None:
-    """Case 97: text with a Z or any offset is that instant; naive text is refused, and never taken as local time."""
-    for key, text in (("a", "2024-01-01T01:00:00Z"), ("b", "2024-01-01T03:30:00+02:30"), ("c", "2024-01-01T01:00:00")):
+    """Case 97: text with a Z or any offset is that instant; naive text is refused, and never taken
+    as local time.
+    """
+    for key, text in (
+        ("a", "2024-01-01T01:00:00Z"),
+        ("b", "2024-01-01T03:30:00+02:30"),
+        ("c", "2024-01-01T01:00:00"),
+    ):
         await probe.supply_now(f"sleep:{key}", text)
 
     async def body(run: Run) -> None:
@@ -99,7 +113,9 @@ async def test_case_100_very_long_sleeps_park(probe: Probe, days: int) -> None:
 
 
 @pytest.mark.parametrize("duration", [timedelta.max, timedelta(days=3_000_000)])
-async def test_case_100_what_cannot_be_represented_is_refused(probe: Probe, duration: timedelta) -> None:
+async def test_case_100_what_cannot_be_represented_is_refused(
+    probe: Probe, duration: timedelta
+) -> None:
     """Case 100: ValueError at the call, nothing recorded, for sleeps and timeouts alike."""
 
     async def body(run: Run) -> None:
@@ -113,7 +129,9 @@ async def test_case_100_what_cannot_be_represented_is_refused(probe: Probe, dura
 
 
 async def test_case_102_a_deploy_adds_and_renames_steps(probe: Probe) -> None:
-    """Case 102: no mismatch; the old record stays, the new steps run once, the wait is as before."""
+    """Case 102: no mismatch; the old record stays, the new steps run once, the wait is as
+    before.
+    """
     effects = {name: Effect(name) for name in ("a", "b", "a2", "b_new", "c")}
 
     async def steps(run: Run, *names: str) -> None:
@@ -140,7 +158,9 @@ async def test_case_102_a_deploy_adds_and_renames_steps(probe: Probe) -> None:
 
 
 async def test_case_126_a_step_costs_the_same_however_long_the_history(probe: Probe) -> None:
-    """Case 126: store calls of steps 9 001 to 10 000 equal those of 1 to 1 000; one load a pass, one more for each `pending`."""
+    """Case 126: store calls of steps 9 001 to 10 000 equal those of 1 to 1 000; one load a pass,
+    one more for each `pending`.
+    """
     text = "x" * 200
     costs: list[int] = []
 
@@ -165,7 +185,9 @@ async def test_case_126_a_step_costs_the_same_however_long_the_history(probe: Pr
 
 
 async def test_case_131_killed_between_retries_of_a_failing_step(probe: Probe) -> None:
-    """Case 131: an attempt that raised records nothing; a declared failure is met again; at most once runs nothing more."""
+    """Case 131: an attempt that raised records nothing; a declared failure is met again; at most
+    once runs nothing more.
+    """
     effect = Effect(ConnectionError("1"), ConnectionError("2"), "third")
 
     async def body(run: Run) -> str:
@@ -231,7 +253,9 @@ async def test_case_132_empty_results_are_results(probe: Probe, value: object) -
 
 
 async def test_case_134_the_idempotency_key_of_a_charge_is_stable() -> None:
-    """Case 134: a charge that is made again after a crash has the key of the first; the gateway shows one."""
+    """Case 134: a charge that is made again after a crash has the key of the first; the gateway
+    shows one.
+    """
     gateway: dict[str, int] = {}
     calls = 0
 
@@ -255,7 +279,9 @@ async def test_case_134_the_idempotency_key_of_a_charge_is_stable() -> None:
 
 
 async def test_case_136_intent_first() -> None:
-    """Case 136: wherever it breaks, the history alone shows an intent without a result, in order and with times."""
+    """Case 136: wherever it breaks, the history alone shows an intent without a result, in order
+    and with times.
+    """
     sent: list[str] = []
 
     async def intend(order: str) -> str:
@@ -270,7 +296,12 @@ async def test_case_136_intent_first() -> None:
         return await run.step("charge", send, request)
 
     unfinished: list[str] = []
-    points = [("record", "intent", False), ("record", "intent", True), ("record", "charge", False), ("record", "charge", True)]
+    points = [
+        ("record", "intent", False),
+        ("record", "intent", True),
+        ("record", "charge", False),
+        ("record", "charge", True),
+    ]
     for number, (method, key, after) in enumerate(points):
         probe = Probe(f"order/{number}")
         probe.fail(method, key, DurableError("killed"), after=after)
@@ -288,8 +319,12 @@ async def test_case_136_intent_first() -> None:
     assert set(sent) == {f"request for order/{number}" for number in range(4)}
 
 
-async def test_case_141_a_parked_workflow_names_everything_and_keeps_what_it_did(probe: Probe) -> None:
-    """Case 141: the sleep's key and instant, the awaited key with it, the received one apart; no task, nothing redone."""
+async def test_case_141_a_parked_workflow_names_everything_and_keeps_what_it_did(
+    probe: Probe,
+) -> None:
+    """Case 141: the sleep's key and instant, the awaited key with it, the received one apart; no
+    task, nothing redone.
+    """
     effect = Effect("done")
 
     async def body(run: Run) -> None:
@@ -302,7 +337,9 @@ async def test_case_141_a_parked_workflow_names_everything_and_keeps_what_it_did
 
     before = asyncio.all_tasks()
     for _ in range(3):
-        assert await probe.advance(body) == Sleeping("nap", START + HOUR, ("answer", "nap"), ("read",))
+        assert await probe.advance(body) == Sleeping(
+            "nap", START + HOUR, ("answer", "nap"), ("read",)
+        )
         assert asyncio.all_tasks() == before
     assert effect.runs == 1
     assert sorted(await probe.keys()) == ["sleep:nap", "step"]

@@ -59,9 +59,13 @@ async def test_child_that_failed_or_cancelled_does_not_keep_its_parent_waiting()
         assert await result(durable, "careful/1", str) == Finished(said)
 
 
-@pytest.mark.parametrize("revived", [["order/1"], ["payment/1", "order/1"], ["order/1", "payment/1"]])
+@pytest.mark.parametrize(
+    "revived", [["order/1"], ["payment/1", "order/1"], ["order/1", "payment/1"]]
+)
 async def test_child_runs_again_when_its_parent_is_revived(revived: list[str]) -> None:
-    """RUN-CHILD: else it may charge the card, and the order that failed with it never hears of that."""
+    """RUN-CHILD: else it may charge the card, and the order that failed with it never hears of
+    that.
+    """
     reasons = ["the bank is away", "it is still away"]
 
     async def payment(run: Run) -> str:
@@ -100,7 +104,9 @@ async def first(run: Run) -> int:
 
 @pytest.mark.parametrize("page", [0, 1])
 async def test_child_with_the_id_of_one_of_an_earlier_turn_is_refused(page: int) -> None:
-    """RUN-CHILD, RUN-AGAIN: else a body that begins again would get the result of its first life again and again."""
+    """RUN-CHILD, RUN-AGAIN: else a body that begins again would get the result of its first life
+    again and again.
+    """
 
     async def again(run: Run) -> Again[int] | int:
         number = await run.input(int)
@@ -112,11 +118,16 @@ async def test_child_with_the_id_of_one_of_an_earlier_turn_is_refused(page: int)
     await Worker(durable).settle(BODIES | {"again": again})
     ended = await result(durable, "again/1", int)
     assert isinstance(ended, Failed)
-    assert "'page' of workflow 'again/1' cannot be the parent of 'child/1', which was started before" in ended.reason
+    assert (
+        "'page' of workflow 'again/1' cannot be the parent of 'child/1', which was started before"
+        in ended.reason
+    )
 
 
 async def test_child_with_the_id_of_an_earlier_one_and_another_input_is_refused() -> None:
-    """RUN-CHILD: its parent was deleted and began a new life, which would get the result for the old input."""
+    """RUN-CHILD: its parent was deleted and began a new life, which would get the result for the
+    old input.
+    """
 
     async def parent(run: Run) -> int:
         return await run.child("page", "child/1", await run.input(int), returns=int)
@@ -128,11 +139,17 @@ async def test_child_with_the_id_of_an_earlier_one_and_another_input_is_refused(
         await Worker(durable).settle(BODIES | {"parent": parent})
     ended = await result(durable, "parent/1", int)
     assert isinstance(ended, Failed)
-    assert "'page' of workflow 'parent/1' starts 'child/1', which was started before with another input" in ended.reason
+    assert (
+        "'page' of workflow 'parent/1' starts 'child/1', which was started before with "
+        "another input"
+    ) in ended.reason
 
 
 async def test_child_may_begin_anew_before_its_parent_recorded_that_it_was_started() -> None:
-    """RUN-CHILD: the worker of its parent died in between. The child has another input by now, and is the same one."""
+    """RUN-CHILD: the worker of its parent died in between.
+
+    The child has another input by now, and is the same one.
+    """
 
     async def again(run: Run) -> Again[int] | int:
         number = await run.input(int)
@@ -197,7 +214,9 @@ async def slow(run: Run) -> int:
 
 
 async def test_child_that_tells_its_end_again_is_not_taken_for_the_next_one() -> None:
-    """RUN-CHILD: its parent has begun again meanwhile, and waits for another one under the same name."""
+    """RUN-CHILD: its parent has begun again meanwhile, and waits for another one under the same
+    name.
+    """
     clock = ManualClock()
     durable = Losing(clock=clock)
     await start(durable, "turns", 1)
@@ -236,7 +255,14 @@ class Dying(MemoryDurable):
         raise GiveUp("the process is gone")
 
     async def fail(
-        self, turn: Turn, reason: str, again_in: timedelta | None, /, *, trace: str = "", attempt: int | None = None
+        self,
+        turn: Turn,
+        reason: str,
+        again_in: timedelta | None,
+        /,
+        *,
+        trace: str = "",
+        attempt: int | None = None,
     ) -> None:
         raise GiveUp("the process is gone")
 
@@ -254,7 +280,9 @@ async def test_child_that_told_its_result_comes_to_no_other_one_by_a_late_messag
     for _ in range(2):
         clock.advance(DAY)
         await Worker(durable).settle(bodies)
-    assert [await result(durable, one, int) for one in ("asking/1", "reader/1")] == 2 * [Finished(0)]
+    assert [await result(durable, one, int) for one in ("asking/1", "reader/1")] == 2 * [
+        Finished(0)
+    ]
 
 
 async def reader(run: Run) -> int:
@@ -278,8 +306,13 @@ def unlucky_once() -> Callable[[Run], Awaitable[str]]:
     return unlucky
 
 
-async def test_child_that_told_of_its_failure_comes_to_no_other_end_also_when_it_is_revived() -> None:
-    """RUN-CHILD: its worker died after that. Its parent has given the money back, so nobody may charge it now."""
+async def test_child_that_told_of_its_failure_comes_to_no_other_end_also_when_it_is_revived() -> (
+    None
+):
+    """RUN-CHILD: its worker died after that.
+
+    Its parent has given the money back, so nobody may charge it now.
+    """
     clock = ManualClock()
     durable = MemoryDurable(clock=clock)
     unlucky = unlucky_once()
@@ -305,7 +338,14 @@ class Refusing(MemoryDurable):
     has_refused = False
 
     async def fail(
-        self, turn: Turn, reason: str, again_in: timedelta | None, /, *, trace: str = "", attempt: int | None = None
+        self,
+        turn: Turn,
+        reason: str,
+        again_in: timedelta | None,
+        /,
+        *,
+        trace: str = "",
+        attempt: int | None = None,
     ) -> None:
         if not self.has_refused:
             self.has_refused = True
@@ -339,8 +379,12 @@ async def test_delete_tells_who_waits_for_the_workflow() -> None:
     assert await delete(durable, "careful/1") == 0
 
 
-async def test_child_is_started_though_the_store_is_away_for_a_moment(monkeypatch: pytest.MonkeyPatch) -> None:
-    """RUN-STORE, RUN-DELETE: no failure of the parent; and one that was deleted before that was recorded is not run."""
+async def test_child_is_started_though_the_store_is_away_for_a_moment(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """RUN-STORE, RUN-DELETE: no failure of the parent; and one that was deleted before that was
+    recorded is not run.
+    """
     durable, refusals = MemoryDurable(), [ConnectionError("refused"), ConnectionError("refused")]
     arrive = durable.arrive
 
@@ -357,7 +401,9 @@ async def test_child_is_started_though_the_store_is_away_for_a_moment(monkeypatc
     assert not refusals
     assert not [event for event in events if isinstance(event, Retried)]
     await start(durable, "careful/2")
-    await durable.checkpointer.supply("careful/2", "ended:broken/1", {"kind": "Deleted", "message": "gone"})
+    await durable.checkpointer.supply(
+        "careful/2", "ended:broken/1", {"kind": "Deleted", "message": "gone"}
+    )
     await delete(durable, "broken/1")
     await Worker(durable).settle(BODIES)
     assert await result(durable, "careful/2") == Finished("Deleted: gone")
@@ -380,7 +426,10 @@ async def test_child_that_was_deleted_is_not_started_again_under_another_name() 
     await Worker(durable).settle(BODIES | {"stubborn": stubborn})
     ended = await result(durable, "stubborn/1")
     assert isinstance(ended, Failed)
-    assert "'once more' of workflow 'stubborn/1' starts 'broken/1', which 'it' has started" in ended.reason
+    assert (
+        "'once more' of workflow 'stubborn/1' starts 'broken/1', which 'it' has started"
+        in ended.reason
+    )
     assert [found.workflow for found in await durable.workflows()] == ["stubborn/1"]
 
 
@@ -391,11 +440,15 @@ async def test_child_survives_every_crash_of_its_parent() -> None:
 
 
 async def test_child_that_told_its_end_ends_whatever_interrupts_its_worker() -> None:
-    """RUN-CHILD: every task is cancelled between the two, as `asyncio.run` does at its end, and a message has come."""
+    """RUN-CHILD: every task is cancelled between the two, as `asyncio.run` does at its end, and a
+    message has come.
+    """
     passes, sent = 0, list[str | None]()
 
     class Interrupted(MemoryDurable):
-        async def finish(self, turn: Turn, value: object, /, *, seen: str | None = None) -> Recorded:
+        async def finish(
+            self, turn: Turn, value: object, /, *, seen: str | None = None
+        ) -> Recorded:
             sent.append(seen)
             if len(sent) == 1:
                 await self.deliver("reader/1", "too late")
@@ -414,4 +467,8 @@ async def test_child_that_told_its_end_ends_whatever_interrupts_its_worker() -> 
     await start(durable, "asking/1")
     await Worker(durable).settle({"asking": asking, "reader": reader})
     assert await result(durable, "asking/1", int) == Finished(0)
-    assert (await result(durable, "reader/1", int), passes, sent[:2]) == (Finished(0), 1, [None, None])
+    assert (await result(durable, "reader/1", int), passes, sent[:2]) == (
+        Finished(0),
+        1,
+        [None, None],
+    )

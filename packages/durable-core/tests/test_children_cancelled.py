@@ -1,4 +1,6 @@
-"""What becomes of the workflows that a body has started, when it is cancelled or ends without them."""
+"""What becomes of the workflows that a body has started, when it is cancelled or ends without
+them.
+"""
 
 from __future__ import annotations
 
@@ -44,7 +46,9 @@ async def test_child_that_was_revived_is_cancelled_with_its_parent() -> None:
     await Worker(durable).settle(bodies)
     await cancel(durable, "order/1", "enough")
     await Worker(durable).settle(bodies)
-    assert [await result(durable, one) for one in ("order/1", "payment/1")] == 2 * [Failed("enough", cancelled=True)]
+    assert [await result(durable, one) for one in ("order/1", "payment/1")] == 2 * [
+        Failed("enough", cancelled=True)
+    ]
 
 
 async def test_child_is_cancelled_with_its_parent() -> None:
@@ -54,7 +58,10 @@ async def test_child_is_cancelled_with_its_parent() -> None:
     await Worker(durable).settle(BODIES)
     await cancel(durable, "parent/1", "enough")
     await Worker(durable).settle(BODIES)
-    ends = [await result(durable, workflow) for workflow in ("parent/1", "child/parent/1 0", "child/parent/1 1")]
+    ends = [
+        await result(durable, workflow)
+        for workflow in ("parent/1", "child/parent/1 0", "child/parent/1 1")
+    ]
     assert ends == [Failed("enough", cancelled=True), Finished(0), Failed("enough", cancelled=True)]
 
 
@@ -107,7 +114,10 @@ async def test_child_that_finishes_all_the_same_gives_its_result_to_a_cancelled_
 
 
 async def test_child_that_nobody_waits_for_is_cancelled_at_the_end() -> None:
-    """RUN-CHILD: a task group that broke off has left it. Until then nobody can answer in its place."""
+    """RUN-CHILD: a task group that broke off has left it.
+
+    Until then nobody can answer in its place.
+    """
     durable = MemoryDurable(clock=ManualClock())
 
     async def order(run: Run) -> str:
@@ -124,11 +134,16 @@ async def test_child_that_nobody_waits_for_is_cancelled_at_the_end() -> None:
     await Worker(durable).settle({"order": order, **BODIES})
     found = await status(durable, "order/1")
     assert found is not None
-    assert {(wait.kind, wait.key) for wait in found.waiting} == {("child", "call"), ("value", "sold out")}
+    assert {(wait.kind, wait.key) for wait in found.waiting} == {
+        ("child", "call"),
+        ("value", "sold out"),
+    }
     await durable.arrive("order/1", "sold out", True)
     await Worker(durable).settle({"order": order, **BODIES})
     assert await result(durable, "order/1") == Finished("sold out")
-    assert await result(durable, "child/1") == Failed("the workflow that started it has ended", cancelled=True)
+    assert await result(durable, "child/1") == Failed(
+        "the workflow that started it has ended", cancelled=True
+    )
 
 
 async def test_child_that_was_cancelled_before_its_parent_stays_a_step_that_failed() -> None:
@@ -164,7 +179,9 @@ async def test_child_is_cancelled_though_nobody_recorded_that_it_was_started() -
     await start(durable, "broken/1")
     await cancel(durable, "careful/1", "enough")
     await Worker(durable).settle(BODIES)
-    assert [await result(durable, one) for one in ("careful/1", "broken/1")] == 2 * [Failed("enough", cancelled=True)]
+    assert [await result(durable, one) for one in ("careful/1", "broken/1")] == 2 * [
+        Failed("enough", cancelled=True)
+    ]
 
 
 async def test_child_of_somebody_else_is_left_alone_by_a_cancellation() -> None:

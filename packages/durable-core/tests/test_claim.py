@@ -63,7 +63,9 @@ def test_step_fresh_never_takes_a_sign_back() -> None:
 
 
 def test_step_fresh_counts_a_write_for_two_thirds_of_a_window() -> None:
-    """RUN-STEP-FRESH: a store may leave the sign out while the last one is younger than a third of the window."""
+    """RUN-STEP-FRESH: a store may leave the sign out while the last one is younger than a third of
+    the window.
+    """
     hand = Hand()
     beating = claim(hand)
     hand.time = 1_020.0
@@ -72,7 +74,9 @@ def test_step_fresh_counts_a_write_for_two_thirds_of_a_window() -> None:
 
 
 @pytest.mark.parametrize("within", [None, timedelta(seconds=45)])
-async def test_step_budget_and_fresh_ask_for_nothing_at_first(probe: Probe, within: timedelta | None) -> None:
+async def test_step_budget_and_fresh_ask_for_nothing_at_first(
+    probe: Probe, within: timedelta | None
+) -> None:
     """RUN-STEP-BUDGET: a fresh claim with its budget needs no call."""
     await claim(Hand()).ready(probe, "a", within)
     assert probe.calls == []
@@ -122,7 +126,9 @@ async def test_step_budget_a_refusal_names_the_step(probe: Probe) -> None:
 
 
 async def test_step_budget_asks_one_question_for_all_that_ask_at_once(probe: Probe) -> None:
-    """RUN-STEP-BUDGET: a branch that wants more than the one before asks again, the others do not."""
+    """RUN-STEP-BUDGET: a branch that wants more than the one before asks again, the others do
+    not.
+    """
     holder = await probe.take(BUDGET, ALIVE)
     hand = Hand()
     beating = Claim(holder, BUDGET, ALIVE, hand, hand.time, hand.time)

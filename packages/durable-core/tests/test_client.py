@@ -21,7 +21,14 @@ from durable_core import Run, Worker, client, keys, optional
 from durable_core._values.wait_types import split_type
 from durable_core.client import Store
 from durable_core.contract import Client, Failed, Finished, Recorded, Turn, Wait
-from durable_core.errors import GiveUp, Misconfigured, NotAsked, NotEncodable, NotParsed, ReservedKey
+from durable_core.errors import (
+    GiveUp,
+    Misconfigured,
+    NotAsked,
+    NotEncodable,
+    NotParsed,
+    ReservedKey,
+)
 from durable_core.parsing import Parser
 
 ZERO = timedelta(0)
@@ -39,12 +46,14 @@ async def turn_of(durable: MemoryDurable) -> Turn:
     return turn
 
 
-# -------------------------------------------------------------------------------------------------------------- start
+# -------------------------------------------------------------------------------------------- start
 
 
 async def test_start_records_the_input_and_wakes_the_workflow(durable: MemoryDurable) -> None:
     """RUN-START: `start` is `arrive` under the key `input`."""
-    assert await client.start(durable, "greet/1", {"name": "ada"}) == Recorded({"name": "ada"}, True)
+    assert await client.start(durable, "greet/1", {"name": "ada"}) == Recorded(
+        {"name": "ada"}, True
+    )
     turn = await turn_of(durable)
     assert turn.holder.workflow == "greet/1"
     assert await durable.checkpointer.load("greet/1") == {"input": {"name": "ada"}}
@@ -62,13 +71,22 @@ async def test_start_without_a_value_starts_with_none(durable: MemoryDurable) ->
     assert await client.start(durable, "w") == Recorded(None, True)
 
 
-async def test_a_second_start_learns_what_the_first_one_gave(durable: MemoryDurable, caplog: pytest.LogCaptureFixture) -> None:
-    """RUN-START, ANY-REPEAT: the first input stands, which the log says, and an equal one is no conflict."""
+async def test_a_second_start_learns_what_the_first_one_gave(
+    durable: MemoryDurable, caplog: pytest.LogCaptureFixture
+) -> None:
+    """RUN-START, ANY-REPEAT: the first input stands, which the log says, and an equal one is no
+    conflict.
+    """
     await client.start(durable, "w", 1)
     assert await client.start(durable, "w", 1) == Recorded(1, True)
     assert not caplog.messages
     assert await client.start(durable, "w", 2) == Recorded(1, False)
-    assert caplog.messages == ["w was started before with another input, and keeps it: take another id for another workflow"]
+    assert caplog.messages == [
+        (
+            "w was started before with another input, and keeps it: take another id for another "
+            "workflow"
+        )
+    ]
 
 
 async def test_an_input_that_cannot_be_stored_starts_nothing(durable: MemoryDurable) -> None:
@@ -78,7 +96,7 @@ async def test_an_input_that_cannot_be_stored_starts_nothing(durable: MemoryDura
     assert await durable.begin(ZERO, MINUTE) == []
 
 
-# ------------------------------------------------------------------------------------------------------------- answer
+# ------------------------------------------------------------------------------------------- answer
 
 
 @dataclass
@@ -124,7 +142,12 @@ class Tolerant(Enum):
         (Literal["yes", "not now"], r'"yes"|"not\u0020now"', ["not now"], ["no", True]),
         (Literal["später"], '"später"', ["später"], ["spater"]),
         (Share, "0.5|1.0", [1, 1.0, Share.HALF], [2, True]),
-        (Plan, r'{"name":"for\u0020all","price":0}', [{"price": 0, "name": "for all"}], [{"price": 0}]),
+        (
+            Plan,
+            r'{"name":"for\u0020all","price":0}',
+            [{"price": 0, "name": "for all"}],
+            [{"price": 0}],
+        ),
         (bool | str, "bool|str", [False, "not now"], [1]),
         (int | None, "int|null", [1, None], ["x"]),
         (int | pydantic.RootModel[list[int]], "", [[1]], []),
@@ -133,7 +156,11 @@ class Tolerant(Enum):
     ids=lambda given: getattr(given, "__name__", ""),
 )
 async def test_an_answer_of_another_type_is_refused(
-    durable: MemoryDurable, parse: Parser[object], wanted: str, fits: list[object], wrong: list[object]
+    durable: MemoryDurable,
+    parse: Parser[object],
+    wanted: str,
+    fits: list[object],
+    wrong: list[object],
 ) -> None:
     """RUN-ANSWER: where the store shows which type is asked for, and nothing is changed."""
 
@@ -169,7 +196,7 @@ def test_the_refusal_of_an_answer_says_what_is_allowed(wanted: str, said: str) -
     assert str(refused) == f"'a' of workflow 'w' has to be {said}, and was answered with 1"
 
 
-# ------------------------------------------------------------------------------------------------------------- revive
+# ------------------------------------------------------------------------------------------- revive
 
 
 async def test_a_revived_workflow_goes_on_from_its_records(durable: MemoryDurable) -> None:
@@ -198,7 +225,7 @@ async def test_a_revived_workflow_goes_on_from_its_records(durable: MemoryDurabl
     assert not await client.revive(durable, "w")
 
 
-# ------------------------------------------------------------------------------------------------------------- result
+# ------------------------------------------------------------------------------------------- result
 
 
 async def test_a_result_is_none_while_the_workflow_is_not_finished(durable: MemoryDurable) -> None:
@@ -227,14 +254,21 @@ async def test_an_outcome_of_none_is_an_outcome(durable: MemoryDurable) -> None:
     assert await client.result(durable, "w", type(None)) == Finished(None)
 
 
-async def test_a_workflow_that_was_given_up_has_failed(durable: MemoryDurable, caplog: pytest.LogCaptureFixture) -> None:
-    """DUR-RESULT: the reason is the result, whatever the parser. A program that was mended learns why it still fails."""
+async def test_a_workflow_that_was_given_up_has_failed(
+    durable: MemoryDurable, caplog: pytest.LogCaptureFixture
+) -> None:
+    """DUR-RESULT: the reason is the result, whatever the parser.
+
+    A program that was mended learns why it still fails.
+    """
     await client.start(durable, "w")
     await durable.fail(await turn_of(durable), "no such shop", None)
     assert await client.result(durable, "w", str) == Failed("no such shop")
     assert not caplog.messages
     assert await client.result(durable, "w", str, wait=MINUTE) == Failed("no such shop")
-    assert caplog.messages == ["w had failed before, and does not run again until revive(store, 'w')"]
+    assert caplog.messages == [
+        "w had failed before, and does not run again until revive(store, 'w')"
+    ]
 
 
 async def test_a_waiting_result_comes_when_the_workflow_finishes() -> None:
@@ -250,7 +284,9 @@ async def test_a_waiting_result_comes_when_the_workflow_finishes() -> None:
 
 
 async def test_a_waiting_result_ends_with_the_wait() -> None:
-    """DUR-RESULT: when the wait is over there is none, by the store's own clock where it has one."""
+    """DUR-RESULT: when the wait is over there is none, by the store's own clock where it has
+    one.
+    """
     clock = ManualClock()
     durable = MemoryDurable(clock=clock)
     await client.start(durable, "w")
@@ -272,7 +308,7 @@ async def test_a_result_refuses_what_could_not_be_asked(durable: MemoryDurable) 
     assert await client.result(durable, "w", str, wait=-SECOND) is None
 
 
-# --------------------------------------------------------------------------------------------------------------- open
+# --------------------------------------------------------------------------------------------- open
 
 
 @pytest.fixture
@@ -332,8 +368,12 @@ async def test_two_stores_for_one_scheme_are_refused(folder: Path) -> None:
         ("rediss", "durable-redis"),
     ],
 )
-def test_open_names_the_distribution_to_install(scheme: str, distribution: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Opening: without the store the error says what to type, and does not show the URL's password."""
+def test_open_names_the_distribution_to_install(
+    scheme: str, distribution: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Opening: without the store the error says what to type, and does not show the URL's
+    password.
+    """
     monkeypatch.setattr(sys, "path", [entry for entry in sys.path if "site-packages" not in entry])
     with pytest.raises(Misconfigured, match=f": install {distribution}") as refused:
         client.open(f"{scheme}://user:hunter2@host/db")
@@ -348,7 +388,9 @@ def test_open_refuses_what_is_no_store(url: str) -> None:
 
 
 def test_a_durable_is_a_client(durable: MemoryDurable) -> None:
-    """DUR-JOINED: `start` takes a whole durable and a joined client alike, and both refuse reserved keys."""
+    """DUR-JOINED: `start` takes a whole durable and a joined client alike, and both refuse reserved
+    keys.
+    """
     as_client: Client = durable
     with pytest.raises(ReservedKey):
         asyncio.run(as_client.arrive("w", keys.OUTCOME, 1))
@@ -356,16 +398,24 @@ def test_a_durable_is_a_client(durable: MemoryDurable) -> None:
 
 async def test_a_store_that_cannot_join_a_transaction_says_so() -> None:
     """DUR-JOINED: and what to do instead."""
-    with pytest.raises(Misconfigured, match="MemoryDurable cannot write in a transaction of yours: start the workflow after"):
+    with pytest.raises(
+        Misconfigured,
+        match="MemoryDurable cannot write in a transaction of yours: start the workflow after",
+    ):
         client.joined(MemoryDurable(), object())
 
 
 async def test_answer_is_taken_beside_a_long_step() -> None:
-    """RUN-AWAIT-ASKED: the store hears what the body waits for, though its pass goes on. A slow one is told once."""
+    """RUN-AWAIT-ASKED: the store hears what the body waits for, though its pass goes on.
+
+    A slow one is told once.
+    """
     is_answered, told = asyncio.Event(), list[object]()
 
     class Slow(MemoryDurable):
-        async def renew(self, turn: Turn, /, *, waiting: Sequence[Wait] | None = None) -> Turn | None:
+        async def renew(
+            self, turn: Turn, /, *, waiting: Sequence[Wait] | None = None
+        ) -> Turn | None:
             told.append(waiting)
             await asyncio.sleep(0.1)
             return await super().renew(turn, waiting=waiting)

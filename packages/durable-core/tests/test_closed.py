@@ -65,7 +65,9 @@ async def test_closed_what_such_a_call_goes_on_to_do_is_waited_for(probe: Probe)
     assert await probe.keys() == list("01234")
 
 
-async def test_closed_the_failure_of_a_call_that_outlived_its_body_is_the_body_s(probe: Probe) -> None:
+async def test_closed_the_failure_of_a_call_that_outlived_its_body_is_the_body_s(
+    probe: Probe,
+) -> None:
     """RUN-CLOSED: the pass does not complete, and the loop has nothing to complain of."""
     notify = Held(ConnectionError("down"))
 
@@ -93,7 +95,11 @@ async def test_closed_several_such_failures_come_together(probe: Probe) -> None:
 
     with pytest.raises(BaseExceptionGroup) as failed:
         await probe.advance(body)
-    assert sorted(type(error).__name__ for error in failed.value.exceptions) == ["BaseException", "ConnectionError", "KeyError"]
+    assert sorted(type(error).__name__ for error in failed.value.exceptions) == [
+        "BaseException",
+        "ConnectionError",
+        "KeyError",
+    ]
 
 
 async def test_closed_a_failure_that_was_retried_is_none(probe: Probe) -> None:
@@ -113,7 +119,9 @@ async def test_closed_a_failure_that_was_retried_is_none(probe: Probe) -> None:
     assert effect.runs == 2
 
 
-async def test_closed_a_lost_claim_found_by_a_call_that_outlived_its_body_is_fenced(probe: Probe) -> None:
+async def test_closed_a_lost_claim_found_by_a_call_that_outlived_its_body_is_fenced(
+    probe: Probe,
+) -> None:
     """RUN-CLOSED: the body hid nothing, so it is no mistake of the code."""
 
     async def body(run: Run) -> str:
@@ -140,11 +148,15 @@ async def test_closed_a_body_that_returned_waits_for_no_answer(probe: Probe) -> 
 
 
 async def test_closed_a_body_may_handle_a_failure_beside_a_wait(probe: Probe) -> None:
-    """RUN-CLOSED: `gather` leaves the wait behind, and the next pass, which replays the failure, comes to the same end."""
+    """RUN-CLOSED: `gather` leaves the wait behind, and the next pass, which replays the failure,
+    comes to the same end.
+    """
 
     async def body(run: Run) -> str:
         try:
-            step = run.step("charge", Effect(ValueError("no funds")), returns=str, failures=(ValueError,))
+            step = run.step(
+                "charge", Effect(ValueError("no funds")), returns=str, failures=(ValueError,)
+            )
             await asyncio.gather(run.awaiting("approved", bool), step)
         except StepFailed as failed:
             return failed.message
@@ -182,7 +194,9 @@ async def test_closed_a_cancelled_pass_begins_nothing_more(probe: Probe) -> None
 
 
 @pytest.mark.parametrize("how", ["failure", "cancellation", "loss"])
-async def test_closed_in_every_other_ending_what_is_at_work_is_cancelled_and_waited_for(probe: Probe, how: str) -> None:
+async def test_closed_in_every_other_ending_what_is_at_work_is_cancelled_and_waited_for(
+    probe: Probe, how: str
+) -> None:
     """RUN-CLOSED: no effect outlives a pass that failed, was cancelled or lost its claim."""
     effect = Held("done")
     stopped = asyncio.Event()
@@ -219,7 +233,9 @@ async def test_closed_in_every_other_ending_what_is_at_work_is_cancelled_and_wai
     assert await probe.keys() == []
 
 
-async def test_closed_a_failing_pass_waits_for_records_of_effects_that_have_returned(probe: Probe) -> None:
+async def test_closed_a_failing_pass_waits_for_records_of_effects_that_have_returned(
+    probe: Probe,
+) -> None:
     """RUN-CLOSED: what happened is recorded before the failure is raised."""
     gate = probe.gate("record", "x")
 
@@ -264,7 +280,9 @@ async def called(run: Run, kind: str) -> object:
             return await run.step("known", Effect("done"), returns=str)
 
 
-@pytest.mark.parametrize("kind", ["step", "awaiting", "sleep", "now", "pending", "receive", "input", "replay"])
+@pytest.mark.parametrize(
+    "kind", ["step", "awaiting", "sleep", "now", "pending", "receive", "input", "replay"]
+)
 async def test_closed_afterwards_every_call_ends_its_task_quietly(probe: Probe, kind: str) -> None:
     """RUN-CLOSED: an orphan is Ended, which nobody logs, and writes nothing."""
     over = asyncio.Event()
@@ -307,7 +325,10 @@ async def test_closed_leaves_no_task_of_a_plain_gather(probe: Probe) -> None:
     slow = Held("slow")
 
     async def body(run: Run) -> str:
-        await asyncio.gather(run.step("slow", slow, returns=str), run.step("bad", Effect(ValueError("no")), returns=str))
+        await asyncio.gather(
+            run.step("slow", slow, returns=str),
+            run.step("bad", Effect(ValueError("no")), returns=str),
+        )
         return "unreached"
 
     with pytest.raises(ValueError, match="no"):
@@ -315,7 +336,9 @@ async def test_closed_leaves_no_task_of_a_plain_gather(probe: Probe) -> None:
     assert slow.ending == "cancelled"
 
 
-async def test_closed_a_second_cancellation_does_not_break_the_wait_for_what_is_at_work(probe: Probe) -> None:
+async def test_closed_a_second_cancellation_does_not_break_the_wait_for_what_is_at_work(
+    probe: Probe,
+) -> None:
     """RUN-CLOSED: however often a pass is cancelled, it ends with nothing at work."""
     gates = [probe.gate("record", key) for key in "xy"]
 
@@ -376,7 +399,9 @@ async def test_closed_a_cancelled_pass_waits_for_its_body(probe: Probe) -> None:
 
 
 async def test_closed_a_cancelled_pass_says_nothing_of_what_its_body_raised(probe: Probe) -> None:
-    """RUN-CLOSED: whoever cancelled it is told of the cancellation, and the loop has nothing to complain of."""
+    """RUN-CLOSED: whoever cancelled it is told of the cancellation, and the loop has nothing to
+    complain of.
+    """
     began = asyncio.Event()
 
     async def body(run: Run) -> None:
@@ -394,7 +419,9 @@ async def test_closed_a_cancelled_pass_says_nothing_of_what_its_body_raised(prob
 
 
 async def test_closed_a_call_between_two_others_of_its_branch_is_waited_for(probe: Probe) -> None:
-    """RUN-CLOSED: a branch that is just on its way to its next call, on a replay too, is not taken for one that is done."""
+    """RUN-CLOSED: a branch that is just on its way to its next call, on a replay too, is not taken
+    for one that is done.
+    """
     await probe.supply_now("known", "known")
 
     async def branch(run: Run) -> None:

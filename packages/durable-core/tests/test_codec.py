@@ -23,7 +23,11 @@ from durable_core.errors import NotEncodable, NotParsed
 Json: TypeAlias = bool | int | float | str | list["Json"] | dict[str, "Json"] | None
 
 SCALARS: st.SearchStrategy[Json] = st.one_of(
-    st.none(), st.booleans(), st.integers(), st.floats(allow_nan=False, allow_infinity=False), st.text()
+    st.none(),
+    st.booleans(),
+    st.integers(),
+    st.floats(allow_nan=False, allow_infinity=False),
+    st.text(),
 )
 VALUES: st.SearchStrategy[Json] = st.recursive(
     SCALARS, lambda parts: st.lists(parts) | st.dictionaries(st.text(), parts), max_leaves=30
@@ -114,7 +118,7 @@ def in_tuple(value: object) -> object:
 WRAPS = [in_list, in_dict, in_tuple]
 
 
-# ------------------------------------------------------------------------------------------------------ what it carries
+# ---------------------------------------------------------------------------------- what it carries
 
 
 @given(VALUES)
@@ -131,7 +135,9 @@ def test_equal_values_are_the_same_whatever_the_order_of_insertion(value: Json) 
 
 @given(VALUES)
 def test_an_encoding_is_json_that_any_text_column_holds(value: Json) -> None:
-    """CDC-REFUSE: what is written has no NUL and no lone surrogate, and other readers of JSON read it."""
+    """CDC-REFUSE: what is written has no NUL and no lone surrogate, and other readers of JSON read
+    it.
+    """
     text = CODEC.encode(value)
     assert "\0" not in text
     assert json.loads(text.encode()) == value
@@ -175,16 +181,22 @@ def test_a_tuple_comes_back_as_a_list(value: object) -> None:
 def test_the_deepest_nesting_is_carried(wrap: Callable[[object], object], frames: int) -> None:
     """CDC-REFUSE: 200 levels are carried on every supported Python, from below 300 frames too."""
     value = nested(MAX_DEPTH, wrap)
-    assert inside(frames, lambda: CODEC.encode(CODEC.decode(CODEC.encode(value)))) == CODEC.encode(value)
+    assert inside(frames, lambda: CODEC.encode(CODEC.decode(CODEC.encode(value)))) == CODEC.encode(
+        value
+    )
 
 
 def test_a_part_may_be_met_twice() -> None:
     """CDC-ROUND: a value that holds one object in two places contains no circle."""
     part = {"a": [1]}
-    assert CODEC.decode(CODEC.encode([part, {"again": part}, part])) == [part, {"again": part}, part]
+    assert CODEC.decode(CODEC.encode([part, {"again": part}, part])) == [
+        part,
+        {"again": part},
+        part,
+    ]
 
 
-# ------------------------------------------------------------------------------------------------------ what it refuses
+# ---------------------------------------------------------------------------------- what it refuses
 
 
 UNCARRIED: list[tuple[object, str]] = [
@@ -223,7 +235,9 @@ UNCARRIED: list[tuple[object, str]] = [
 
 
 @pytest.mark.parametrize(
-    ("value", "named"), UNCARRIED, ids=lambda part: part if isinstance(part, str) and part.isascii() else type(part).__name__
+    ("value", "named"),
+    UNCARRIED,
+    ids=lambda part: part if isinstance(part, str) and part.isascii() else type(part).__name__,
 )
 @pytest.mark.parametrize("place", ["alone", "in a dict", "in a list", "in a tuple"])
 def test_what_it_cannot_carry_is_refused_by_name(value: object, named: str, place: str) -> None:
@@ -285,7 +299,7 @@ def test_a_text_that_is_not_json_is_not_decoded(text: str) -> None:
         CODEC.decode(text)
 
 
-# ------------------------------------------------------------------------------------- how the stores use any codec at all
+# -------------------------------------------------------------- how the stores use any codec at all
 
 
 class Saying:
@@ -307,14 +321,21 @@ class Saying:
 
 def test_a_refusal_names_workflow_and_key() -> None:
     """CKP-RECORD-REFUSED: whoever reads the error knows which record it is about."""
-    with pytest.raises(NotEncodable, match=r"'total' of workflow 'shop/1' cannot be stored: the value\['n'\] is nan") as refused:
+    with pytest.raises(
+        NotEncodable,
+        match=r"'total' of workflow 'shop/1' cannot be stored: the value\['n'\] is nan",
+    ) as refused:
         Coding(CODEC, str).encode("shop/1", "total", {"n": math.nan})
     assert (refused.value.workflow, refused.value.key) == ("shop/1", "total")
 
 
-@pytest.mark.parametrize("encoded", ["a\0b", "a\ud800", b"", ValueError("no"), RecursionError("deep")])
+@pytest.mark.parametrize(
+    "encoded", ["a\0b", "a\ud800", b"", ValueError("no"), RecursionError("deep")]
+)
 def test_what_any_codec_gives_is_looked_at(encoded: object) -> None:
-    """Case 60: a codec that raises, or whose text no column holds, is refused by name before anything is written."""
+    """Case 60: a codec that raises, or whose text no column holds, is refused by name before
+    anything is written.
+    """
     with pytest.raises(NotEncodable) as refused:
         Coding(Saying(encoded), str).encode("w", "k", 1)
     assert (refused.value.workflow, refused.value.key) == ("w", "k")
@@ -337,9 +358,14 @@ def test_a_stored_value_that_does_not_decode_is_named() -> None:
 
 def test_of_many_stored_values_the_one_that_does_not_decode_is_named() -> None:
     """Case 50: a history names the key as well, keeps the order, and gives no part of itself."""
-    assert list(Coding(CODEC, str).decode_all("w", {"b": "1", "a": "[2]"}).items()) == [("b", 1), ("a", [2])]
+    assert list(Coding(CODEC, str).decode_all("w", {"b": "1", "a": "[2]"}).items()) == [
+        ("b", 1),
+        ("a", [2]),
+    ]
     with pytest.raises(NotParsed, match="'k' of workflow 'w' holds a value"):
-        Coding(CODEC, str).decode_all("w", {"sound": "1", "k": "1,2", "half": "[3", "other half": "4]"})
+        Coding(CODEC, str).decode_all(
+            "w", {"sound": "1", "k": "1,2", "half": "[3", "other half": "4]"}
+        )
 
 
 @pytest.mark.parametrize("text", [" [1]", "[1] ", "\n[1]\t"])
@@ -349,7 +375,9 @@ def test_white_space_around_a_text_is_no_matter(text: str) -> None:
 
 
 def test_a_round_trip_is_refused_either_way() -> None:
-    """`roundtrip` gives decode(encode(value)) or a refusal, also where the encoding does not decode."""
+    """`roundtrip` gives decode(encode(value)) or a refusal, also where the encoding does not
+    decode.
+    """
     assert Coding(CODEC, str).roundtrip((1, "a")) == [1, "a"]
     for codec in (Saying(ValueError("no")), Saying(decoded=ValueError("no"))):
         with pytest.raises(NotEncodable, match="ValueError: no") as refused:
@@ -364,7 +392,9 @@ def test_the_depth_does_not_need_a_higher_recursion_limit() -> None:
 
 
 def test_a_write_gives_what_a_later_pass_reads() -> None:
-    """CKP-LOAD-CODEC: in the same order too, and as a copy, though a write with the JSON codec decodes nothing."""
+    """CKP-LOAD-CODEC: in the same order too, and as a copy, though a write with the JSON codec
+    decodes nothing.
+    """
     inner = {"z": (1, 1.0, -0.0, True, None), "ä": "\0", "a": [{"b": 10**40, "a": 1e-320}]}
     encoded, given = Coding(CODEC, str).encode("w", "k", {"b": inner, "a": inner})
     inner.clear()

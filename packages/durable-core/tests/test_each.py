@@ -52,7 +52,9 @@ async def test_results_come_in_order_and_only_so_many_effects_run_at_once(probe:
 
 
 async def test_a_page_that_fails_ends_no_other(probe: Probe) -> None:
-    """RUN-EACH: its error is raised when all have ended, and only this page runs again on the next pass."""
+    """RUN-EACH: its error is raised when all have ended, and only this page runs again on the next
+    pass.
+    """
     pages = Pages({0: 1})
 
     async def body(run: Run) -> list[str]:
@@ -80,7 +82,9 @@ async def test_who_waits_to_be_tried_again_takes_no_place(probe: Probe) -> None:
 
 
 async def test_a_failure_for_good_waits_for_its_siblings(probe: Probe) -> None:
-    """RUN-EACH, RUN-EACH-FAILURES: nobody is told of it while another page is still to be tried again."""
+    """RUN-EACH, RUN-EACH-FAILURES: nobody is told of it while another page is still to be tried
+    again.
+    """
     pages = Pages({0: 9, 1: 1, 2: 9})
     told: list[str] = []
 
@@ -147,11 +151,15 @@ async def test_who_revives_a_workflow_gives_all_failed_pages_their_attempts_agai
 
 
 async def test_crashes_change_nothing() -> None:
-    """RUN-EACH, RUN-EACH-FAILURES, RUN-SETTLE: crashed after each record it ends as it did without."""
+    """RUN-EACH, RUN-EACH-FAILURES, RUN-SETTLE: crashed after each record it ends as it did
+    without.
+    """
     pages = Pages({1: 1, 2: 9, 3: 1})
 
     async def body(run: Run) -> int:
-        ended = await run.each("page", pages.read, range(6), at_once=2, retry=TWICE, return_failures=True)
+        ended = await run.each(
+            "page", pages.read, range(6), at_once=2, retry=TWICE, return_failures=True
+        )
         return sum(1 for one in ended if isinstance(one, StepFailed))
 
     assert (await crash_everywhere(body)).value == 1
@@ -162,4 +170,6 @@ async def types_follow_from_the_effect(run: Run, effect: Callable[[int], object]
     pages = Pages()
     assert_type(await run.each("a", pages.read, [1, 2]), list[str])
     assert_type(await run.each("b", pages.read, range(2), at_once=4, retry=TWICE), list[str])
-    assert_type(await run.each("c", pages.read, range(2), return_failures=True), list[str | StepFailed])
+    assert_type(
+        await run.each("c", pages.read, range(2), return_failures=True), list[str | StepFailed]
+    )

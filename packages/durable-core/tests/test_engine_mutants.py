@@ -11,21 +11,30 @@ from noticing import by_clause, check_noticed
 from replacing import Mutant
 
 pytestmark = pytest.mark.skipif(
-    not hasattr(os, "fork"), reason="this system has no os.fork, and each wrong engine needs a process of its own"
+    not hasattr(os, "fork"),
+    reason="this system has no os.fork, and each wrong engine needs a process of its own",
 )
 
 
 @pytest.fixture(scope="module")
 def tests(request: pytest.FixtureRequest) -> Mapping[str, Sequence[pytest.Item]]:
     """The quick tests of each clause."""
-    return by_clause(request, Path(__file__).parents[2] / "durable-conformance" / "tests" / "test_testing_crash.py")
+    return by_clause(
+        request,
+        Path(__file__).parents[2] / "durable-conformance" / "tests" / "test_testing_crash.py",
+    )
 
 
 @pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
 @pytest.mark.parametrize(
     "mutant",  # a fifth of them by default shows that the tests can fail
-    [pytest.param(one, id=str(one), marks=[pytest.mark.slow] if number % 5 else []) for number, one in enumerate(MUTANTS)],
+    [
+        pytest.param(one, id=str(one), marks=[pytest.mark.slow] if number % 5 else [])
+        for number, one in enumerate(MUTANTS)
+    ],
 )
-def test_a_test_of_its_clause_notices(mutant: Mutant, tests: Mapping[str, Sequence[pytest.Item]], tmp_path: Path) -> None:
+def test_a_test_of_its_clause_notices(
+    mutant: Mutant, tests: Mapping[str, Sequence[pytest.Item]], tmp_path: Path
+) -> None:
     """One fails on the wrong engine, and passes on the right one."""
     check_noticed(mutant, tests[mutant.clause], tmp_path / "log")

@@ -47,7 +47,9 @@ def test_a_failure_is_an_exception(error: BaseException) -> None:
     assert isinstance(error, Exception)
 
 
-@pytest.mark.parametrize("error", [*INTERRUPTIONS, *FAILURES], ids=lambda error: type(error).__name__)
+@pytest.mark.parametrize(
+    "error", [*INTERRUPTIONS, *FAILURES], ids=lambda error: type(error).__name__
+)
 def test_an_error_names_workflow_and_key_in_one_line(error: BaseException) -> None:
     """Whoever reads the log knows which record it is about."""
     assert repr(WORKFLOW) in str(error)
@@ -55,7 +57,9 @@ def test_an_error_names_workflow_and_key_in_one_line(error: BaseException) -> No
     assert "\n" not in str(error)
 
 
-@pytest.mark.parametrize("error", [*INTERRUPTIONS, *FAILURES, *PLAIN], ids=lambda error: type(error).__name__)
+@pytest.mark.parametrize(
+    "error", [*INTERRUPTIONS, *FAILURES, *PLAIN], ids=lambda error: type(error).__name__
+)
 def test_an_error_survives_pickle_and_copy(error: BaseException) -> None:
     """An error may cross a process and keeps what it says and what it knows."""
     for twin in (pickle.loads(pickle.dumps(error)), copy.copy(error)):
@@ -84,7 +88,14 @@ class Broken:
         raise RuntimeError("no")
 
 
-UNRULY: list[object] = ["x" * 10**6, list(range(10**5)), Broken(), 10**5000, {"k\ud800": 1}, "\ud800"]
+UNRULY: list[object] = [
+    "x" * 10**6,
+    list(range(10**5)),
+    Broken(),
+    10**5000,
+    {"k\ud800": 1},
+    "\ud800",
+]
 
 
 @pytest.mark.parametrize("value", UNRULY, ids=lambda value: type(value).__name__)

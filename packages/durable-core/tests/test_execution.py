@@ -8,7 +8,20 @@ import pytest
 
 from durable_conformance import passes
 from durable_conformance.testing import ManualClock, MemoryDurable
-from durable_core import Again, Blocked, Completed, Run, Sleeping, Suspended, Swallowed, Worker, execution, result, resume, start
+from durable_core import (
+    Again,
+    Blocked,
+    Completed,
+    Run,
+    Sleeping,
+    Suspended,
+    Swallowed,
+    Worker,
+    execution,
+    result,
+    resume,
+    start,
+)
 from durable_core.errors import AwaitingMessage, AwaitingTime, AwaitingValue
 from durable_core.execution import ALIVE, BUDGET
 
@@ -58,16 +71,23 @@ async def catches(run: Run):
 
 @pytest.mark.parametrize("body", [gathers, waits_for_tasks, catches])
 async def test_resume_refuses_a_body_that_hid_a_suspension(body):
-    """RUN-RESUME-SWALLOWED: with every key, however it was hidden. The kit's `resume` lets the workflow wait."""
+    """RUN-RESUME-SWALLOWED: with every key, however it was hidden.
+
+    The kit's `resume` lets the workflow wait.
+    """
     store = MemoryDurable()
-    with pytest.raises(Swallowed, match="'w' returned and hid the wait for 'a', 'b', 'c'") as refused:
+    with pytest.raises(
+        Swallowed, match="'w' returned and hid the wait for 'a', 'b', 'c'"
+    ) as refused:
         await advance(store, body)
     assert refused.value.keys == ("a", "b", "c")
     assert (await advance(store, body, passes)).waiting == ("b", "c")
 
 
 async def test_a_worker_logs_a_hidden_suspension_once(caplog, monkeypatch):
-    """RUN-RESUME-SWALLOWED: the workflows wait, and a body that lets its suspension through is not named."""
+    """RUN-RESUME-SWALLOWED: the workflows wait, and a body that lets its suspension through is not
+    named.
+    """
     monkeypatch.setattr("durable_core._failure_report._shown", set())
     store = MemoryDurable()
 
@@ -83,7 +103,9 @@ async def test_a_worker_logs_a_hidden_suspension_once(caplog, monkeypatch):
 
 
 async def test_resume_restarts_a_workflow_that_returns_again():
-    """RUN-RESUME-AGAIN: it is due at once, with its new input and the messages that it has not read."""
+    """RUN-RESUME-AGAIN: it is due at once, with its new input and the messages that it has not
+    read.
+    """
     clock = ManualClock()
     store = MemoryDurable(clock=clock)
 
@@ -124,7 +146,9 @@ def test_the_kit_s_waiting_equals_blocked():
 
 
 async def test_a_completed_workflow_does_not_read_a_later_message():
-    """RUN-RECEIVE-NONE: a queue may deliver the id again after `Completed`, and that pass has to end in the same way."""
+    """RUN-RECEIVE-NONE: a queue may deliver the id again after `Completed`, and that pass has to
+    end in the same way.
+    """
     checkpointer = MemoryDurable().checkpointer
 
     async def body(run):

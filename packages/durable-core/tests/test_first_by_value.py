@@ -25,12 +25,18 @@ def comparing_encodings(monkeypatch):
     recorded = MemoryCheckpointer.recorded
 
     def by_encoding(self, workflow, key, answer, *holder, **written):
-        return replace(recorded(self, workflow, key, answer, *holder, **written), first=answer.first)
+        return replace(
+            recorded(self, workflow, key, answer, *holder, **written), first=answer.first
+        )
 
     monkeypatch.setattr(MemoryCheckpointer, "recorded", by_encoding)
 
 
-VALUES = [{"a": 1, "b": {"x": 1, "y": 2}}, {"b": {"y": 2, "x": 1}, "a": 1}, {"a": True, "b": {"x": 1, "y": 2}}]
+VALUES = [
+    {"a": 1, "b": {"x": 1, "y": 2}},
+    {"b": {"y": 2, "x": 1}, "a": 1},
+    {"a": True, "b": {"x": 1, "y": 2}},
+]
 
 
 @pytest.mark.parametrize("codec", [None, WithNonce()], ids=["json", "nonce"])
@@ -38,7 +44,11 @@ async def test_a_store_decides_first_by_value(codec, tmp_path):
     """CKP-RECORD-FIRST"""
     async with open(f"sqlite:///{tmp_path}/test.db", codec=codec) as file:
         for store in (file, MemoryDurable(codec=codec)):
-            assert [(await store.arrive("w", "k", value)).first for value in VALUES] == [True, True, False]
+            assert [(await store.arrive("w", "k", value)).first for value in VALUES] == [
+                True,
+                True,
+                False,
+            ]
 
 
 @pytest.mark.usefixtures("comparing_encodings")
@@ -62,7 +72,11 @@ async def test_a_parent_that_starts_its_child_again_goes_on():
     store = MemoryDurable(codec=WithNonce())
 
     async def body(run):
-        return "shipped" if run.workflow == "ship" else await run.child("call", "ship", VALUES[1], returns=str)
+        return (
+            "shipped"
+            if run.workflow == "ship"
+            else await run.child("call", "ship", VALUES[1], returns=str)
+        )
 
     await store.checkpointer.supply("ship", "parent:", ["order", "call"])
     await store.checkpointer.supply("ship", "input", VALUES[0])

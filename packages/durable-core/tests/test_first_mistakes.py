@@ -10,7 +10,18 @@ import pytest
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
-from durable_core import Client, Failed, Finished, Run, Worker, optional, result, revive, serve, start
+from durable_core import (
+    Client,
+    Failed,
+    Finished,
+    Run,
+    Worker,
+    optional,
+    result,
+    revive,
+    serve,
+    start,
+)
 from durable_core._step import Options
 from durable_core.errors import Misconfigured, NotParsed
 from durable_flow.fork import fork
@@ -50,10 +61,25 @@ async def test_a_set_has_no_order_that_lasts(cakes: set[int]) -> None:
     ("key", "effect", "options", "said"),
     [
         ("bake", bake, {"retry": 5}, "write retry=Retry(attempts=5)"),
-        ("bake", bake, {"limit": "oven"}, 'write limit=durable_flow.limit.Limit("name", at_once=5)'),
-        ("bake", bake, {"cakes": 4}, "write `run.step('bake', functools.partial(function, cakes=...))`"),
+        (
+            "bake",
+            bake,
+            {"limit": "oven"},
+            'write limit=durable_flow.limit.Limit("name", at_once=5)',
+        ),
+        (
+            "bake",
+            bake,
+            {"cakes": 4},
+            "write `run.step('bake', functools.partial(function, cakes=...))`",
+        ),
         ("price", price, {}, "it is of type float, and must be a Decimal, stored as text"),
-        ("input", bake, {}, "it is what the workflow was started with, and `await run.input(...)` gives it"),
+        (
+            "input",
+            bake,
+            {},
+            "it is what the workflow was started with, and `await run.input(...)` gives it",
+        ),
     ],
 )
 async def test_the_error_says_what_to_write(
@@ -75,7 +101,10 @@ async def test_arguments_with_names_are_given_as_the_error_says() -> None:
 async def test_a_worker_that_is_given_something_else_than_functions_says_what_it_takes() -> None:
     wrong = cast("Body", [bake])
     with pytest.raises(
-        Misconfigured, match=r"a worker takes one function, or a dict of functions such as \{'order': order\}, and"
+        Misconfigured,
+        match=(
+            r"a worker takes one function, or a dict of functions such as \{'order': order\}, and"
+        ),
     ):
         await Worker(MemoryDurable()).run(wrong)
     with pytest.raises(Misconfigured, match=r"write `serve\(url, order, refund\)`"):
@@ -99,20 +128,28 @@ async def test_a_worker_that_cannot_find_out_which_function_to_call_ends_with_th
 
 async def test_start_without_a_store_says_what_comes_first() -> None:
     with pytest.raises(
-        Misconfigured, match=r"start\(\) was given 'order/1' for a store: write start\(store, 'order/42', value\)"
+        Misconfigured,
+        match=r"start\(\) was given 'order/1' for a store: write start\(store, 'order/42', value\)",
     ):
         await start(cast("Client", "order/1"), "cake")
 
 
-async def test_a_workflow_that_was_started_without_its_input_says_so(caplog: pytest.LogCaptureFixture) -> None:
+async def test_a_workflow_that_was_started_without_its_input_says_so(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     durable = MemoryDurable(clock=ManualClock())
     await start(durable, "order/1")
     await Worker(durable).settle({"order": lambda run: run.input(str)})
-    assert "It was started without an input: delete it, then call `start(store, 'order/1', value)`" in caplog.text
+    assert (
+        "It was started without an input: delete it, then call `start(store, 'order/1', value)`"
+        in caplog.text
+    )
 
 
 async def test_a_saved_result_of_the_wrong_type_is_repaired_as_the_error_says() -> None:
-    """A function that forgot its `return` has run, so what it gave stays, and the mended body has to read it."""
+    """A function that forgot its `return` has run, so what it gave stays, and the mended body has
+    to read it.
+    """
     runs: list[str] = []
 
     async def forgets() -> str:
@@ -129,10 +166,15 @@ async def test_a_saved_result_of_the_wrong_type_is_repaired_as_the_error_says() 
     ended = await durable.result("order/1")
     assert isinstance(ended, Failed)
     assert "Has the function no `return`?" in ended.reason
-    assert "returns=optional(str) for None, and revive the workflow; or fork it before this step" in ended.reason
+    assert (
+        "returns=optional(str) for None, and revive the workflow; or fork it before this step"
+        in ended.reason
+    )
     await fork(durable, "order/1", "order/2", before="charge")
     await revive(durable, "order/1")
-    await Worker(durable).settle({"order": lambda run: run.step("charge", mended, returns=optional(str))})
+    await Worker(durable).settle(
+        {"order": lambda run: run.step("charge", mended, returns=optional(str))}
+    )
     assert await result(durable, "order/1") == Finished(None)
     assert await result(durable, "order/2") == Finished("receipt")
     assert runs == ["forgets", "mended"]
@@ -145,11 +187,16 @@ async def test_a_workflow_without_its_return_says_so_to_whoever_reads_its_result
     durable = MemoryDurable(clock=ManualClock())
     await start(durable, "order/1")
     await Worker(durable).settle({"order": order})
-    with pytest.raises(NotParsed, match=r"the result of workflow 'order/1' holds None.* Has the function no `return`\?"):
+    with pytest.raises(
+        NotParsed,
+        match=r"the result of workflow 'order/1' holds None.* Has the function no `return`\?",
+    ):
         await result(durable, "order/1", int)
 
 
-async def test_a_step_that_was_renamed_is_named_once_in_the_log(caplog: pytest.LogCaptureFixture) -> None:
+async def test_a_step_that_was_renamed_is_named_once_in_the_log(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     """It has run again under its new name, and nothing else would tell."""
 
     def version(name: str) -> Body:

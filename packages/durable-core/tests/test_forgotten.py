@@ -36,7 +36,10 @@ async def test_await_that_is_forgotten_is_an_error(probe: Probe, name: str) -> N
     for _ in range(2):
         with pytest.raises(Misconfigured) as refused:
             await probe.advance(body)
-        assert str(refused.value) == f"the body of workflow 'w' called {name}, and never awaited it: write `await {name}`"
+        assert (
+            str(refused.value)
+            == f"the body of workflow 'w' called {name}, and never awaited it: write `await {name}`"
+        )
     gc.collect()
     assert await probe.keys() == ["charge"]
 
@@ -55,12 +58,17 @@ async def test_await_that_is_forgotten_is_an_error_before_the_body_goes_on(
 
     with pytest.raises(Misconfigured) as refused:
         await probe.advance(body)
-    assert str(refused.value) == f"the body used the result of {name}, and never awaited it: write `await {name}`"
+    assert (
+        str(refused.value)
+        == f"the body used the result of {name}, and never awaited it: write `await {name}`"
+    )
     assert charge.calls == []
 
 
 async def test_await_leaves_a_task_its_name(probe: Probe) -> None:
-    """RUN-AWAIT: what the run gives is no bare coroutine, and asyncio's own messages still say which call it is."""
+    """RUN-AWAIT: what the run gives is no bare coroutine, and asyncio's own messages still say
+    which call it is.
+    """
 
     async def body(run: Run) -> str:
         task = asyncio.create_task(run.step("mail", Effect("sent"), returns=str))
@@ -83,7 +91,9 @@ async def test_await_with_the_name_given_by_its_own_name_hides_no_other_call(pro
 
 
 async def test_await_by_a_task_is_enough(probe: Probe) -> None:
-    """RUN-AWAIT: also by one that begins after the body returned, and by one that was cancelled before it began."""
+    """RUN-AWAIT: also by one that begins after the body returned, and by one that was cancelled
+    before it began.
+    """
     effect = Effect("sent")
 
     async def body(run: Run) -> str:

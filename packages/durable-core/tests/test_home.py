@@ -30,8 +30,8 @@ async def test_another_thread_is_refused_and_its_own_loop_is_not() -> None:
     thread.start()
     thread.join()
     assert seen == [
-        "the store belongs to the event loop that opened it and cannot be used in another one, in another thread or in a "
-        "fork: open another one there"
+        "the store belongs to the event loop that opened it and cannot be used in another one, in "
+        "another thread or in a fork: open another one there"
     ]
     home.check()
 
@@ -52,7 +52,8 @@ async def test_a_fork_is_refused_also_within_the_same_call() -> None:
     home = Home("the store", moves=True)
     home.check()
     with warnings.catch_warnings():
-        warnings.simplefilter("ignore", DeprecationWarning)  # of a fork beside threads, which this child does not need
+        # of a fork beside threads, which this child does not need
+        warnings.simplefilter("ignore", DeprecationWarning)
         child = os.fork()
     if child == 0:
         try:

@@ -16,7 +16,10 @@ OUTER = ["worker", "_worker_loop", "_turn", "_pass", "events"]
 def loaded(program: str) -> set[str]:
     """Give the modules that a fresh interpreter holds after a program."""
     answer = subprocess.run(
-        [sys.executable, "-c", f"{program}; import sys; print(*sys.modules)"], capture_output=True, text=True, check=True
+        [sys.executable, "-c", f"{program}; import sys; print(*sys.modules)"],
+        capture_output=True,
+        text=True,
+        check=True,
     )
     return set(answer.stdout.split())
 
@@ -24,7 +27,10 @@ def loaded(program: str) -> set[str]:
 def loaded_alone(module: str) -> set[str]:
     """Give what a module loads by itself, without the package's own `__init__`."""
     folder = Path(durable_core.__file__).parent
-    stub = f"import sys, types; package = types.ModuleType('durable_core'); package.__path__ = [{str(folder)!r}]"
+    stub = (
+        "import sys, types; package = types.ModuleType('durable_core'); package.__path__ = "
+        f"[{str(folder)!r}]"
+    )
     return loaded(f"{stub}; sys.modules['durable_core'] = package; import durable_core.{module}")
 
 
@@ -36,10 +42,15 @@ def test_the_contract_and_its_helpers_load_no_asyncio(module: str) -> None:
 
 def test_the_inner_ring_does_not_load_the_outer_one() -> None:
     """A body and a handler load what they need, and no more."""
-    assert not {f"durable_core.{module}" for module in OUTER} & loaded("from durable_core import Retry, Run, start")
+    assert not {f"durable_core.{module}" for module in OUTER} & loaded(
+        "from durable_core import Retry, Run, start"
+    )
 
 
-@pytest.mark.parametrize("module", ["importlib.metadata", "graphlib", "decimal", "urllib.parse", "sqlite3", "typing_extensions"])
+@pytest.mark.parametrize(
+    "module",
+    ["importlib.metadata", "graphlib", "decimal", "urllib.parse", "sqlite3", "typing_extensions"],
+)
 def test_the_inner_ring_loads_nothing_dear(module: str) -> None:
     """What only some programs need is imported when they ask for it."""
     assert module not in loaded("from durable_core import Run, start")
@@ -49,4 +60,13 @@ def test_the_inner_ring_loads_nothing_dear(module: str) -> None:
 def test_the_library_needs_nothing_but_the_standard_library(module: str) -> None:
     """Without the installed distributions on the path, the package imports as it is."""
     source = str(Path(durable_core.__file__).parents[1])
-    subprocess.run([sys.executable, "-I", "-S", "-c", f"import sys; sys.path.append({source!r}); import {module}"], check=True)
+    subprocess.run(
+        [
+            sys.executable,
+            "-I",
+            "-S",
+            "-c",
+            f"import sys; sys.path.append({source!r}); import {module}",
+        ],
+        check=True,
+    )

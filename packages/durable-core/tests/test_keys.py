@@ -63,7 +63,9 @@ class Nowhere(tzinfo):
         "None",
     ],
 )
-def test_any_name_of_at_most_a_thousand_bytes_passes(check: Callable[[str], None], name: str) -> None:
+def test_any_name_of_at_most_a_thousand_bytes_passes(
+    check: Callable[[str], None], name: str
+) -> None:
     """ANY-VALID: everything that is not forbidden, however odd, works everywhere."""
     check(name)
 
@@ -84,7 +86,9 @@ def test_any_name_of_at_most_a_thousand_bytes_passes(check: Callable[[str], None
         ("\udc97" * 2000, "lone surrogate"),
     ],
 )
-def test_a_name_that_some_store_cannot_hold_is_refused(check: Callable[[str], None], name: str, why: str) -> None:
+def test_a_name_that_some_store_cannot_hold_is_refused(
+    check: Callable[[str], None], name: str, why: str
+) -> None:
     """ANY-VALID, case 66: refused as `ValueError`, in words that can be printed."""
     with pytest.raises(ValueError, match=why) as refused:
         check(name)
@@ -117,7 +121,7 @@ def test_no_message_id_passes() -> None:
     keys.check_once(None)
 
 
-# ----------------------------------------------------------------------------------------------------------- reserved keys
+# ------------------------------------------------------------------------------------ reserved keys
 
 
 @pytest.mark.parametrize("key", RESERVED)
@@ -145,7 +149,9 @@ def test_input_belongs_to_start() -> None:
         keys.check_open_key("w", "input")
 
 
-@pytest.mark.parametrize("key", ["inbox", "Inbox:1", " inbox:", "until", "started:", "outcome", "inputs", "my inbox:"])
+@pytest.mark.parametrize(
+    "key", ["inbox", "Inbox:1", " inbox:", "until", "started:", "outcome", "inputs", "my inbox:"]
+)
 def test_a_key_that_only_resembles_a_reserved_one_is_free(key: str) -> None:
     """CKP-KEY-RESERVED: only the prefixes as written are reserved."""
     keys.check_open_key("w", key)
@@ -192,10 +198,12 @@ def test_inbox_keys_sort_as_their_numbers(one: int, other: int) -> None:
     assert (keys.inbox_key(one) < keys.inbox_key(other)) == (one < other)
 
 
-# ---------------------------------------------------------------------------------------------- durations, moments, counts
+# ----------------------------------------------------------------------- durations, moments, counts
 
 
-@pytest.mark.parametrize("duration", [timedelta(microseconds=1), timedelta(seconds=1), timedelta(days=365_000)])
+@pytest.mark.parametrize(
+    "duration", [timedelta(microseconds=1), timedelta(seconds=1), timedelta(days=365_000)]
+)
 def test_a_duration_may_be_anything_up_to_a_thousand_years(duration: timedelta) -> None:
     """ANY-VALID: from a microsecond on."""
     keys.check_duration(duration, "budget")
@@ -203,7 +211,14 @@ def test_a_duration_may_be_anything_up_to_a_thousand_years(duration: timedelta) 
 
 
 @pytest.mark.parametrize(
-    "duration", [timedelta(0), timedelta(microseconds=-1), timedelta.min, timedelta.max, timedelta(days=365_000, microseconds=1)]
+    "duration",
+    [
+        timedelta(0),
+        timedelta(microseconds=-1),
+        timedelta.min,
+        timedelta.max,
+        timedelta(days=365_000, microseconds=1),
+    ],
 )
 def test_a_duration_outside_is_refused(duration: timedelta) -> None:
     """ANY-VALID: zero, less, and absurdly long ones are refused by name."""
@@ -221,7 +236,9 @@ def test_a_duration_is_a_timedelta(duration: timedelta) -> None:
 
 
 def test_a_wait_may_be_zero_or_less() -> None:
-    """ANY-VALID: a wait of less than zero does not wait, and one for ever waits a thousand years."""
+    """ANY-VALID: a wait of less than zero does not wait, and one for ever waits a thousand
+    years.
+    """
     assert keys.check_wait(timedelta(0)) == timedelta(0)
     assert keys.check_wait(timedelta.min) == timedelta(0)
     assert keys.check_wait(timedelta.max) == keys.MAX_DURATION
@@ -254,7 +271,9 @@ def test_a_naive_moment_is_refused(moment: datetime) -> None:
     ],
 )
 def test_a_moment_is_within_the_years_1_to_9999_in_utc(moment: datetime, passes: bool) -> None:
-    """ANY-VALID: an instant that UTC cannot write is refused as `ValueError`, not as an overflow."""
+    """ANY-VALID: an instant that UTC cannot write is refused as `ValueError`, not as an
+    overflow.
+    """
     if passes:
         assert keys.check_moment(moment, "when") == moment
     else:
@@ -285,7 +304,10 @@ def test_counts_have_their_least_values() -> None:
             check(*numbers)
 
 
-@pytest.mark.parametrize(("text", "kept"), [("plain", "plain"), ("é\n", "é\n"), ("a\0b", r"a\x00b"), ("\udc80é", r"\udc80é")])
+@pytest.mark.parametrize(
+    ("text", "kept"),
+    [("plain", "plain"), ("é\n", "é\n"), ("a\0b", r"a\x00b"), ("\udc80é", r"\udc80é")],
+)
 def test_a_text_for_people_is_kept_with_escapes(text: str, kept: str) -> None:
     """ANY-VALID: a reason is never refused, whatever an exception said."""
     assert keys.storable(text) == kept

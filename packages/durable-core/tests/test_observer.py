@@ -43,8 +43,13 @@ def test_an_interruption_passes_through_an_observer() -> None:
         notify(leaving, StoreBack())
 
 
-def test_what_comes_from_outside_cannot_write_lines_of_the_log(caplog: pytest.LogCaptureFixture) -> None:
+def test_what_comes_from_outside_cannot_write_lines_of_the_log(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     """Ids and messages with control characters are escaped; all others stand as they are."""
     log.warning("%s: attempt %d failed: %s", "job/1\nCRITICAL root: hello", 2, "\x1b[2J")
     log.warning("%s: %s", "Zoë's job", 'it said "no"')
-    assert caplog.messages == ["job/1\\nCRITICAL root: hello: attempt 2 failed: \\x1b[2J", 'Zoë\'s job: it said "no"']
+    assert caplog.messages == [
+        "job/1\\nCRITICAL root: hello: attempt 2 failed: \\x1b[2J",
+        'Zoë\'s job: it said "no"',
+    ]

@@ -13,7 +13,11 @@ async def test_a_migrated_history_goes_on_where_it_was(probe):
     """RUN-OLD-KEYS: the clock, the read and the deadline are those that were recorded."""
     began = probe.clock.now() - HOUR
     first = await probe.inner.append("w", "one")
-    for key, value in {"began": began.isoformat(), "mail": first.key, "nap": (began + 2 * HOUR).isoformat()}.items():
+    for key, value in {
+        "began": began.isoformat(),
+        "mail": first.key,
+        "nap": (began + 2 * HOUR).isoformat(),
+    }.items():
         await probe.supply_now(key, value)
     await probe.inner.append("w", "two")
     await probe.supply_now(keys.FORMAT, 1)

@@ -1,4 +1,6 @@
-"""Parallel calls return in the same order on every pass, so plain asyncio over them takes the same path."""
+"""Parallel calls return in the same order on every pass, so plain asyncio over them takes the same
+path.
+"""
 
 import asyncio
 import sys
@@ -24,7 +26,10 @@ async def first_of(**calls):
 
 
 def racing(done, rival=lambda run: run.awaiting("paid", bool)):
-    """Returns a body in which a rival races a timer of one hour. The effect that follows appends the winner to `done`."""
+    """Returns a body in which a rival races a timer of one hour.
+
+    The effect that follows appends the winner to `done`.
+    """
 
     async def do(what: str) -> None:
         done.append(what)
@@ -81,7 +86,9 @@ async def test_a_cancelled_timer_does_not_win_later(probe):
 
 @pytest.mark.parametrize("error", [GiveUp("expired"), TimeoutError("expired")])
 async def test_a_race_that_suspends_has_no_loser(probe, error):
-    """RUN-SUSPEND-NOTED: `asyncio.wait` reports both calls as done, and what the body makes of that does not count."""
+    """RUN-SUSPEND-NOTED: `asyncio.wait` reports both calls as done, and what the body makes of that
+    does not count.
+    """
 
     async def body(run):
         if await first_of(late=run.sleep("late", HOUR), paid=run.awaiting("paid", bool)) == "late":
@@ -98,7 +105,9 @@ async def test_a_cancelled_call_does_not_win_its_race(probe, returns_at_once):
     """RUN-CANCEL-RACE: the body only asks which task is done."""
     body = racing(done := [])
     if returns_at_once:
-        body = lambda run: first_of(ship=run.awaiting("paid", bool), release=run.sleep("late", HOUR))  # noqa: E731
+        body = lambda run: first_of(
+            ship=run.awaiting("paid", bool), release=run.sleep("late", HOUR)
+        )  # noqa: E731
     await probe.advance(body)
     await probe.supply_now(keys.CANCEL, "no stock")
     await probe.advance(body)
@@ -142,7 +151,12 @@ async def test_as_completed_yields_in_the_same_order(probe):
 
     async def body(run):
         steps = [run.step("piano", after, book, "piano"), run.step("book", book, returns=str)]
-        seen.append([await step for step in asyncio.as_completed([asyncio.ensure_future(step) for step in steps])])
+        seen.append(
+            [
+                await step
+                for step in asyncio.as_completed([asyncio.ensure_future(step) for step in steps])
+            ]
+        )
         await run.sleep("end", HOUR)
 
     for _ in range(3):
@@ -230,12 +244,15 @@ async def test_of_two_deadlines_that_have_passed_the_earlier_one_wins(probe, tim
 
 
 async def test_a_cancelled_step_that_cannot_stop_holds_up_no_other(probe):
-    """RUN-ORDER: an `at_most_once` step goes on to its end, which may depend on what follows the race."""
+    """RUN-ORDER: an `at_most_once` step goes on to its end, which may depend on what follows the
+    race.
+    """
     slow = Held("slow")
 
     async def body(run):
         await first_of(
-            slow=run.step("slow", slow, returns=str, at_most_once=True), fast=run.step("fast", slow.began.wait, returns=bool)
+            slow=run.step("slow", slow, returns=str, at_most_once=True),
+            fast=run.step("fast", slow.began.wait, returns=bool),
         )
         await run.step("next", Effect(None), returns=object)
         slow.go.set()
@@ -288,7 +305,10 @@ async def test_a_step_that_lost_a_race_does_not_run_again(probe):
     slow = Held("slow")
 
     async def body(run):
-        await first_of(slow=run.step("slow", slow, returns=str), fast=run.step("fast", slow.began.wait, returns=bool))
+        await first_of(
+            slow=run.step("slow", slow, returns=str),
+            fast=run.step("fast", slow.began.wait, returns=bool),
+        )
         await run.sleep("end", HOUR)
 
     for _ in range(3):
@@ -326,7 +346,9 @@ async def test_an_added_step_does_not_change_the_order(probe):
 
 
 async def test_a_removed_step_is_skipped_once(probe):
-    """RUN-ORDER-CHANGED: later passes do not wait for it, even beside a branch that never comes to rest."""
+    """RUN-ORDER-CHANGED: later passes do not wait for it, even beside a branch that never comes to
+    rest.
+    """
     await probe.advance(versioned([]))
     assert isinstance(await probe.advance(versioned([], removed=True)), Sleeping)
 
@@ -341,7 +363,9 @@ async def test_a_removed_step_is_skipped_once(probe):
 
 
 async def test_a_history_without_an_order_replays_as_it_did_and_stays_so(probe):
-    """RUN-ORDER-OLD: a branch runs through its recorded calls before the next one begins; a late answer changes nothing."""
+    """RUN-ORDER-OLD: a branch runs through its recorded calls before the next one begins; a late
+    answer changes nothing.
+    """
     for key in "b1", "a1", "a2":
         await probe.supply_now(key, 1)
     seen = []

@@ -32,6 +32,10 @@ async def test_signals_and_messages_return_in_the_order_in_which_they_were_sent(
     await start(store, "review/1")
     await Worker(store).settle(review)
     for name in sent:
-        await (send(store, "review/1", "why?") if name == "comment" else signal(store, "review/1", name, True))
+        await (
+            send(store, "review/1", "why?")
+            if name == "comment"
+            else signal(store, "review/1", name, True)
+        )
     await Worker(store).settle(review)
     assert await result(store, "review/1") == Finished(list(sent))

@@ -84,7 +84,9 @@ async def test_a_removed_step_is_skipped_when_the_pass_holds_all_slots(probe):
 
 
 async def test_a_queue_stays_private_when_a_suspension_has_ended_its_consumers(probe, caplog):
-    """RUN-SUSPEND-SHARED: only their tracebacks refer to it, so the body is not waited for and nothing is logged."""
+    """RUN-SUSPEND-SHARED: only their tracebacks refer to it, so the body is not waited for and
+    nothing is logged.
+    """
 
     async def body(run):
         queue = asyncio.Queue()
@@ -103,7 +105,9 @@ async def test_a_queue_stays_private_when_a_suspension_has_ended_its_consumers(p
 
 
 async def test_a_replay_that_goes_on_without_a_branch_says_so(probe, caplog):
-    """RUN-SUSPEND-SHARED: an event may never be set again, so the step behind it is taken for a removed one."""
+    """RUN-SUSPEND-SHARED: an event may never be set again, so the step behind it is taken for a
+    removed one.
+    """
     ready = asyncio.Event()
 
     async def body(run):
@@ -146,7 +150,9 @@ async def hold(slots):
 
 @pytest.mark.parametrize("is_taken", [False, True])
 async def test_branches_that_take_turns_at_a_lock_do_so_again(probe, is_taken):
-    """RUN-ORDER-ALONE: no two steps overlap, and yet the first branch must not get ahead on replay."""
+    """RUN-ORDER-ALONE: no two steps overlap, and yet the first branch must not get ahead on
+    replay.
+    """
     lock, traces = asyncio.Lock(), []
     others = [asyncio.create_task(hold(lock))] if is_taken else []
     for _ in range(3):
@@ -177,7 +183,9 @@ async def test_a_branch_without_calls_runs_during_a_recorded_step_too(probe):
 
 
 async def test_a_step_that_ran_alone_for_lack_of_slots_keeps_its_place(probe):
-    """RUN-ORDER: on replay there are slots for all, and only the later steps have places in the order."""
+    """RUN-ORDER: on replay there are slots for all, and only the later steps have places in the
+    order.
+    """
     slots, traces = asyncio.Semaphore(1), []
 
     async def effect(key):

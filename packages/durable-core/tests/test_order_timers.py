@@ -1,4 +1,6 @@
-"""Timers of asyncio that decide between calls: a later pass repeats what they did, or refuses to go on."""
+"""Timers of asyncio that decide between calls: a later pass repeats what they did, or refuses to go
+on.
+"""
 
 import asyncio
 import logging
@@ -71,7 +73,9 @@ def quoting(limited, seconds, quote):
     return body
 
 
-@pytest.mark.parametrize("limited", [by_timeout, by_wait_for, by_timeout_around_a_group, by_the_outer_of_two, by_wait])
+@pytest.mark.parametrize(
+    "limited", [by_timeout, by_wait_for, by_timeout_around_a_group, by_the_outer_of_two, by_wait]
+)
 async def test_a_timeout_that_fired_fires_again_without_the_wait(probe, limited):
     """RUN-ORDER-TIMER: the step does not run again, although it would be in time now."""
     assert isinstance(await probe.advance(quoting(limited, SHORT, Held("quote"))), Sleeping)
@@ -128,7 +132,9 @@ async def test_a_timer_that_cannot_be_repeated_fails_the_pass_before_any_effect(
         except BaseException:
             await run.step("other", other, returns=str)
 
-    with pytest.raises(Nondeterministic, match="'w' cannot take the same path as before at 'fallback'"):
+    with pytest.raises(
+        Nondeterministic, match="'w' cannot take the same path as before at 'fallback'"
+    ):
         await probe.advance(body, alive=timedelta(seconds=0.05))
     assert (quote.runs, other.runs) == (0, 0)
 
@@ -163,7 +169,9 @@ async def test_a_timer_that_fires_only_on_replay_fails_the_pass(probe):
 
 
 async def test_a_short_timeout_of_wait_around_an_answer_fires(probe):
-    """RUN-ORDER-TIMER, RUN-SUSPEND-OUTSIDE: the pass does not suspend before, and a late answer changes nothing."""
+    """RUN-ORDER-TIMER, RUN-SUSPEND-OUTSIDE: the pass does not suspend before, and a late answer
+    changes nothing.
+    """
 
     async def body(run):
         with pytest.raises(TimeoutError):
@@ -186,14 +194,20 @@ async def test_timers_that_fired_at_the_same_moment_all_fire_again(probe, limite
     """RUN-ORDER-TIMER, RUN-ORDER-LOSER: none of the steps runs again."""
 
     async def body(run, effect, delays):
-        calls = [limited(run.step(f"quote {n}", effect, returns=str), delay) for n, delay in enumerate(delays)]
+        calls = [
+            limited(run.step(f"quote {n}", effect, returns=str), delay)
+            for n, delay in enumerate(delays)
+        ]
         ended = await asyncio.gather(*calls, return_exceptions=True)
         await run.sleep("end", HOUR)
         return [type(one).__name__ for one in ended]
 
-    asyncio.get_running_loop().call_later(SHORT / 2, time.sleep, 3 * SHORT)  # so that the timers fire in one turn
+    # so that the timers fire in one turn
+    asyncio.get_running_loop().call_later(SHORT / 2, time.sleep, 3 * SHORT)
     await probe.advance(lambda run: body(run, Held("quote"), [SHORT] * 3))
     probe.clock.advance(HOUR)
     quick = Effect("quote")
-    assert await probe.advance(lambda run: body(run, quick, [SHORT, 3 * SHORT, 5 * SHORT])) == Completed(["TimeoutError"] * 3)
+    assert await probe.advance(
+        lambda run: body(run, quick, [SHORT, 3 * SHORT, 5 * SHORT])
+    ) == Completed(["TimeoutError"] * 3)
     assert quick.runs == 0

@@ -15,7 +15,8 @@ SOON, LATER = NOW + timedelta(seconds=1), NOW + timedelta(days=1)
 
 DUES = st.none() | st.sampled_from([NOW, SOON, LATER])
 WAITS = st.lists(
-    st.builds(Wait, st.sampled_from(["value", "message", "time"]), st.text(min_size=1), DUES), unique_by=lambda wait: wait.key
+    st.builds(Wait, st.sampled_from(["value", "message", "time"]), st.text(min_size=1), DUES),
+    unique_by=lambda wait: wait.key,
 )
 
 
@@ -27,13 +28,21 @@ def test_waits_without_a_deadline_block() -> None:
 
 def test_the_earliest_deadline_wins() -> None:
     """Case 141: the sleep's key and due, beside the awaited key and the received one."""
-    reached = [Wait("value", "approved", LATER), Wait("time", "pause", SOON), Wait("message", "mail", None)]
-    assert folded(reached) == Sleeping("pause", SOON, waiting=("approved", "pause"), listening=("mail",))
+    reached = [
+        Wait("value", "approved", LATER),
+        Wait("time", "pause", SOON),
+        Wait("message", "mail", None),
+    ]
+    assert folded(reached) == Sleeping(
+        "pause", SOON, waiting=("approved", "pause"), listening=("mail",)
+    )
 
 
 def test_a_tie_goes_to_the_least_key() -> None:
     """Two deadlines at one instant: the outcome does not depend on which was reached first."""
-    assert folded([Wait("time", "b", SOON), Wait("message", "a", SOON)]) == Sleeping("a", SOON, ("b",), ("a",))
+    assert folded([Wait("time", "b", SOON), Wait("message", "a", SOON)]) == Sleeping(
+        "a", SOON, ("b",), ("a",)
+    )
 
 
 def test_a_deadline_of_a_receive_counts() -> None:

@@ -1,4 +1,8 @@
-"""What a parser takes, how a refusal reads, and typed values on their way through the codec and back. [RUN-PARSE] [CDC-PLAIN]"""
+"""What a parser takes, how a refusal reads, and typed values on their way through the codec and
+back.
+
+Clauses: [RUN-PARSE] [CDC-PLAIN]
+"""
 
 from __future__ import annotations
 
@@ -9,7 +13,17 @@ from dataclasses import dataclass, field
 from datetime import UTC, date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from types import NoneType
-from typing import TYPE_CHECKING, Annotated, Literal, NamedTuple, NewType, NotRequired, Optional, TypedDict, assert_type
+from typing import (
+    TYPE_CHECKING,
+    Annotated,
+    Literal,
+    NamedTuple,
+    NewType,
+    NotRequired,
+    Optional,
+    TypedDict,
+    assert_type,
+)
 from uuid import UUID
 
 import msgspec
@@ -26,7 +40,23 @@ from durable_core.run import Run
 if TYPE_CHECKING:
     from fractions import Fraction
 
-STORED: list[object] = [None, True, False, 0, 1, 0.0, 1.0, "", "1", "None", "false", [], [1], {}, {"a": 1}]
+STORED: list[object] = [
+    None,
+    True,
+    False,
+    0,
+    1,
+    0.0,
+    1.0,
+    "",
+    "1",
+    "None",
+    "false",
+    [],
+    [1],
+    {},
+    {"a": 1},
+]
 CLASSES: list[type[object]] = [str, int, bool, list, dict, NoneType]
 UserId = NewType("UserId", str)
 
@@ -106,7 +136,7 @@ class Reader:
         return f"<{value}>"
 
 
-# -------------------------------------------------------------------------------------------------------- typed values
+# ------------------------------------------------------------------------------------- typed values
 
 NOON = datetime(2026, 10, 25, 12, 0, 0, 1, tzinfo=timezone(timedelta(hours=2)))
 ID = UUID("12345678-1234-5678-1234-567812345678")
@@ -119,7 +149,11 @@ TYPED: list[tuple[object, Parser[object], str]] = [
     (ID, UUID, f'"{ID}"'),
     (Colour.RED, Colour, '"red"'),
     (Size.SMALL, Size, "1"),
-    (Page(1, ["a"], Page(2)), Page, '{"after":{"after":null,"lines":[],"number":2},"lines":["a"],"number":1}'),
+    (
+        Page(1, ["a"], Page(2)),
+        Page,
+        '{"after":{"after":null,"lines":[],"number":2},"lines":["a"],"number":1}',
+    ),
     (Place(1, 2.5), Place, "[1,2.5]"),
     ({"number": 1, "when": NOON}, Order, '{"number":1,"when":"2026-10-25T12:00:00.000001+02:00"}'),
     (
@@ -129,15 +163,23 @@ TYPED: list[tuple[object, Parser[object], str]] = [
     ),
     (Strict(dueOn=date(2026, 1, 2)), Strict, '{"dueOn":"2026-01-02"}'),
     (Row(NOON, [ID]), Row, f'{{"at":"2026-10-25T12:00:00.000001+02:00","ids":["{ID}"]}}'),
-    ([Page(1), Page(2)], list[Page], '[{"after":null,"lines":[],"number":1},{"after":null,"lines":[],"number":2}]'),
+    (
+        [Page(1), Page(2)],
+        list[Page],
+        '[{"after":null,"lines":[],"number":1},{"after":null,"lines":[],"number":2}]',
+    ),
     ({"a": Decimal(1)}, dict[str, Decimal], '{"a":"1"}'),
     ((1, Colour.RED), tuple[int, Colour], '[1,"red"]'),
     ((1, 2), tuple[int, ...], "[1,2]"),
 ]
 
 
-@pytest.mark.parametrize(("value", "parse", "text"), TYPED, ids=lambda given: getattr(given, "__name__", None))
-def test_a_typed_value_is_held_in_its_plain_form_and_comes_back(value: object, parse: Parser[object], text: str) -> None:
+@pytest.mark.parametrize(
+    ("value", "parse", "text"), TYPED, ids=lambda given: getattr(given, "__name__", None)
+)
+def test_a_typed_value_is_held_in_its_plain_form_and_comes_back(
+    value: object, parse: Parser[object], text: str
+) -> None:
     """CDC-PLAIN: another language can read what is stored, and the parser makes the value again."""
     codec = JsonCodec()
     assert codec.encode(value) == text
@@ -182,7 +224,7 @@ def test_a_missing_field_is_named() -> None:
         parsed("w", "k", list[Page], [{"number": 1}, {}])
 
 
-# --------------------------------------------------------------------------------------------------------- plain types
+# -------------------------------------------------------------------------------------- plain types
 
 
 @pytest.mark.parametrize("kind", CLASSES)
@@ -197,7 +239,9 @@ def test_a_plain_type_means_exactly_that_type(kind: type[object], stored: object
 
 
 def test_a_float_takes_a_whole_number() -> None:
-    """RUN-PARSE: `sum([])` is 0, and an effect that says `-> float` may return it; a bool is no number."""
+    """RUN-PARSE: `sum([])` is 0, and an effect that says `-> float` may return it; a bool is no
+    number.
+    """
     assert parsed("w", "k", float, 3) == 3.0
     assert type(parsed("w", "k", float, 3)) is float
     for stored in (True, "1.0"):
@@ -210,9 +254,17 @@ def test_a_refusal_names_workflow_key_and_what_was_stored() -> None:
     with pytest.raises(NotParsed) as refused:
         parsed("shop/1", "total", int, "12", fresh=True)
     error = refused.value
-    assert (error.workflow, error.key, error.stored, error.fresh) == ("shop/1", "total", "'12'", True)
+    assert (error.workflow, error.key, error.stored, error.fresh) == (
+        "shop/1",
+        "total",
+        "'12'",
+        True,
+    )
     why = "it is of type str, and must be exactly int"
-    assert str(error) == f"'total' of workflow 'shop/1' holds a value that is not what the body expects: {why}"
+    assert (
+        str(error)
+        == f"'total' of workflow 'shop/1' holds a value that is not what the body expects: {why}"
+    )
 
 
 def test_what_was_stored_is_shown_shortened() -> None:
@@ -239,7 +291,9 @@ READ: list[tuple[object, object, object]] = [
 
 
 @pytest.mark.parametrize(("parse", "stored", "expected"), READ, ids=str)
-def test_an_annotation_reads_what_it_says(parse: Parser[object], stored: object, expected: object) -> None:
+def test_an_annotation_reads_what_it_says(
+    parse: Parser[object], stored: object, expected: object
+) -> None:
     """RUN-PARSE: whatever an effect may say that it returns."""
     check_parser(parse)
     assert parsed("w", "k", parse, stored) == expected
@@ -305,12 +359,16 @@ BY_ANOTHER_VERSION: list[tuple[object, object, object]] = [
 
 
 @pytest.mark.parametrize(("parse", "stored", "expected"), BY_ANOTHER_VERSION)
-def test_a_union_knows_what_another_version_stored(parse: Parser[object], stored: object, expected: object) -> None:
+def test_a_union_knows_what_another_version_stored(
+    parse: Parser[object], stored: object, expected: object
+) -> None:
     """RUN-PARSE: a field that is new, or gone, does not make another class of it."""
     assert parsed("w", "k", parse, stored) == expected
 
 
-@pytest.mark.parametrize("parse", [Approved | UserName, str | datetime, Decimal | str, Colour | str, float | timedelta])
+@pytest.mark.parametrize(
+    "parse", [Approved | UserName, str | datetime, Decimal | str, Colour | str, float | timedelta]
+)
 def test_a_union_of_what_looks_the_same_in_the_store_is_refused(parse: object) -> None:
     """RUN-PARSE: before the effect runs."""
     with pytest.raises(Misconfigured, match="look the same in the store"):
@@ -329,10 +387,16 @@ class Taxed:
     ("parse", "given", "why"),
     [
         (Taxed, Taxed(5), r"Taxed would change it at \['total'\]"),
-        (list[Approved], [Rejected("a", "dear")], r"list\[.*Approved\] would change it at \[0\]\['reason'\]"),
+        (
+            list[Approved],
+            [Rejected("a", "dear")],
+            r"list\[.*Approved\] would change it at \[0\]\['reason'\]",
+        ),
     ],
 )
-def test_a_value_that_would_come_back_as_another_one_is_refused(parse: Parser[object], given: object, why: str) -> None:
+def test_a_value_that_would_come_back_as_another_one_is_refused(
+    parse: Parser[object], given: object, why: str
+) -> None:
     """RUN-PARSE: but an older one may have been written by another version."""
     stored = JsonCodec().decode(JsonCodec().encode(given))
     with pytest.raises(NotParsed, match=why):
@@ -363,7 +427,19 @@ def test_a_refusal_says_where(parse: Parser[object], stored: object, why: str) -
 
 @pytest.mark.parametrize(
     "parse",
-    [set, bytes, Reply, type, complex, set[int], dict[int, str], "str", 3, as_coroutine, Reader().read_later],
+    [
+        set,
+        bytes,
+        Reply,
+        type,
+        complex,
+        set[int],
+        dict[int, str],
+        "str",
+        3,
+        as_coroutine,
+        Reader().read_later,
+    ],
     ids=lambda given: getattr(given, "__name__", None) or repr(given).split(" at 0x")[0],
 )
 def test_what_cannot_read_a_stored_value_is_refused(parse: Parser[object]) -> None:
@@ -379,7 +455,7 @@ def test_a_secret_that_pydantic_would_mask_is_refused() -> None:
         check_parser(pydantic.create_model("Customer", accounts=(list[account], ...)))  # type: ignore[valid-type] # pyright: ignore
 
 
-# --------------------------------------------------------------------------------------------------- what effects return
+# ------------------------------------------------------------------------------ what effects return
 
 
 async def one_page(number: int) -> Page:
@@ -428,13 +504,18 @@ def test_an_effect_says_what_it_returns(effect: object, expected: object) -> Non
 
 def test_an_effect_that_does_not_say_it_gets_the_words_to_write() -> None:
     """RUN-PARSE: the error shows the line that is missing."""
-    with pytest.raises(Misconfigured, match=r"without does not say what it returns: write `async def without\(\.\.\.\) -> str:`"):
+    with pytest.raises(
+        Misconfigured,
+        match=r"without does not say what it returns: write `async def without\(\.\.\.\) -> str:`",
+    ):
         returned_by(without)
-    with pytest.raises(Misconfigured, match="`hidden` returns Fraction, and Fraction cannot be saved"):
+    with pytest.raises(
+        Misconfigured, match="`hidden` returns Fraction, and Fraction cannot be saved"
+    ):
         returned_by(hidden)
 
 
-# ---------------------------------------------------------------------------------------------------------- functions
+# ---------------------------------------------------------------------------------------- functions
 
 
 def test_a_function_gives_what_it_makes_of_the_stored_value() -> None:
@@ -449,7 +530,9 @@ def test_a_function_gives_what_it_makes_of_the_stored_value() -> None:
 
 def test_an_exception_of_the_parser_becomes_the_refusal_and_its_cause() -> None:
     """RUN-PARSE: a parser's refusal names workflow, key and what was stored."""
-    with pytest.raises(NotParsed, match=r"'quote' of workflow 'w' holds .*KeyError: 'text'") as refused:
+    with pytest.raises(
+        NotParsed, match=r"'quote' of workflow 'w' holds .*KeyError: 'text'"
+    ) as refused:
         parsed("w", "quote", as_reply, {"txt": 1})
     assert isinstance(refused.value.__cause__, KeyError)
     assert not refused.value.fresh
@@ -469,7 +552,10 @@ def test_an_exception_that_cannot_be_shown_is_still_a_refusal() -> None:
         parsed("w", "k", refuse, 1)
 
 
-@pytest.mark.parametrize("error", [GiveUp("no such shop"), Misconfigured("write this"), NotParsed("w", "k2", "1", "inner")])
+@pytest.mark.parametrize(
+    "error",
+    [GiveUp("no such shop"), Misconfigured("write this"), NotParsed("w", "k2", "1", "inner")],
+)
 def test_an_error_of_the_library_passes_as_it_is(error: DurableError) -> None:
     """RUN-PARSE: what the parser says about the workflow is not wrapped."""
 
@@ -491,12 +577,15 @@ def test_what_ends_the_process_passes() -> None:
         parsed("w", "k", leave, 1)
 
 
-@pytest.mark.parametrize("stored", ["2024-05-01T12:00:00", "2024-05-01", "12:00:00Z", "now", "", 1714521600, None])
+@pytest.mark.parametrize(
+    "stored", ["2024-05-01T12:00:00", "2024-05-01", "12:00:00Z", "now", "", 1714521600, None]
+)
 def test_what_is_no_aware_moment_is_refused(stored: object) -> None:
     """`datetime` refuses naive text, other text and other types."""
     with pytest.raises(NotParsed):
         parsed("w", "k", datetime, stored)
-    assert moment("2024-05-01T12:00:00Z") == datetime(2024, 5, 1, 12, tzinfo=UTC)  # as other languages write it
+    # as other languages write it
+    assert moment("2024-05-01T12:00:00Z") == datetime(2024, 5, 1, 12, tzinfo=UTC)
 
 
 def test_optional() -> None:
@@ -510,9 +599,13 @@ async def types_follow_from_what_is_written(run: Run) -> None:
     assert_type(await run.step("a", one_page, 1), Page)
     assert_type(await run.step("b", as_coroutine, 1, returns=Doc), Doc)
     assert_type(await run.step("c", in_thread(resized), "x"), int)
-    assert_type(await run.step("a", one_page, 1, timeout=timedelta(seconds=1), failures=(OSError,)), Page)
+    assert_type(
+        await run.step("a", one_page, 1, timeout=timedelta(seconds=1), failures=(OSError,)), Page
+    )
     assert_type(await run.step("b", as_coroutine, 1, returns=Doc, at_most_once=True), Doc)
-    assert_type(await run.each("a", one_page, [1, 2], at_once=2, within=timedelta(seconds=1)), list[Page])
+    assert_type(
+        await run.each("a", one_page, [1, 2], at_once=2, within=timedelta(seconds=1)), list[Page]
+    )
     assert_type(await run.input(Doc), Doc)
     assert_type(await run.awaiting("d", list[Page]), list[Page])
     assert_type(await run.awaiting("e", optional(UUID)), UUID | None)

@@ -6,7 +6,20 @@ from datetime import timedelta
 import pytest
 
 from durable_conformance.testing import MemoryDurable
-from durable_core import Failed, GiveUp, Run, Worker, cancel, client, delete, result, revive, start, status, told
+from durable_core import (
+    Failed,
+    GiveUp,
+    Run,
+    Worker,
+    cancel,
+    client,
+    delete,
+    result,
+    revive,
+    start,
+    status,
+    told,
+)
 from durable_core.errors import Misconfigured
 from durable_split import SplitDurable
 
@@ -22,9 +35,15 @@ class BoundToItsQueue:
     def __init__(self, store):
         self._store = store
         self._own_queue = SplitDurable(store.checkpointer, store.scheduler)
-        self.checkpointer, self.scheduler, self.arrive = store.checkpointer, store.scheduler, store.arrive
+        self.checkpointer, self.scheduler, self.arrive = (
+            store.checkpointer,
+            store.scheduler,
+            store.arrive,
+        )
         self.result, self.watch = self._own_queue.result, self._own_queue.watch
-        self.counts = self.recent = self.due = self.ended = self.workers = self.failure = self.sweep = NotImplementedError
+        self.counts = self.recent = self.due = self.ended = self.workers = self.failure = (
+            self.sweep
+        ) = NotImplementedError
 
     async def workflows(self, *, prefix, limit):
         return [await self._store.locate(prefix)]
@@ -46,7 +65,9 @@ async def test_a_failure_is_seen_from_another_queue(can_revive):
     web = MemoryDurable(memory=gpu.memory)
     web = web if can_revive else BoundToItsQueue(web)
     await start(gpu, "render/1")
-    waiting = asyncio.gather(result(web, "render/1", wait=timedelta(minutes=1)), follow(web, "render/1"))
+    waiting = asyncio.gather(
+        result(web, "render/1", wait=timedelta(minutes=1)), follow(web, "render/1")
+    )
     await Worker(gpu).settle(render)
     assert await waiting == [Failed("out of memory"), ["half"]]
     assert (await status(web, "render/1")).state == "failed"

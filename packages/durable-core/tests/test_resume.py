@@ -45,7 +45,9 @@ async def test_resume_outcome_that_cannot_be_stored_is_refused(probe: Probe) -> 
 
 
 @pytest.mark.parametrize("value", ["done", None, False])
-async def test_resume_outcome_of_a_finished_workflow_comes_without_the_body(probe: Probe, value: object) -> None:
+async def test_resume_outcome_of_a_finished_workflow_comes_without_the_body(
+    probe: Probe, value: object
+) -> None:
     """RUN-RESUME-OUTCOME: whatever the value, the body is not called again."""
     await probe.supply_now("outcome:", value)
 
@@ -78,7 +80,9 @@ async def test_resume_outcome_of_a_failure_is_the_failure_itself(probe: Probe) -
     assert raised.value is error
 
 
-async def test_resume_outcome_of_a_failure_leaves_out_the_suspensions_that_came_along(probe: Probe) -> None:
+async def test_resume_outcome_of_a_failure_leaves_out_the_suspensions_that_came_along(
+    probe: Probe,
+) -> None:
     """RUN-RESUME-OUTCOME: a group of failures has no waits in it."""
 
     async def failing(run: Run) -> None:
@@ -140,7 +144,9 @@ async def test_resume_outcome_of_another_workflow_s_interruption_is_a_failure(
     assert raised.value.__cause__ is error
 
 
-async def test_resume_outcome_of_a_lost_claim_wins_over_a_suspension_that_was_reached(probe: Probe) -> None:
+async def test_resume_outcome_of_a_lost_claim_wins_over_a_suspension_that_was_reached(
+    probe: Probe,
+) -> None:
     """RUN-RESUME-OUTCOME: a pass that lost its workflow has nothing to say about its waits."""
 
     async def body(run: Run) -> None:
@@ -165,7 +171,9 @@ async def test_resume_outcome_wants_an_async_body(probe: Probe) -> None:
 
 @pytest.mark.parametrize("error", [SystemExit(2), GeneratorExit()])
 @pytest.mark.parametrize("when", ["called", "awaited", "later"])
-async def test_step_exit_out_of_a_body_is_a_failure_of_the_pass(probe: Probe, error: BaseException, when: str) -> None:
+async def test_step_exit_out_of_a_body_is_a_failure_of_the_pass(
+    probe: Probe, error: BaseException, when: str
+) -> None:
     """RUN-STEP-EXIT: it neither ends the loop nor passes as something else, whenever it comes."""
 
     async def body(run: Run) -> None:
@@ -193,8 +201,12 @@ async def test_step_exit_out_of_a_body_that_starts_eagerly(probe: Probe) -> None
         await probe.advance(body)
 
 
-async def test_resume_outcome_of_a_body_that_was_cancelled_by_itself_is_a_failure(probe: Probe) -> None:
-    """RUN-RESUME-OUTCOME: a cancellation that nobody asked for does not look like one that somebody did."""
+async def test_resume_outcome_of_a_body_that_was_cancelled_by_itself_is_a_failure(
+    probe: Probe,
+) -> None:
+    """RUN-RESUME-OUTCOME: a cancellation that nobody asked for does not look like one that somebody
+    did.
+    """
 
     async def body(run: Run) -> None:
         raise asyncio.CancelledError
@@ -203,7 +215,9 @@ async def test_resume_outcome_of_a_body_that_was_cancelled_by_itself_is_a_failur
         await probe.advance(body)
 
 
-async def test_resume_outcome_of_a_suspension_that_a_body_made_up_is_a_failure(probe: Probe) -> None:
+async def test_resume_outcome_of_a_suspension_that_a_body_made_up_is_a_failure(
+    probe: Probe,
+) -> None:
     """RUN-RESUME-OUTCOME: nothing is waited for, so nothing would wake it."""
 
     async def body(run: Run) -> None:
@@ -213,8 +227,12 @@ async def test_resume_outcome_of_a_suspension_that_a_body_made_up_is_a_failure(p
         await probe.advance(body)
 
 
-async def test_resume_outcome_tells_the_observer_what_was_recorded_and_replayed(probe: Probe) -> None:
-    """RUN-RESUME-OUTCOME: an observer sees each step once a pass, and one that raises breaks nothing."""
+async def test_resume_outcome_tells_the_observer_what_was_recorded_and_replayed(
+    probe: Probe,
+) -> None:
+    """RUN-RESUME-OUTCOME: an observer sees each step once a pass, and one that raises breaks
+    nothing.
+    """
     events: list[Event] = []
 
     def observer(event: Event) -> None:
@@ -231,7 +249,9 @@ async def test_resume_outcome_tells_the_observer_what_was_recorded_and_replayed(
     assert [type(event) for event in events] == [StepBegan, StepRecorded, StepReplayed]
 
 
-async def test_the_observer_hears_of_an_effect_in_the_task_that_the_effect_runs_in(probe: Probe) -> None:
+async def test_the_observer_hears_of_an_effect_in_the_task_that_the_effect_runs_in(
+    probe: Probe,
+) -> None:
     """So it can set a context variable there, which the effect sees and the body does not."""
     seen: ContextVar[str] = ContextVar("seen", default="nothing")
     events: list[Event] = []
@@ -251,7 +271,9 @@ async def test_the_observer_hears_of_an_effect_in_the_task_that_the_effect_runs_
         return seen.get()
 
     assert await resume(probe, await probe.take(), body, observer=observer) == Completed("nothing")
-    assert [event for event in events if isinstance(event, StepRaised)] == [StepRaised(probe.workflow, 1, "a", "LookupError")]
+    assert [event for event in events if isinstance(event, StepRaised)] == [
+        StepRaised(probe.workflow, 1, "a", "LookupError")
+    ]
 
 
 # Losing the claim from outside, as a worker finds it
@@ -264,7 +286,9 @@ def advancing(probe: Probe, holder: Pass) -> Generator[ActivePass[MemoryEffect]]
 
 
 async def test_resume_outcome_of_a_claim_that_is_lost_from_outside_is_fenced(probe: Probe) -> None:
-    """RUN-RESUME-OUTCOME: the body is ended wherever it is, once, and its cleanup is not interrupted."""
+    """RUN-RESUME-OUTCOME: the body is ended wherever it is, once, and its cleanup is not
+    interrupted.
+    """
     effect, cleaned = Held("done"), asyncio.Event()
 
     async def body(run: Run) -> str:
@@ -287,8 +311,12 @@ async def test_resume_outcome_of_a_claim_that_is_lost_from_outside_is_fenced(pro
     assert cleaned.is_set()
 
 
-async def test_resume_outcome_of_a_claim_that_is_lost_while_the_body_is_elsewhere(probe: Probe) -> None:
-    """RUN-RESUME-OUTCOME: an await of its own is no refuge, and a body that returns all the same has completed nothing."""
+async def test_resume_outcome_of_a_claim_that_is_lost_while_the_body_is_elsewhere(
+    probe: Probe,
+) -> None:
+    """RUN-RESUME-OUTCOME: an await of its own is no refuge, and a body that returns all the same
+    has completed nothing.
+    """
     began = asyncio.Event()
 
     async def body(run: Run) -> str:
@@ -306,7 +334,9 @@ async def test_resume_outcome_of_a_claim_that_is_lost_while_the_body_is_elsewher
 
 
 async def test_resume_refuses_a_workflow_id_that_no_store_could_hold() -> None:
-    """ANY-VALID: a run looks at the id once, when it begins, also where the records were given to it."""
+    """ANY-VALID: a run looks at the id once, when it begins, also where the records were given to
+    it.
+    """
     held = Pass("w\0", 1, datetime(2026, 1, 1, tzinfo=UTC))
 
     async def body(run: Run[MemoryEffect]) -> None:

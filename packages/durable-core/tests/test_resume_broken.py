@@ -61,10 +61,14 @@ class Cancelling:
         asyncio.get_running_loop().call_soon(self._turn)
 
 
-async def cancelled_after(probe: Probe, turns: int, again: int | None, effects: dict[str, Effect]) -> bool:
+async def cancelled_after(
+    probe: Probe, turns: int, again: int | None, effects: dict[str, Effect]
+) -> bool:
     """Cancel a pass after so many turns, and say whether it had ended before."""
     holder = await probe.take()
-    task: asyncio.Task[object] = asyncio.create_task(probe.advance(lambda run: saga(run, effects), holder=holder))
+    task: asyncio.Task[object] = asyncio.create_task(
+        probe.advance(lambda run: saga(run, effects), holder=holder)
+    )
     Cancelling(task, turns, again)
     await asyncio.wait((task,))
     await probe.inner.release(holder)
@@ -74,7 +78,9 @@ async def cancelled_after(probe: Probe, turns: int, again: int | None, effects: 
 @pytest.mark.usefixtures("probe")
 @pytest.mark.parametrize("again", [None, 1, 3])
 async def test_resume_cancelled_at_any_turn_keeps_what_happened(again: int | None) -> None:
-    """RUN-STEP-KEPT: wherever a pass is cancelled, nothing is at work afterwards, and no effect that returned runs again."""
+    """RUN-STEP-KEPT: wherever a pass is cancelled, nothing is at work afterwards, and no effect
+    that returned runs again.
+    """
     turns, ended = 0, False
     while not ended:
         probe, effects = Probe(), saga_effects()
@@ -94,7 +100,9 @@ async def test_resume_cancelled_at_any_turn_keeps_what_happened(again: int | Non
 
 @pytest.mark.parametrize("after", [False, True])
 async def test_resume_broken_at_any_call_of_the_store_goes_on_from_there(after: bool) -> None:
-    """RUN-STEP: a store that fails in the middle costs an attempt at most; what was recorded is not done again."""
+    """RUN-STEP: a store that fails in the middle costs an attempt at most; what was recorded is not
+    done again.
+    """
     probe = Probe()
     await probe.supply_now("approval", "yes")
     await probe.advance(lambda run: saga(run, saga_effects()))
@@ -110,7 +118,9 @@ async def test_resume_broken_at_any_call_of_the_store_goes_on_from_there(after: 
             continue  # what an operator has to look at
         assert await broken.advance(body) == Completed("charged, yes"), (method, key)
         lost = key if method == "record" and not after else None
-        assert {name: effect.runs for name, effect in effects.items()} == {name: 2 if name == lost else 1 for name in effects}, (
+        assert {name: effect.runs for name, effect in effects.items()} == {
+            name: 2 if name == lost else 1 for name in effects
+        }, (
             method,
             key,
         )
@@ -118,7 +128,9 @@ async def test_resume_broken_at_any_call_of_the_store_goes_on_from_there(after: 
 
 
 async def test_resume_superseded_at_any_call_of_the_store_writes_nothing_more() -> None:
-    """RUN-RESUME-OUTCOME: a claim that is lost in the middle is Fenced, and the records stay as the new holder found them."""
+    """RUN-RESUME-OUTCOME: a claim that is lost in the middle is Fenced, and the records stay as the
+    new holder found them.
+    """
     probe = Probe()
     await probe.supply_now("approval", "yes")
     await probe.advance(lambda run: saga(run, saga_effects()))
@@ -137,7 +149,9 @@ async def test_resume_superseded_at_any_call_of_the_store_writes_nothing_more() 
 
         gate = lost.gate(method, key)
         holder = await lost.take()
-        task = asyncio.create_task(lost.advance(lambda run: saga(run, saga_effects()), holder=holder))
+        task = asyncio.create_task(
+            lost.advance(lambda run: saga(run, saga_effects()), holder=holder)
+        )
         await gate.reached.wait()
         await lost.inner.release(holder)
         await superseded()
@@ -148,7 +162,9 @@ async def test_resume_superseded_at_any_call_of_the_store_writes_nothing_more() 
 
 
 async def test_resume_of_a_body_that_catches_everything_ends(probe: Probe) -> None:
-    """RUN-SUSPEND-NOTED: its result does not count, and neither does anything that it wrote afterwards."""
+    """RUN-SUSPEND-NOTED: its result does not count, and neither does anything that it wrote
+    afterwards.
+    """
     effect = Effect("done")
 
     async def body(run: Run) -> str:
@@ -163,7 +179,9 @@ async def test_resume_of_a_body_that_catches_everything_ends(probe: Probe) -> No
     assert effect.runs == 0
 
 
-async def test_resume_cancelled_though_its_body_returns_all_the_same_is_cancelled(probe: Probe) -> None:
+async def test_resume_cancelled_though_its_body_returns_all_the_same_is_cancelled(
+    probe: Probe,
+) -> None:
     """RUN-CLOSED: a cancellation is neither swallowed nor lost."""
     began = asyncio.Event()
 
@@ -210,7 +228,9 @@ async def test_resume_cancelled_before_its_body_began_calls_nothing(probe: Probe
 
 
 async def test_resume_many_at_once_in_one_loop_do_not_mix() -> None:
-    """RUN-RESUME-OUTCOME: two hundred passes share a loop, and each has its own waits and values."""
+    """RUN-RESUME-OUTCOME: two hundred passes share a loop, and each has its own waits and
+    values.
+    """
 
     async def body(run: Run) -> str:
         async with asyncio.TaskGroup() as group:
@@ -224,12 +244,16 @@ async def test_resume_many_at_once_in_one_loop_do_not_mix() -> None:
         outcomes = [group.create_task(probe.advance(body)) for probe in probes]
     for probe, outcome in zip(probes, outcomes, strict=True):
         name = probe.workflow
-        assert outcome.result() == (Waiting((f"wait of {name}",), ()) if name.endswith("7") else Completed(name))
+        assert outcome.result() == (
+            Waiting((f"wait of {name}",), ()) if name.endswith("7") else Completed(name)
+        )
 
 
 @pytest.mark.parametrize("is_over", [False, True])
 async def test_resume_refuses_the_run_of_another_body(probe: Probe, is_over: bool) -> None:
-    """RUN-STEP: an object that two workflows share kept the run of one, which would else record what the other one does."""
+    """RUN-STEP: an object that two workflows share kept the run of one, which would else record
+    what the other one does.
+    """
     other, shared, held, charge = Probe("other"), list[Run](), Held("done"), Effect("charged")
 
     async def first(run: Run) -> None:
@@ -242,7 +266,9 @@ async def test_resume_refuses_the_run_of_another_body(probe: Probe, is_over: boo
 
     passing = asyncio.create_task(other.advance(first))
     await (passing if is_over else held.began.wait())
-    with pytest.raises(Misconfigured, match="the body of another pass called the run of workflow 'other'"):
+    with pytest.raises(
+        Misconfigured, match="the body of another pass called the run of workflow 'other'"
+    ):
         await probe.advance(second)
     held.go.set()
     await passing

@@ -61,9 +61,15 @@ async def raising(run: Run, effect: Effect) -> str:
     raise ValueError("no")
 
 
-@pytest.mark.parametrize("kind", [completed, suspended, asleep, failed, declined, timed_out, swallowing, raising])
-async def test_resume_keeps_no_body_alive(probe: Probe, kind: Callable[[Run, Effect], Awaitable[str]]) -> None:
-    """RUN-CLOSED: what a pass held is gone with it, and does not wait for the collector of cycles."""
+@pytest.mark.parametrize(
+    "kind", [completed, suspended, asleep, failed, declined, timed_out, swallowing, raising]
+)
+async def test_resume_keeps_no_body_alive(
+    probe: Probe, kind: Callable[[Run, Effect], Awaitable[str]]
+) -> None:
+    """RUN-CLOSED: what a pass held is gone with it, and does not wait for the collector of
+    cycles.
+    """
     seen: list[weakref.ref[Witness]] = []
 
     async def body(run: Run) -> str:
@@ -83,7 +89,9 @@ async def test_resume_keeps_no_body_alive(probe: Probe, kind: Callable[[Run, Eff
 
 
 async def test_resume_leaves_no_records_to_a_task_that_an_effect_left_behind(probe: Probe) -> None:
-    """RUN-CLOSED: a pool of connections that an effect opened lives on, and the workflow's records would with it."""
+    """RUN-CLOSED: a pool of connections that an effect opened lives on, and the workflow's records
+    would with it.
+    """
     runs, left = list[weakref.ref[Run]](), list[asyncio.Task[bool]]()
 
     async def opening() -> int:

@@ -1,4 +1,6 @@
-"""What a library can tell the worker about a failure: that it is final, how long to wait, and which result caused it."""
+"""What a library can tell the worker about a failure: that it is final, how long to wait, and which
+result caused it.
+"""
 
 from datetime import timedelta
 
@@ -32,7 +34,9 @@ async def test_an_exception_that_is_marked_final_is_not_retried(retry) -> None:
 
 
 def test_a_group_waits_as_long_as_any_of_its_exceptions_asks() -> None:
-    group = ExceptionGroup("some", [marked(durable_final=True), marked(retry_after=5), marked(retry_after=120)])
+    group = ExceptionGroup(
+        "some", [marked(durable_final=True), marked(retry_after=5), marked(retry_after=120)]
+    )
     assert Retry().again_in(1, group) >= timedelta(seconds=120)
 
 

@@ -1,4 +1,6 @@
-"""With an encrypting codec, no message of an error is stored or logged in the clear, and whoever has the codec reads it."""
+"""With an encrypting codec, no message of an error is stored or logged in the clear, and whoever
+has the codec reads it.
+"""
 
 import logging
 import pickle
@@ -57,7 +59,9 @@ class Pickling:
 
 
 class Spied(MemoryDurable):
-    """Keeps all that the store is given beside the records, and reveals nothing itself, as any store may."""
+    """Keeps all that the store is given beside the records, and reveals nothing itself, as any
+    store may.
+    """
 
     result = MemoryDurable.result.__wrapped__
     workflows = MemoryDurable.workflows.__wrapped__
@@ -85,7 +89,9 @@ async def payout(run: Run) -> None:
 
 
 async def patient_payout(run: Run) -> None:
-    await run.step("transfer", transfer, await run.input(str), retry=Retry(first=timedelta(minutes=1)))
+    await run.step(
+        "transfer", transfer, await run.input(str), retry=Retry(first=timedelta(minutes=1))
+    )
 
 
 async def refusal(run: Run) -> None:
@@ -94,7 +100,11 @@ async def refusal(run: Run) -> None:
 
 @pytest.mark.parametrize(
     ("body", "label"),
-    [(payout, "LookupError: "), (patient_payout, "step 'transfer': LookupError: "), (refusal, "GiveUp: ")],
+    [
+        (payout, "LookupError: "),
+        (patient_payout, "step 'transfer': LookupError: "),
+        (refusal, "GiveUp: "),
+    ],
 )
 async def test_only_the_type_of_an_error_is_stored_logged_and_observed(body, label, caplog):
     """RUN-SEAL"""
@@ -173,12 +183,20 @@ def test_plain_reasons_and_those_of_another_key_stay_as_they_are():
 def test_a_text_is_dropped_while_the_codec_fails():
     codec = Encrypting()
     codec.fernet = None
-    assert Sealer.of(MemoryDurable(codec=codec)).seal(SECRET, "KeyError: ") == "KeyError: <dropped:AttributeError-in-the-codec>"
+    assert (
+        Sealer.of(MemoryDurable(codec=codec)).seal(SECRET, "KeyError: ")
+        == "KeyError: <dropped:AttributeError-in-the-codec>"
+    )
 
 
 @pytest.mark.parametrize(
     ("codec", "has_input", "is_noted"),
-    [(Encrypting, False, True), (Encrypting, True, False), (Envelope, True, True), (JsonCodec, False, False)],
+    [
+        (Encrypting, False, True),
+        (Encrypting, True, False),
+        (Envelope, True, True),
+        (JsonCodec, False, False),
+    ],
 )
 async def test_the_codec_is_noted_where_nothing_else_shows_it(codec, has_input, is_noted):
     """RUN-CODEC-NOTE"""

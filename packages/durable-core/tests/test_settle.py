@@ -19,7 +19,9 @@ HOUR = timedelta(hours=1)
 Branch = Callable[[], Awaitable[object]]
 
 
-async def passes(probe: Probe, body: Callable[[Run[MemoryEffect]], Awaitable[object]], count: int = 3) -> list[object]:
+async def passes(
+    probe: Probe, body: Callable[[Run[MemoryEffect]], Awaitable[object]], count: int = 3
+) -> list[object]:
     """Give the outcomes of as many passes."""
     return [await probe.advance(body) for _ in range(count)]
 
@@ -28,7 +30,9 @@ async def passes(probe: Probe, body: Callable[[Run[MemoryEffect]], Awaitable[obj
 
 
 async def test_suspend_settle_lets_a_sibling_finish_its_step(probe: Probe) -> None:
-    """RUN-SUSPEND-SETTLE: a charge beside an approval is made once, and every pass names the approval."""
+    """RUN-SUSPEND-SETTLE: a charge beside an approval is made once, and every pass names the
+    approval.
+    """
     charge = Held("charged")
     charge.go.set()
 
@@ -80,8 +84,12 @@ async def test_suspend_settle_waits_as_long_as_a_sibling_works(probe: Probe) -> 
     assert charge.ending == "returned"
 
 
-async def test_suspend_settle_lets_a_body_compensate_for_a_sibling_that_failed(probe: Probe) -> None:
-    """RUN-SUSPEND-SETTLE: the failure is seen, the wait of the aborted group is withdrawn, and the pass goes on."""
+async def test_suspend_settle_lets_a_body_compensate_for_a_sibling_that_failed(
+    probe: Probe,
+) -> None:
+    """RUN-SUSPEND-SETTLE: the failure is seen, the wait of the aborted group is withdrawn, and the
+    pass goes on.
+    """
     effect, refund = Effect(ValueError("declined")), Effect("refunded")
 
     async def body(run: Run) -> str:
@@ -97,7 +105,9 @@ async def test_suspend_settle_lets_a_body_compensate_for_a_sibling_that_failed(p
     assert (effect.runs, refund.runs) == (1, 1)
 
 
-async def test_suspend_settle_does_not_wait_for_branches_behind_a_semaphore_that_is_held_across_a_wait(probe: Probe) -> None:
+async def test_suspend_settle_does_not_wait_for_branches_behind_a_semaphore_that_is_held_across_a_wait(
+    probe: Probe,
+) -> None:
     """RUN-SUSPEND-SETTLE: they are not reached, on every pass alike, and nothing of theirs runs."""
     effects = [Effect(number) for number in range(4)]
 
@@ -117,7 +127,9 @@ async def test_suspend_settle_does_not_wait_for_branches_behind_a_semaphore_that
 
 
 async def test_suspend_settle_counts_a_replay_as_a_move(probe: Probe) -> None:
-    """RUN-SUSPEND-SETTLE: branches that hand something on are all reached on a replay too, where their steps take no time."""
+    """RUN-SUSPEND-SETTLE: branches that hand something on are all reached on a replay too, where
+    their steps take no time.
+    """
     count = 300
 
     async def branch(run: Run, before: asyncio.Event, after: asyncio.Event, number: int) -> None:
@@ -152,7 +164,9 @@ async def test_suspend_settle_withdraws_a_wait_that_is_cancelled_while_held(prob
     assert await passes(probe, body) == [Waiting(("b",), ())] * 3
 
 
-async def test_suspend_settle_lets_a_timeout_around_a_held_wait_fire_while_a_sibling_works(probe: Probe) -> None:
+async def test_suspend_settle_lets_a_timeout_around_a_held_wait_fire_while_a_sibling_works(
+    probe: Probe,
+) -> None:
     """RUN-SUSPEND-SETTLE: such a wait is withdrawn, and the body goes on."""
     sibling = Held("done")
 
@@ -188,7 +202,9 @@ async def in_timeout_with_gather(run: Run) -> str:
 
 
 async def in_wait_for_with_gather(run: Run) -> str:
-    return " ".join(await asyncio.wait_for(asyncio.gather(run.awaiting("a", str), run.awaiting("b", str)), 0.5))
+    return " ".join(
+        await asyncio.wait_for(asyncio.gather(run.awaiting("a", str), run.awaiting("b", str)), 0.5)
+    )
 
 
 async def in_timeout_with_group(run: Run) -> str:
@@ -201,17 +217,29 @@ async def in_timeout_with_group(run: Run) -> str:
 
 
 @pytest.mark.parametrize(
-    "waits", [in_timeout, in_wait_for, in_timeout_with_gather, in_wait_for_with_gather, in_timeout_with_group]
+    "waits",
+    [
+        in_timeout,
+        in_wait_for,
+        in_timeout_with_gather,
+        in_wait_for_with_gather,
+        in_timeout_with_group,
+    ],
 )
 async def test_suspend_timed_a_timeout_that_would_never_fire_is_an_error(
     probe: Probe, waits: Callable[[Run], Coroutine[object, object, str]]
 ) -> None:
-    """RUN-SUSPEND-TIMED: alone, a wait would suspend the pass at once, and the timeout would end with it."""
+    """RUN-SUSPEND-TIMED: alone, a wait would suspend the pass at once, and the timeout would end
+    with it.
+    """
 
     async def body(run: Run) -> str:
         return await asyncio.create_task(waits(run))
 
-    with pytest.raises(Misconfigured, match=r"workflow 'w' waits for 'a' inside an asyncio timeout.* give `timeout=`"):
+    with pytest.raises(
+        Misconfigured,
+        match=r"workflow 'w' waits for 'a' inside an asyncio timeout.* give `timeout=`",
+    ):
         await probe.advance(body)
 
 
@@ -229,7 +257,9 @@ async def test_suspend_timed_a_timeout_without_an_end_is_none(probe: Probe) -> N
 
 
 async def test_suspend_timed_a_timeout_beside_the_wait_is_none_of_it(probe: Probe) -> None:
-    """RUN-SUSPEND-TIMED: as of a branch that says from time to time that the workflow still waits."""
+    """RUN-SUSPEND-TIMED: as of a branch that says from time to time that the workflow still
+    waits.
+    """
 
     async def body(run: Run) -> str:
         ended = asyncio.Event()
@@ -244,7 +274,9 @@ async def test_suspend_timed_a_timeout_beside_the_wait_is_none_of_it(probe: Prob
 
 
 async def test_suspend_settle_starts_no_effect_afterwards(probe: Probe) -> None:
-    """RUN-SUSPEND-SETTLE: a call that would start one, or record, or wait, raises the suspension; a replay gives its value."""
+    """RUN-SUSPEND-SETTLE: a call that would start one, or record, or wait, raises the suspension; a
+    replay gives its value.
+    """
     effect = Effect("done")
     raised: list[str] = []
 
@@ -291,7 +323,9 @@ async def test_suspend_settle_gives_recorded_values_afterwards(probe: Probe) -> 
     assert seen == ["known"]
 
 
-async def test_suspend_settle_cuts_off_what_waits_outside_for_too_long(probe: Probe, caplog: pytest.LogCaptureFixture) -> None:
+async def test_suspend_settle_cuts_off_what_waits_outside_for_too_long(
+    probe: Probe, caplog: pytest.LogCaptureFixture
+) -> None:
     """RUN-SUSPEND-SETTLE: it has a window for it, and the log names the line."""
     ended: list[str] = []
 

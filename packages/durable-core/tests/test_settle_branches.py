@@ -1,4 +1,6 @@
-"""Which branches a pass waits for: what wakes another branch, and what comes from outside the run."""
+"""Which branches a pass waits for: what wakes another branch, and what comes from outside the
+run.
+"""
 
 import asyncio
 import time
@@ -75,9 +77,15 @@ async def limited(run: Run, key: str) -> None:
         group.create_task(branch("never reached"))
 
 
-@pytest.mark.parametrize("shape", [grouped, gathered, waited, without_end, queued, signalled, limited])
-async def test_suspend_settle_is_prompt_when_branches_wait_for_each_other(probe: Probe, shape: Shape) -> None:
-    """RUN-SUSPEND-SETTLE: on every pass, whatever of asyncio a body is built with; a window would be a minute."""
+@pytest.mark.parametrize(
+    "shape", [grouped, gathered, waited, without_end, queued, signalled, limited]
+)
+async def test_suspend_settle_is_prompt_when_branches_wait_for_each_other(
+    probe: Probe, shape: Shape
+) -> None:
+    """RUN-SUSPEND-SETTLE: on every pass, whatever of asyncio a body is built with; a window would
+    be a minute.
+    """
     async with asyncio.timeout(5):
         for _ in range(2):
             assert await probe.advance(lambda run: shape(run, "a")) == Waiting(("a",), ())
@@ -104,7 +112,9 @@ async def from_outside() -> None:
 
 
 async def through_futures() -> None:
-    """An answer that one future hands to the next takes several turns of the loop, which are slow here."""
+    """An answer that one future hands to the next takes several turns of the loop, which are slow
+    here.
+    """
     loop = asyncio.get_running_loop()
     first: asyncio.Future[object] = loop.create_future()
     last = first
@@ -131,9 +141,15 @@ async def behind_others() -> None:
 PLACES = asyncio.Semaphore(1)
 
 
-@pytest.mark.parametrize("outside", [in_thread, in_turns, later, from_outside, through_futures, behind_others])
-async def test_suspend_outside_lets_a_branch_come_back_to_the_run(probe: Probe, outside: Callable[[], Awaitable[None]]) -> None:
-    """RUN-SUSPEND-OUTSIDE: the branch that asks for the approval gets to ask, beside the one that waits for it."""
+@pytest.mark.parametrize(
+    "outside", [in_thread, in_turns, later, from_outside, through_futures, behind_others]
+)
+async def test_suspend_outside_lets_a_branch_come_back_to_the_run(
+    probe: Probe, outside: Callable[[], Awaitable[None]]
+) -> None:
+    """RUN-SUSPEND-OUTSIDE: the branch that asks for the approval gets to ask, beside the one that
+    waits for it.
+    """
     ask = Effect("asked")
 
     async def asking(run: Run) -> None:
@@ -152,8 +168,12 @@ async def test_suspend_outside_lets_a_branch_come_back_to_the_run(probe: Probe, 
     await asyncio.sleep(0.02)
 
 
-async def test_suspend_settle_ends_at_once_a_body_that_waits_for_a_branch_that_is_gone(probe: Probe) -> None:
-    """RUN-SUSPEND-SETTLE: `queue.join()` never returns when the branch that works on the queue was suspended."""
+async def test_suspend_settle_ends_at_once_a_body_that_waits_for_a_branch_that_is_gone(
+    probe: Probe,
+) -> None:
+    """RUN-SUSPEND-SETTLE: `queue.join()` never returns when the branch that works on the queue was
+    suspended.
+    """
 
     async def body(run: Run) -> None:
         queue = asyncio.Queue[int]()
@@ -203,7 +223,9 @@ async def test_step_maybe_that_a_sibling_left_alone_ends_with_the_pass(probe: Pr
 
     async def body(run: Run) -> None:
         async with asyncio.TaskGroup() as group:
-            group.create_task(run.step("pay", pay, returns=str, at_most_once=True, timeout=timedelta(minutes=1)))
+            group.create_task(
+                run.step("pay", pay, returns=str, at_most_once=True, timeout=timedelta(minutes=1))
+            )
             group.create_task(failing())
 
     task = asyncio.create_task(probe.advance(body))

@@ -13,7 +13,9 @@ from durable_core.run import Run
 from probe import Effect, Held, Probe
 
 
-async def passes(probe: Probe, body: Callable[[Run[MemoryEffect]], Awaitable[object]], count: int = 3) -> list[object]:
+async def passes(
+    probe: Probe, body: Callable[[Run[MemoryEffect]], Awaitable[object]], count: int = 3
+) -> list[object]:
     """Give the outcomes of as many passes."""
     return [await probe.advance(body) for _ in range(count)]
 
@@ -48,19 +50,27 @@ async def excepted(run: Run) -> str:
 
 
 @pytest.mark.parametrize("body", [gathered, waited, grouped, excepted])
-async def test_suspend_noted_however_a_body_hides_it(probe: Probe, body: Callable[[Run], Awaitable[str]]) -> None:
-    """RUN-SUSPEND-NOTED: the workflow still waits for both, on every pass, and ends when it has its answers."""
+async def test_suspend_noted_however_a_body_hides_it(
+    probe: Probe, body: Callable[[Run], Awaitable[str]]
+) -> None:
+    """RUN-SUSPEND-NOTED: the workflow still waits for both, on every pass, and ends when it has its
+    answers.
+    """
     assert await passes(probe, body, 2) == [Waiting(("a", "b"), ())] * 2
     await probe.supply_now("a", "yes")
     await probe.supply_now("b", "yes")
     assert isinstance(await probe.advance(body), Completed)
 
 
-async def test_suspend_noted_a_body_that_wants_the_first_of_two_need_not_read_it(probe: Probe) -> None:
+async def test_suspend_noted_a_body_that_wants_the_first_of_two_need_not_read_it(
+    probe: Probe,
+) -> None:
     """RUN-SUSPEND-NOTED: it knows which one came, and that is enough for it."""
 
     async def body(run: Run) -> str:
-        approved, refused = (asyncio.create_task(run.awaiting(key, bool)) for key in ("approved", "refused"))
+        approved, refused = (
+            asyncio.create_task(run.awaiting(key, bool)) for key in ("approved", "refused")
+        )
         done, _ = await asyncio.wait((approved, refused), return_when=asyncio.FIRST_COMPLETED)
         return "approved" if approved in done else "refused"
 
@@ -74,7 +84,9 @@ async def test_suspend_noted_keeps_what_siblings_recorded(probe: Probe) -> None:
     step = Effect("done")
 
     async def body(run: Run) -> str:
-        await asyncio.gather(run.awaiting("a", str), run.step("x", step, returns=str), return_exceptions=True)
+        await asyncio.gather(
+            run.awaiting("a", str), run.step("x", step, returns=str), return_exceptions=True
+        )
         return "ok"
 
     assert await passes(probe, body, 2) == [Waiting(("a",), ())] * 2
@@ -135,7 +147,10 @@ async def test_suspend_noted_a_lost_claim_stops_the_calls_beside_it(probe: Probe
         await run.step("x", Effect("done"), returns=str)
 
     async def body(run: Run) -> str:
-        tasks = [asyncio.create_task(call) for call in (held(run), run.step("y", sibling, returns=str), losing(run))]
+        tasks = [
+            asyncio.create_task(call)
+            for call in (held(run), run.step("y", sibling, returns=str), losing(run))
+        ]
         await run.step("z", own, returns=str)
         return repr(tasks)
 
@@ -145,8 +160,12 @@ async def test_suspend_noted_a_lost_claim_stops_the_calls_beside_it(probe: Probe
     assert (sibling.ending, own.ending) == ("cancelled", "cancelled")
 
 
-async def test_suspend_noted_a_body_that_fails_after_the_suspension_has_failed(probe: Probe) -> None:
-    """RUN-SUSPEND-NOTED: only a return is refused; an exception of the body's own is its failure."""
+async def test_suspend_noted_a_body_that_fails_after_the_suspension_has_failed(
+    probe: Probe,
+) -> None:
+    """RUN-SUSPEND-NOTED: only a return is refused; an exception of the body's own is its
+    failure.
+    """
 
     async def body(run: Run) -> None:
         try:
@@ -158,7 +177,9 @@ async def test_suspend_noted_a_body_that_fails_after_the_suspension_has_failed(p
         await probe.advance(body)
 
 
-async def test_suspend_noted_a_failure_before_the_suspension_is_free_to_be_handled(probe: Probe) -> None:
+async def test_suspend_noted_a_failure_before_the_suspension_is_free_to_be_handled(
+    probe: Probe,
+) -> None:
     """RUN-SUSPEND-NOTED: waits that were withdrawn before the pass suspended do not stand."""
 
     async def body(run: Run) -> str:

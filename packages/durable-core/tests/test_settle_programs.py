@@ -1,4 +1,6 @@
-"""Random bodies against a model of what they reach: the same waits on every pass, and every effect once."""
+"""Random bodies against a model of what they reach: the same waits on every pass, and every effect
+once.
+"""
 
 import asyncio
 import random
@@ -34,7 +36,9 @@ class Failure(Exception):
 
 
 class Node:
-    """A part of a body: `play` is the part itself, `reach` what a pass reaches of it, given what is answered."""
+    """A part of a body: `play` is the part itself, `reach` what a pass reaches of it, given what is
+    answered.
+    """
 
     async def play(self, run: Run, world: World) -> None:
         raise NotImplementedError
@@ -46,7 +50,9 @@ class Node:
 
 @dataclass
 class Step(Node):
-    """An effect that takes so many turns of the loop; it may fail, and what handles that comes next."""
+    """An effect that takes so many turns of the loop; it may fail, and what handles that comes
+    next.
+    """
 
     key: str
     turns: int
@@ -85,7 +91,10 @@ class Waits(Node):
             case "answer":
                 assert await run.awaiting(self.key, str) == self.key
             case "timed":
-                assert await run.awaiting(self.key, str, timeout=HOUR, default="default") in (self.key, "default")
+                assert await run.awaiting(self.key, str, timeout=HOUR, default="default") in (
+                    self.key,
+                    "default",
+                )
             case _:
                 await run.sleep(self.key, HOUR)
 
@@ -111,7 +120,9 @@ class Sequential(Node):
 
 @dataclass
 class Parallel(Node):
-    """Parts at once, in one of the ways that asyncio has for it; with permits, so many of them at once."""
+    """Parts at once, in one of the ways that asyncio has for it; with permits, so many of them at
+    once.
+    """
 
     parts: Sequence[Node]
     how: str
@@ -132,7 +143,9 @@ class Parallel(Node):
             case "gather":
                 await asyncio.gather(*(branch(part) for part in self.parts))
             case "wait":
-                done, _ = await asyncio.wait([asyncio.create_task(branch(part)) for part in self.parts])
+                done, _ = await asyncio.wait(
+                    [asyncio.create_task(branch(part)) for part in self.parts]
+                )
                 for task in done:
                     task.result()
             case _:
@@ -150,7 +163,9 @@ class Parallel(Node):
 
 @dataclass
 class Aborted(Node):
-    """A group that one of its branches aborts while the others wait: they are withdrawn, and the body goes on."""
+    """A group that one of its branches aborts while the others wait: they are withdrawn, and the
+    body goes on.
+    """
 
     failing: Step
     others: Sequence[Waits]
@@ -189,7 +204,9 @@ class Writer:
         return Step(self.key("s"), self.random.choice([0, 0, 1, 3, 40]))
 
     def node(self, depth: int) -> Node:
-        kind = self.random.choice(["step", "step", "wait", "handled", "aborted", "parallel", "parallel", "sequential"])
+        kind = self.random.choice(
+            ["step", "step", "wait", "handled", "aborted", "parallel", "parallel", "sequential"]
+        )
         if kind == "wait":
             return Waits(self.key("w"), self.random.choice(["answer", "answer", "timed", "nap"]))
         if kind == "handled" and depth:
@@ -197,19 +214,26 @@ class Writer:
             failing.handler = self.node(depth - 1)
             return failing
         if kind == "aborted":
-            return Aborted(self.step(), [Waits(self.key("x"), "answer") for _ in range(self.random.randrange(3))])
+            return Aborted(
+                self.step(),
+                [Waits(self.key("x"), "answer") for _ in range(self.random.randrange(3))],
+            )
         if kind in ("parallel", "sequential") and depth:
             parts = [self.node(depth - 1) for _ in range(self.random.randrange(1, 5))]
             if kind == "sequential":
                 return Sequential(parts)
             return Parallel(
-                parts, self.random.choice(["group", "group", "gather", "wait", "shield"]), self.random.choice([1, 2, 99])
+                parts,
+                self.random.choice(["group", "group", "gather", "wait", "shield"]),
+                self.random.choice([1, 2, 99]),
             )
         return self.step()
 
 
 def unheard() -> Probe:
-    """Give a probe, and let the loop complain to nobody of what these programs leave behind unawaited."""
+    """Give a probe, and let the loop complain to nobody of what these programs leave behind
+    unawaited.
+    """
     asyncio.get_running_loop().set_exception_handler(lambda loop, context: None)
     return Probe()
 
@@ -218,12 +242,16 @@ def waited(outcome: Outcome[object]) -> set[str]:
     return set() if isinstance(outcome, Completed) else {*outcome.waiting}
 
 
-async def answer(probe: Probe, writer: Writer, outcome: Waiting | Sleeping, answered: set[str]) -> None:
+async def answer(
+    probe: Probe, writer: Writer, outcome: Waiting | Sleeping, answered: set[str]
+) -> None:
     """Answer one of the waits, or let an hour pass, which answers all that have a deadline."""
     if isinstance(outcome, Sleeping) and writer.random.random() < 0.5:
         history = await probe.inner.load("w")
         probe.tick(3_600)
-        answered |= {key for key in outcome.waiting if {f"sleep:{key}", f"until:{key}"} & history.keys()}
+        answered |= {
+            key for key in outcome.waiting if {f"sleep:{key}", f"until:{key}"} & history.keys()
+        }
         return
     naps = await probe.inner.load("w")
     free = [key for key in outcome.waiting if f"sleep:{key}" not in naps]
@@ -237,8 +265,12 @@ async def answer(probe: Probe, writer: Writer, outcome: Waiting | Sleeping, answ
 
 
 @pytest.mark.parametrize("seed", range(60))
-async def test_programs_reach_the_same_waits_on_every_pass_and_run_every_effect_once(seed: int) -> None:
-    """RUN-SUSPEND-SETTLE: a pass names exactly the waits that the model says, twice in a row, and runs nothing again."""
+async def test_programs_reach_the_same_waits_on_every_pass_and_run_every_effect_once(
+    seed: int,
+) -> None:
+    """RUN-SUSPEND-SETTLE: a pass names exactly the waits that the model says, twice in a row, and
+    runs nothing again.
+    """
     probe, writer = unheard(), Writer(seed)
     program, world, answered = writer.program(), World(probe), set[str]()
 
@@ -261,7 +293,9 @@ async def test_programs_reach_the_same_waits_on_every_pass_and_run_every_effect_
 
 @pytest.mark.parametrize("seed", range(60))
 async def test_programs_come_to_the_same_end_whatever_breaks_on_the_way(seed: int) -> None:
-    """RUN-STEP: passes that are cancelled or lose the store anywhere repeat no recorded effect, and the end is the model's."""
+    """RUN-STEP: passes that are cancelled or lose the store anywhere repeat no recorded effect, and
+    the end is the model's.
+    """
     probe, writer = unheard(), Writer(seed + 1_000)
     program, world, answered = writer.program(), World(probe), set[str]()
 

@@ -1,4 +1,6 @@
-"""When nothing can move any more: deep groups, many waits, busy loops, other ways to start a task."""
+"""When nothing can move any more: deep groups, many waits, busy loops, other ways to start a
+task.
+"""
 
 import asyncio
 import sys
@@ -18,7 +20,9 @@ HOUR = timedelta(hours=1)
 Branch = Callable[[], Awaitable[object]]
 
 
-async def passes(probe: Probe, body: Callable[[Run[MemoryEffect]], Awaitable[object]], count: int = 3) -> list[object]:
+async def passes(
+    probe: Probe, body: Callable[[Run[MemoryEffect]], Awaitable[object]], count: int = 3
+) -> list[object]:
     """Give the outcomes of as many passes."""
     return [await probe.advance(body) for _ in range(count)]
 
@@ -48,7 +52,9 @@ async def mixed(depth: int, leaf: Branch) -> None:
 async def test_suspend_settle_waits_for_nested_groups_to_unwind(
     probe: Probe, depth: int, nest: Callable[[int, Branch], Awaitable[None]]
 ) -> None:
-    """RUN-SUSPEND-SETTLE: whatever the body can do without awaiting anything outside the run is done, twenty groups deep."""
+    """RUN-SUSPEND-SETTLE: whatever the body can do without awaiting anything outside the run is
+    done, twenty groups deep.
+    """
     after = Effect("after")
 
     async def branch(run: Run) -> None:
@@ -67,7 +73,9 @@ async def test_suspend_settle_waits_for_nested_groups_to_unwind(
 
 @pytest.mark.parametrize("depth", [1, 3, 8, 20])
 async def test_suspend_settle_waits_for_nested_groups_to_begin(probe: Probe, depth: int) -> None:
-    """RUN-SUSPEND-SETTLE: a branch that has not reached its first call is not forgotten, though the body waits already."""
+    """RUN-SUSPEND-SETTLE: a branch that has not reached its first call is not forgotten, though the
+    body waits already.
+    """
 
     async def body(run: Run) -> None:
         async with asyncio.TaskGroup() as group:
@@ -77,7 +85,9 @@ async def test_suspend_settle_waits_for_nested_groups_to_begin(probe: Probe, dep
     assert await passes(probe, body) == [Waiting(("a", "deep"), ())] * 3
 
 
-async def test_suspend_settle_waits_for_a_failure_to_climb_out_of_nested_groups(probe: Probe) -> None:
+async def test_suspend_settle_waits_for_a_failure_to_climb_out_of_nested_groups(
+    probe: Probe,
+) -> None:
     """RUN-SUSPEND-SETTLE: the compensation above twenty groups comes before the suspension."""
 
     async def failing(run: Run) -> None:
@@ -138,7 +148,9 @@ async def test_suspend_settle_holds_a_thousand_waits(probe: Probe) -> None:
                 group.create_task(run.awaiting(f"{number:04}", str))
 
     handle = [asyncio.get_running_loop().call_soon(turn)]
-    assert await probe.advance(body) == Waiting(tuple(f"{number:04}" for number in range(1_000)), ())
+    assert await probe.advance(body) == Waiting(
+        tuple(f"{number:04}" for number in range(1_000)), ()
+    )
     handle[0].cancel()
     assert turns < 500
 
@@ -188,7 +200,9 @@ async def test_suspend_settle_through_a_shield(probe: Probe) -> None:
 
 
 async def test_suspend_settle_says_nothing_of_a_wait_that_nobody_awaits(probe: Probe) -> None:
-    """RUN-SUSPEND-SETTLE: it is held and named like any other, and the loop has nothing to complain of."""
+    """RUN-SUSPEND-SETTLE: it is held and named like any other, and the loop has nothing to complain
+    of.
+    """
 
     async def body(run: Run) -> None:
         orphan = asyncio.create_task(run.awaiting("a", str))
@@ -199,8 +213,12 @@ async def test_suspend_settle_says_nothing_of_a_wait_that_nobody_awaits(probe: P
 
 
 @pytest.mark.parametrize("how", ["suspended", "lost"])
-async def test_suspend_settle_ends_a_body_that_waits_for_what_cannot_come(probe: Probe, how: str) -> None:
-    """RUN-SUSPEND-SETTLE: an await of its own that hangs on a wait in another task ends a window after the suspension."""
+async def test_suspend_settle_ends_a_body_that_waits_for_what_cannot_come(
+    probe: Probe, how: str
+) -> None:
+    """RUN-SUSPEND-SETTLE: an await of its own that hangs on a wait in another task ends a window
+    after the suspension.
+    """
 
     async def approved(run: Run, event: asyncio.Event) -> None:
         if how == "lost":
@@ -224,7 +242,9 @@ async def test_suspend_settle_ends_a_body_that_waits_for_what_cannot_come(probe:
 
 
 async def test_suspend_settle_lets_a_body_clean_up_after_the_suspension(probe: Probe) -> None:
-    """RUN-SUSPEND-SETTLE: what a body awaits of its own on the way out is not cut off as long as the window lasts."""
+    """RUN-SUSPEND-SETTLE: what a body awaits of its own on the way out is not cut off as long as
+    the window lasts.
+    """
     closed: list[str] = []
 
     async def body(run: Run) -> None:
@@ -239,7 +259,9 @@ async def test_suspend_settle_lets_a_body_clean_up_after_the_suspension(probe: P
     assert closed == ["closed"]
 
 
-async def test_suspend_settle_answers_a_deadline_that_is_over_before_it_suspends(probe: Probe) -> None:
+async def test_suspend_settle_answers_a_deadline_that_is_over_before_it_suspends(
+    probe: Probe,
+) -> None:
     """RUN-SUSPEND-SETTLE: a pass does not park for an instant that is past."""
 
     async def late(run: Run) -> None:

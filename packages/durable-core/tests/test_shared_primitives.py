@@ -20,8 +20,16 @@ async def taken(lock):
 # How to make one that blocks, how to wait at it, and how another workflow frees it.
 KINDS = {
     "lock": (lambda: taken(asyncio.Lock()), asyncio.Lock.acquire, asyncio.Lock.release),
-    "semaphore": (lambda: taken(asyncio.Semaphore(1)), asyncio.Semaphore.acquire, asyncio.Semaphore.release),
-    "queue": (lambda: asyncio.sleep(0, asyncio.Queue()), asyncio.Queue.get, lambda queue: queue.put_nowait(1)),
+    "semaphore": (
+        lambda: taken(asyncio.Semaphore(1)),
+        asyncio.Semaphore.acquire,
+        asyncio.Semaphore.release,
+    ),
+    "queue": (
+        lambda: asyncio.sleep(0, asyncio.Queue()),
+        asyncio.Queue.get,
+        lambda queue: queue.put_nowait(1),
+    ),
     "event": (lambda: asyncio.sleep(0, asyncio.Event()), asyncio.Event.wait, asyncio.Event.set),
 }
 
@@ -46,7 +54,9 @@ async def test_a_branch_at_a_shared_primitive_is_waited_for(probe, kind):
     services, mail = SimpleNamespace(primitive=await make()), Effect("sent")
     get = functools.cache(lambda: services)
     asyncio.get_running_loop().call_later(0.02, lambda: free(services.primitive))
-    assert await probe.advance(asking(lambda: wait(get().primitive), mail)) == Waiting(("approved",), ())
+    assert await probe.advance(asking(lambda: wait(get().primitive), mail)) == Waiting(
+        ("approved",), ()
+    )
     assert mail.runs == 1
 
 
@@ -115,7 +125,9 @@ async def test_a_branch_that_a_returning_body_leaves_at_a_shared_primitive_is_lo
 
 
 async def test_garbage_does_not_make_a_queue_shared(probe, caplog, monkeypatch):
-    """RUN-SUSPEND-SHARED: the frames of an exception that was handled may refer to it until they are collected."""
+    """RUN-SUSPEND-SHARED: the frames of an exception that was handled may refer to it until they
+    are collected.
+    """
     monkeypatch.setattr("durable_core._sharing._COLLECT_EVERY", 0)
     monkeypatch.setattr("durable_core._outside._COLLECT", 0)
 
@@ -135,7 +147,9 @@ SERVICES = contextvars.ContextVar("services")
 
 
 async def test_copies_of_the_bodys_context_do_not_make_an_event_shared(probe, caplog):
-    """RUN-SUSPEND-SHARED: agent frameworks keep their state in context variables, and every thread has a copy of those."""
+    """RUN-SUSPEND-SHARED: agent frameworks keep their state in context variables, and every thread
+    has a copy of those.
+    """
     copies = []
 
     async def body(run):

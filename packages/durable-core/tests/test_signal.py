@@ -38,7 +38,9 @@ class World:
         self.clock = ManualClock()
         self.memory = self.store = MemoryDurable(clock=self.clock)
         if is_split:
-            self.store = SplitDurable(self.memory.checkpointer, self.memory.scheduler, monotonic=self.clock.monotonic)
+            self.store = SplitDurable(
+                self.memory.checkpointer, self.memory.scheduler, monotonic=self.clock.monotonic
+            )
 
     async def work(self, body, days=0):
         for _ in range(days + 1):
@@ -92,7 +94,9 @@ async def test_an_early_signal_is_kept_across_again(world, caplog):
 
 @pytest.mark.parametrize("has_unread_message", [False, True])
 async def test_each_id_answers_one_life(world, has_unread_message):
-    """RUN-SIGNAL: in order, however often it is repeated, and also behind a message that keeps the inbox from shrinking."""
+    """RUN-SIGNAL: in order, however often it is repeated, and also behind a message that keeps the
+    inbox from shrinking.
+    """
     await start(world.store, "w", [])
     if has_unread_message:
         await send(world.store, "w", "hello")
@@ -117,7 +121,9 @@ async def test_a_signal_that_was_read_does_not_answer_the_next_life(world):
 
 
 async def test_signals_and_messages_do_not_disturb_each_other(world, caplog):
-    """RUN-SIGNAL: `receive` sees no signal, and `Again` keeps one that lies before a message that was read."""
+    """RUN-SIGNAL: `receive` sees no signal, and `Again` keeps one that lies before a message that
+    was read.
+    """
 
     async def chat(run: Run):
         heard = await run.input(list[str])
@@ -136,7 +142,9 @@ async def test_signals_and_messages_do_not_disturb_each_other(world, caplog):
 
 @pytest.mark.parametrize("moment", ["carrier", "restart", "crash"])
 async def test_a_signal_that_races_with_again_is_kept(world, monkeypatch, moment):
-    """RUN-SIGNAL: it comes after the worker's last look, before or after the carrier is written, and the worker may die there."""
+    """RUN-SIGNAL: it comes after the worker's last look, before or after the carrier is written,
+    and the worker may die there.
+    """
     await start(world.store, "w", [])
     await send(world.store, "w", "unread, so that the spent signal stays behind it")
     for amount in (1, 2):
@@ -213,7 +221,9 @@ async def test_a_failed_workflow_keeps_a_signal(world, monkeypatch, meanwhile):
 
 
 async def test_a_mistyped_signal_can_be_corrected():
-    """RUN-SIGNAL: it is refused if the workflow waits already, and else shown as the reason of a retry."""
+    """RUN-SIGNAL: it is refused if the workflow waits already, and else shown as the reason of a
+    retry.
+    """
     world = World(is_split=False)
     await start(world.store, "w", [])
     await signal(world.store, "w", "paid", "ten")
@@ -235,7 +245,10 @@ async def test_a_signal_wins_against_a_timeout_that_is_not_recorded_yet(world):
     async def order(run: Run):
         await run.step("pay", pay)
         world.clock.advance(timedelta(seconds=1))
-        return [await run.awaiting(key, bool, timeout=timedelta(microseconds=1), default=False) for key in ("paid", "packed")]
+        return [
+            await run.awaiting(key, bool, timeout=timedelta(microseconds=1), default=False)
+            for key in ("paid", "packed")
+        ]
 
     await start(world.store, "w")
     assert await world.work(order, days=2) == Finished([True, False])
@@ -251,7 +264,9 @@ async def test_a_message_cannot_pose_as_a_signal(world):
 
 @pytest.mark.parametrize("during_the_last_step", [False, True])
 async def test_again_says_which_answer_it_discards(world, caplog, during_the_last_step):
-    """RUN-EARLY: the answer of `arrive` does not reach the next life, and no renamed step is blamed."""
+    """RUN-EARLY: the answer of `arrive` does not reach the next life, and no renamed step is
+    blamed.
+    """
 
     async def webhook() -> None:
         await world.store.arrive("w", "paid", 1)
@@ -285,12 +300,18 @@ async def test_only_an_early_answer_costs_a_record(world, is_early):
         await world.work(order)
     await world.store.arrive("w", "paid", True)
     await world.work(order)
-    assert (await world.store.checkpointer.load("w")).get("life:asked:paid") == (["clock:ordered"] if is_early else None)
+    assert (await world.store.checkpointer.load("w")).get("life:asked:paid") == (
+        ["clock:ordered"] if is_early else None
+    )
 
 
-@pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(2, 150))])
+@pytest.mark.parametrize(
+    "seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(2, 150))]
+)
 async def test_signals_are_queues_whatever_the_body_reads(world, monkeypatch, seed):
-    """RUN-SIGNAL: each life reads a random key and perhaps a message, and restarts fail at random."""
+    """RUN-SIGNAL: each life reads a random key and perhaps a message, and restarts fail at
+    random.
+    """
     chance = random.Random(seed)
     plan = [(chance.choice("ab"), chance.random() < 0.4) for _ in range(12)]
 
@@ -325,11 +346,16 @@ async def test_signals_are_queues_whatever_the_body_reads(world, monkeypatch, se
 
 
 async def test_a_signal_that_loses_a_race_is_kept(world):
-    """RUN-SIGNAL: the timer was due as well, and whichever wins, the body counts the signal once."""
+    """RUN-SIGNAL: the timer was due as well, and whichever wins, the body counts the signal
+    once.
+    """
 
     async def poller(run: Run):
         lives, pokes = await run.input(tuple[int, int])
-        poke, timer = asyncio.create_task(run.awaiting("poke", int)), asyncio.create_task(run.sleep("timer", DAY))
+        poke, timer = (
+            asyncio.create_task(run.awaiting("poke", int)),
+            asyncio.create_task(run.sleep("timer", DAY)),
+        )
         done, pending = await asyncio.wait((poke, timer), return_when=asyncio.FIRST_COMPLETED)
         for task in pending:
             task.cancel()

@@ -47,7 +47,9 @@ async def test_step_hands_its_arguments_to_the_effect(probe: Probe) -> None:
     assert await probe.advance(body) == Completed([0, 2, 4])
 
 
-async def test_step_gives_what_the_store_holds_also_on_the_pass_that_ran_the_effect(probe: Probe) -> None:
+async def test_step_gives_what_the_store_holds_also_on_the_pass_that_ran_the_effect(
+    probe: Probe,
+) -> None:
     """RUN-STEP: a tuple is a list on both passes, and the effect's own object never comes back."""
     made = ([1], 2)
     effect = Effect(made)
@@ -90,8 +92,12 @@ async def test_step_does_not_run_an_effect_whose_value_was_supplied_before(probe
 
 @pytest.mark.parametrize("landed", [False, True])
 @pytest.mark.parametrize("at_most_once", [False, True])
-async def test_step_kept_when_the_store_refuses_a_write_for_a_moment(probe: Probe, landed: bool, at_most_once: bool) -> None:
-    """RUN-STEP-KEPT: the value is at hand and the claim is held, so it is written again, and the effect runs once."""
+async def test_step_kept_when_the_store_refuses_a_write_for_a_moment(
+    probe: Probe, landed: bool, at_most_once: bool
+) -> None:
+    """RUN-STEP-KEPT: the value is at hand and the claim is held, so it is written again, and the
+    effect runs once.
+    """
     effect = Effect("first", "second")
     for _ in range(2):
         probe.fail("record", "a", ConnectionError("the server restarts"), after=landed)
@@ -119,7 +125,9 @@ async def test_store_that_was_closed_ends_the_pass_at_once(probe: Probe) -> None
 
 
 async def test_store_that_refuses_for_a_whole_window_ends_the_pass(probe: Probe) -> None:
-    """RUN-STORE: the body would take that for a failure of the effect, and pay back what was charged."""
+    """RUN-STORE: the body would take that for a failure of the effect, and pay back what was
+    charged.
+    """
     effect = Effect("first", "second")
     for _ in range(100):
         probe.fail("record", "a", ConnectionError("the disk is gone"))
@@ -130,7 +138,9 @@ async def test_store_that_refuses_for_a_whole_window_ends_the_pass(probe: Probe)
         except Exception:
             return "paid back"
 
-    with pytest.raises(Fenced, match=r"writing 'a': the store did not answer, or refused: .*the disk is gone"):
+    with pytest.raises(
+        Fenced, match=r"writing 'a': the store did not answer, or refused: .*the disk is gone"
+    ):
         await probe.advance(body, alive=timedelta(seconds=0.2))
     assert 1 < probe.count("record", "a") < 10
     probe.forget_rules()
@@ -180,8 +190,11 @@ async def test_step_refuses_a_call_in_place_of_a_function(probe: Probe) -> None:
     effect = Effect("done")
 
     async def body(run: Run) -> str:
-        call = cast("Callable[[], Awaitable[object]]", effect())  # a mistake that the type checkers refuse
-        with pytest.raises(Misconfigured, match="was given a function that is already called: pass the function"):
+        # a mistake that the type checkers refuse
+        call = cast("Callable[[], Awaitable[object]]", effect())
+        with pytest.raises(
+            Misconfigured, match="was given a function that is already called: pass the function"
+        ):
             await run.step("a", call, returns=str)
         return await run.step("a", effect, returns=str)
 
@@ -193,13 +206,16 @@ def plain() -> str:
     raise AssertionError("called")
 
 
-@pytest.mark.parametrize("effect", [plain, lambda: None, len, "name", functools.partial(plain), None])
+@pytest.mark.parametrize(
+    "effect", [plain, lambda: None, len, "name", functools.partial(plain), None]
+)
 async def test_step_refuses_a_plain_function(probe: Probe, effect: object) -> None:
     """RUN-STEP: what is no async function is not called, and the name stays free."""
 
     async def body(run: Run) -> str:
         with pytest.raises(Misconfigured, match="step 'a' was given"):
-            await run.step("a", cast("Callable[[], Awaitable[object]]", effect), returns=str)  # a mistake, as above
+            # a mistake, as above
+            await run.step("a", cast("Callable[[], Awaitable[object]]", effect), returns=str)
         return await run.step("a", Effect("done"), returns=str)
 
     assert await probe.advance(body) == Completed("done")
@@ -234,8 +250,12 @@ def logged(function: Callable[[int], Awaitable[int]]) -> Callable[[int], Awaitab
         (logged(double), False),
     ],
 )
-async def test_step_takes_whatever_is_async(probe: Probe, effect: Callable[..., Awaitable[object]], bound: bool) -> None:
-    """RUN-STEP: functions, methods, partials, callable objects, and plain decorators around async functions are effects."""
+async def test_step_takes_whatever_is_async(
+    probe: Probe, effect: Callable[..., Awaitable[object]], bound: bool
+) -> None:
+    """RUN-STEP: functions, methods, partials, callable objects, and plain decorators around async
+    functions are effects.
+    """
     arguments = () if bound else (4,)
 
     async def body(run: Run) -> int:
@@ -260,7 +280,9 @@ async def test_step_an_effect_may_use_steps_of_its_own(probe: Probe) -> None:
 
 
 async def test_step_keeps_the_idempotency_key_over_passes_and_tokens(probe: Probe) -> None:
-    """RUN-STEP: the key for the outside depends on workflow and name alone, and no two names share one."""
+    """RUN-STEP: the key for the outside depends on workflow and name alone, and no two names share
+    one.
+    """
     keys: list[str] = []
 
     async def body(run: Run) -> None:

@@ -19,7 +19,9 @@ class Expired(Declined):
 
 
 async def test_step_failures_are_recorded_and_raised_on_every_pass(probe: Probe) -> None:
-    """RUN-STEP-FAILURES: the first pass has the original as its cause, every pass has type name and message, one effect."""
+    """RUN-STEP-FAILURES: the first pass has the original as its cause, every pass has type name and
+    message, one effect.
+    """
     effect = Effect(Declined("no funds"))
     seen: list[StepFailed] = []
 
@@ -37,14 +39,18 @@ async def test_step_failures_are_recorded_and_raised_on_every_pass(probe: Probe)
     ] * 3
     assert isinstance(seen[0].__cause__, Declined)
     assert effect.runs == 1
-    assert await probe.inner.load("w") == {"failed:charge": {"kind": "Declined", "message": "no funds"}}
+    assert await probe.inner.load("w") == {
+        "failed:charge": {"kind": "Declined", "message": "no funds"}
+    }
 
 
 async def test_step_failures_cover_subclasses(probe: Probe) -> None:
     """RUN-STEP-FAILURES: a subclass is of its base's type, and keeps its own name."""
 
     async def body(run: Run) -> str:
-        return await run.step("charge", Effect(Expired("2019")), returns=str, failures=(KeyError, Declined))
+        return await run.step(
+            "charge", Effect(Expired("2019")), returns=str, failures=(KeyError, Declined)
+        )
 
     for _ in range(2):
         with pytest.raises(StepFailed, match="Expired: 2019"):
@@ -52,7 +58,9 @@ async def test_step_failures_cover_subclasses(probe: Probe) -> None:
 
 
 async def test_step_failures_leave_other_exceptions_alone(probe: Probe) -> None:
-    """RUN-STEP-FAILURES: any other exception records nothing, propagates as it is, and the effect runs again."""
+    """RUN-STEP-FAILURES: any other exception records nothing, propagates as it is, and the effect
+    runs again.
+    """
     error = ConnectionError("down")
     effect = Effect(error, "charged")
 
@@ -82,7 +90,9 @@ async def test_step_failures_outrank_a_value(probe: Probe) -> None:
 
 
 async def test_step_failures_are_met_whether_or_not_they_are_still_declared(probe: Probe) -> None:
-    """RUN-STEP-FAILURES: what is recorded stands; a deploy that declares no failures runs no effect again."""
+    """RUN-STEP-FAILURES: what is recorded stands; a deploy that declares no failures runs no effect
+    again.
+    """
     effect = Effect(Declined("no"), "charged")
 
     async def before(run: Run) -> str:
@@ -110,7 +120,9 @@ async def test_step_failures_take_the_name(probe: Probe) -> None:
 
 
 async def test_step_failures_keep_any_message(probe: Probe) -> None:
-    """RUN-STEP-FAILURES: what an exception says is stored as text, whatever it says, and says it again alike."""
+    """RUN-STEP-FAILURES: what an exception says is stored as text, whatever it says, and says it
+    again alike.
+    """
 
     class Rude(Exception):
         def __str__(self) -> str:
@@ -128,7 +140,11 @@ async def test_step_failures_keep_any_message(probe: Probe) -> None:
 
     await probe.advance(body)
     await probe.advance(body)
-    assert seen[:4] == seen[4:] == ["x" * 3_997 + "...", "a\\x00b \\ud83d", "<its message raises RuntimeError>", ""]
+    assert (
+        seen[:4]
+        == seen[4:]
+        == ["x" * 3_997 + "...", "a\\x00b \\ud83d", "<its message raises RuntimeError>", ""]
+    )
 
 
 async def test_step_failures_that_could_not_be_recorded_are_none(probe: Probe) -> None:
@@ -165,7 +181,9 @@ async def test_step_maybe_records_the_start_before_the_effect(probe: Probe) -> N
 
 @pytest.mark.parametrize("still", [True, False])
 async def test_step_maybe_runs_nothing_when_it_began_before(probe: Probe, still: bool) -> None:
-    """RUN-STEP-MAYBE: a pass that finds the start alone raises OutcomeUnknown, however the step is declared by now."""
+    """RUN-STEP-MAYBE: a pass that finds the start alone raises OutcomeUnknown, however the step is
+    declared by now.
+    """
     effect = Held("charged")
 
     async def body(run: Run) -> str:
@@ -188,7 +206,9 @@ async def test_step_maybe_runs_nothing_when_it_began_before(probe: Probe, still:
 
 
 async def test_step_maybe_takes_the_same_branch_on_the_pass_that_failed(probe: Probe) -> None:
-    """RUN-STEP-MAYBE: an exception outside `failures` is OutcomeUnknown on every pass, and the first one's cause."""
+    """RUN-STEP-MAYBE: an exception outside `failures` is OutcomeUnknown on every pass, and the
+    first one's cause.
+    """
     effect = Effect(ConnectionError("down"))
     seen: list[BaseException | None] = []
 
@@ -210,7 +230,9 @@ async def test_step_maybe_knows_a_declared_failure(probe: Probe) -> None:
     effect = Effect(Declined("no"))
 
     async def body(run: Run) -> str:
-        return await run.step("charge", effect, returns=str, at_most_once=True, failures=(Declined,))
+        return await run.step(
+            "charge", effect, returns=str, at_most_once=True, failures=(Declined,)
+        )
 
     for _ in range(2):
         with pytest.raises(StepFailed):
@@ -223,7 +245,9 @@ async def test_step_maybe_is_answered_by_a_supplied_value(probe: Probe) -> None:
     """RUN-STEP-MAYBE: an operator who found out supplies the value, and the workflow goes on."""
 
     async def body(run: Run) -> str:
-        return await run.step("charge", Effect(ConnectionError("down")), returns=str, at_most_once=True)
+        return await run.step(
+            "charge", Effect(ConnectionError("down")), returns=str, at_most_once=True
+        )
 
     with pytest.raises(OutcomeUnknown):
         await probe.advance(body)
@@ -232,7 +256,9 @@ async def test_step_maybe_is_answered_by_a_supplied_value(probe: Probe) -> None:
 
 
 async def test_step_maybe_does_not_run_without_its_start(probe: Probe) -> None:
-    """RUN-STEP-MAYBE: a start that could not be recorded, or that another pass recorded, runs no effect."""
+    """RUN-STEP-MAYBE: a start that could not be recorded, or that another pass recorded, runs no
+    effect.
+    """
     effect = Effect("charged")
     probe.fail("record", "start:charge", DurableError("down"))
 
@@ -288,7 +314,9 @@ async def test_step_exit_is_a_failure_of_the_step(probe: Probe, error: BaseExcep
 
 
 async def test_step_exit_leaves_the_event_loop_as_it_is(probe: Probe) -> None:
-    """RUN-STEP-EXIT: the loop belongs to the application, and so does what a task of its own does."""
+    """RUN-STEP-EXIT: the loop belongs to the application, and so does what a task of its own
+    does.
+    """
     loop = asyncio.get_running_loop()
 
     async def body(run: Run) -> bool:
@@ -312,8 +340,12 @@ async def test_step_exit_can_be_declared_and_is_unknown_at_most_once(probe: Prob
     assert await probe.advance(body) == await probe.advance(body) == Completed(None)
 
 
-async def test_step_exit_of_an_effect_that_was_cancelled_by_itself_is_a_failure(probe: Probe) -> None:
-    """RUN-STEP-EXIT: a task group takes a cancelled branch for one that needs nothing, and its pass would end as completed."""
+async def test_step_exit_of_an_effect_that_was_cancelled_by_itself_is_a_failure(
+    probe: Probe,
+) -> None:
+    """RUN-STEP-EXIT: a task group takes a cancelled branch for one that needs nothing, and its pass
+    would end as completed.
+    """
 
     async def body(run: Run) -> str:
         async with asyncio.TaskGroup() as group:

@@ -1,4 +1,6 @@
-"""What an effect has returned is recorded, whoever cancels the step meanwhile; for no longer than a window."""
+"""What an effect has returned is recorded, whoever cancels the step meanwhile; for no longer than a
+window.
+"""
 
 import asyncio
 
@@ -16,12 +18,16 @@ async def turns(count: int = 20) -> None:
 
 
 async def test_step_kept_when_a_sibling_fails(probe: Probe) -> None:
-    """RUN-STEP-KEPT: a task group that aborts cancels no record, and is left once the record has landed."""
+    """RUN-STEP-KEPT: a task group that aborts cancels no record, and is left once the record has
+    landed.
+    """
     effect, gate = Effect("charged"), probe.gate("record", "charge")
 
     async def failing() -> None:
         await gate.reached.wait()
-        asyncio.get_running_loop().call_soon(lambda: asyncio.get_running_loop().call_soon(gate.open))
+        asyncio.get_running_loop().call_soon(
+            lambda: asyncio.get_running_loop().call_soon(gate.open)
+        )
         raise ValueError("sibling")
 
     async def body(run: Run) -> str:
@@ -138,7 +144,9 @@ async def test_step_kept_when_the_effect_returns_in_spite_of_the_cancellation(pr
     assert await probe.keys() == ["charge"]
 
 
-async def test_step_kept_says_that_the_claim_was_lost_rather_than_that_it_was_cancelled(probe: Probe) -> None:
+async def test_step_kept_says_that_the_claim_was_lost_rather_than_that_it_was_cancelled(
+    probe: Probe,
+) -> None:
     """RUN-STEP-KEPT: a record that is refused while the step is cancelled is a lost claim."""
     gate = probe.gate("record", "charge")
     seen: list[BaseException] = []
@@ -156,7 +164,8 @@ async def test_step_kept_says_that_the_claim_was_lost_rather_than_that_it_was_ca
     task.cancel()
     await turns()
     gate.open()
-    with pytest.raises(asyncio.CancelledError):  # whoever cancels a pass is answered with a cancellation
+    # whoever cancels a pass is answered with a cancellation
+    with pytest.raises(asyncio.CancelledError):
         await task
     assert [type(error) for error in seen] == [Fenced]
     assert await probe.keys() == []
@@ -167,7 +176,9 @@ async def test_step_kept_of_a_failure_too(probe: Probe) -> None:
     gate = probe.gate("record", "failed:charge")
 
     async def body(run: Run) -> str:
-        return await run.step("charge", Effect(ValueError("declined")), returns=str, failures=(ValueError,))
+        return await run.step(
+            "charge", Effect(ValueError("declined")), returns=str, failures=(ValueError,)
+        )
 
     task = asyncio.create_task(probe.advance(body))
     await gate.reached.wait()
@@ -199,7 +210,9 @@ async def test_step_kept_by_a_pass_that_suspends(probe: Probe) -> None:
 
 @pytest.mark.parametrize("is_over", [False, True])
 async def test_step_kept_leaves_a_cancellation_its_message(probe: Probe, is_over: bool) -> None:
-    """RUN-STEP-KEPT: anyio knows its own timeouts by it, and would else take them for somebody's cancellation of the body."""
+    """RUN-STEP-KEPT: anyio knows its own timeouts by it, and would else take them for somebody's
+    cancellation of the body.
+    """
     effect = Held("done")
 
     async def body(run: Run) -> object:

@@ -46,8 +46,13 @@ async def test_step_name_is_taken_while_its_effect_runs(probe: Probe) -> None:
 
 
 async def test_step_name_of_a_call_that_is_repeated_after_a_failure(probe: Probe) -> None:
-    """RUN-STEP-NAME: a loop around a task group gets what was recorded, and the next item of a list does not."""
-    first, second = Effect("one", "another"), Effect(ConnectionError("1"), ConnectionError("2"), "two")
+    """RUN-STEP-NAME: a loop around a task group gets what was recorded, and the next item of a list
+    does not.
+    """
+    first, second = (
+        Effect("one", "another"),
+        Effect(ConnectionError("1"), ConnectionError("2"), "two"),
+    )
 
     async def body(run: Run) -> list[object]:
         results: list[object] = []
@@ -184,8 +189,12 @@ async def test_step_name_refuses_what_belongs_to_the_library(probe: Probe, key: 
 
 
 @pytest.mark.parametrize("in_each", [False, True])
-async def test_step_name_of_a_call_that_was_cancelled_is_free_again(probe: Probe, in_each: bool) -> None:
-    """RUN-STEP-NAME: a body that tries again after a timeout gets what is recorded, though the timeout came just then."""
+async def test_step_name_of_a_call_that_was_cancelled_is_free_again(
+    probe: Probe, in_each: bool
+) -> None:
+    """RUN-STEP-NAME: a body that tries again after a timeout gets what is recorded, though the
+    timeout came just then.
+    """
     runs: list[int] = []
 
     async def effect(number: int) -> int:

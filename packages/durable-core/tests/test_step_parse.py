@@ -24,7 +24,11 @@ async def test_parse_comes_after_the_record(probe: Probe) -> None:
     for fresh in (True, False, False):
         with pytest.raises(NotParsed) as refused:
             await probe.advance(body)
-        assert (refused.value.workflow, refused.value.key, refused.value.stored) == ("w", "a", "'text'")
+        assert (refused.value.workflow, refused.value.key, refused.value.stored) == (
+            "w",
+            "a",
+            "'text'",
+        )
         assert refused.value.fresh is fresh
         assert isinstance(refused.value.__cause__, ValueError)
     assert await probe.keys() == ["a"]
@@ -32,7 +36,9 @@ async def test_parse_comes_after_the_record(probe: Probe) -> None:
 
 
 async def test_parse_sees_what_is_stored_on_every_pass(probe: Probe) -> None:
-    """RUN-PARSE: the parser takes the value as it crossed the codec, also on the pass that made it."""
+    """RUN-PARSE: the parser takes the value as it crossed the codec, also on the pass that made
+    it.
+    """
     seen: list[object] = []
 
     def parse(value: object) -> object:
@@ -47,8 +53,12 @@ async def test_parse_sees_what_is_stored_on_every_pass(probe: Probe) -> None:
     assert seen == [[1, [2]], [1, [2]]]
 
 
-@pytest.mark.parametrize(("stored", "parse"), [(True, int), (1, bool), (1.0, int), (1, str), (None, str)])
-async def test_parse_with_a_class_means_exactly_that_type(probe: Probe, stored: object, parse: type) -> None:
+@pytest.mark.parametrize(
+    ("stored", "parse"), [(True, int), (1, bool), (1.0, int), (1, str), (None, str)]
+)
+async def test_parse_with_a_class_means_exactly_that_type(
+    probe: Probe, stored: object, parse: type
+) -> None:
     """RUN-PARSE: a class converts nothing."""
 
     async def body(run: Run) -> object:
@@ -61,7 +71,9 @@ async def test_parse_with_a_class_means_exactly_that_type(probe: Probe, stored: 
 
 
 async def test_parse_of_a_value_that_somebody_else_wrote_is_not_of_this_pass(probe: Probe) -> None:
-    """RUN-PARSE: `fresh` is for what this pass recorded; a supplied value may suit the next deploy."""
+    """RUN-PARSE: `fresh` is for what this pass recorded; a supplied value may suit the next
+    deploy.
+    """
 
     async def beaten() -> str:
         await probe.supply_now("a", 1)
@@ -75,20 +87,27 @@ async def test_parse_of_a_value_that_somebody_else_wrote_is_not_of_this_pass(pro
     assert not refused.value.fresh
 
 
-async def test_parse_with_what_cannot_be_a_parser_is_refused_before_the_effect(probe: Probe) -> None:
+async def test_parse_with_what_cannot_be_a_parser_is_refused_before_the_effect(
+    probe: Probe,
+) -> None:
     """RUN-PARSE: a call that can never give a value has no effect."""
     effect = Effect("2024-01-01")
 
     async def body(run: Run) -> object:
         return await run.step("a", effect, returns=set[str])
 
-    with pytest.raises(Misconfigured, match=r"step 'a' of workflow 'w': set\[str\] cannot be saved: use text, a list"):
+    with pytest.raises(
+        Misconfigured,
+        match=r"step 'a' of workflow 'w': set\[str\] cannot be saved: use text, a list",
+    ):
         await probe.advance(body)
     assert effect.runs == 0
 
 
 async def test_parse_is_asked_in_the_context_of_the_body(probe: Probe) -> None:
-    """RUN-PARSE: context variables of the body are seen by effect and parser, and the effect's own stay inside."""
+    """RUN-PARSE: context variables of the body are seen by effect and parser, and the effect's own
+    stay inside.
+    """
     variable = contextvars.ContextVar("variable", default="unset")
 
     async def effect() -> str:

@@ -1,4 +1,6 @@
-"""`retry=` of a step: attempts that are counted, pauses without a process, and a failure that stands."""
+"""`retry=` of a step: attempts that are counted, pauses without a process, and a failure that
+stands.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -30,7 +32,9 @@ def step(effect: Effect, retry: Retry | None = THREE) -> Callable[[Run], Awaitab
 
 
 async def test_a_step_is_tried_again_when_it_is_due(probe: Probe) -> None:
-    """RUN-STEP-RETRY: the pass sleeps after a failure, no attempt comes early, and each failure is a record."""
+    """RUN-STEP-RETRY: the pass sleeps after a failure, no attempt comes early, and each failure is
+    a record.
+    """
     effect = Effect(DOWN, DOWN, "text")
     for runs, seconds in (1, 0.4), (1, 1), (2, 1):  # the second pass comes too early
         ended = await probe.advance(step(effect))
@@ -44,7 +48,9 @@ async def test_a_step_is_tried_again_when_it_is_due(probe: Probe) -> None:
 
 
 async def test_after_the_last_attempt_the_step_has_failed_for_good(probe: Probe) -> None:
-    """RUN-STEP-RETRY: the body may handle it, on every later pass as well, and also when a later version has no `retry`."""
+    """RUN-STEP-RETRY: the body may handle it, on every later pass as well, and also when a later
+    version has no `retry`.
+    """
     effect = Effect(DOWN)
     seen: list[StepFailed] = []
 
@@ -64,15 +70,21 @@ async def test_after_the_last_attempt_the_step_has_failed_for_good(probe: Probe)
     for retry in (THREE, THREE, None):
         assert await probe.advance(body(retry)) == Completed("by hand")
     assert effect.runs == 3
-    assert [(failed.key, failed.kind, failed.message) for failed in seen] == [("ocr", "ConnectionError", str(DOWN))] * 3
+    assert [(failed.key, failed.kind, failed.message) for failed in seen] == [
+        ("ocr", "ConnectionError", str(DOWN))
+    ] * 3
     assert seen[0].__cause__ is DOWN
 
 
 async def test_what_a_retry_is_not_for(probe: Probe) -> None:
-    """RUN-STEP-RETRY: a declared failure is recorded at once, and an error of this library is no matter of time."""
+    """RUN-STEP-RETRY: a declared failure is recorded at once, and an error of this library is no
+    matter of time.
+    """
 
     async def declared(run: Run) -> str:
-        return await run.step("ocr", Effect(DOWN), returns=str, retry=THREE, failures=(ConnectionError,))
+        return await run.step(
+            "ocr", Effect(DOWN), returns=str, retry=THREE, failures=(ConnectionError,)
+        )
 
     with pytest.raises(StepFailed, match="hung up"):
         await probe.advance(declared)
@@ -103,17 +115,23 @@ async def test_a_short_pause_is_waited_for_beside_a_branch_that_works() -> None:
     async def body(run: Run) -> object:
         async with asyncio.TaskGroup() as group:
             group.create_task(run.step("slow", slow))
-            text = group.create_task(run.step("ocr", flaky, Effect(DOWN, DOWN, "text"), retry=quick))
+            text = group.create_task(
+                run.step("ocr", flaky, Effect(DOWN, DOWN, "text"), retry=quick)
+            )
         return text.result()
 
     durable = MemoryDurable()
     await start(durable, "doc/1")
     await Worker(durable).settle(body)
-    assert {written.token for written in (await durable.checkpointer.history("doc/1")).values()} == {None, 1}
+    assert {
+        written.token for written in (await durable.checkpointer.history("doc/1")).values()
+    } == {None, 1}
     assert await result(durable, "doc/1", str) == Finished("text")
 
 
-async def worked(durable: MemoryDurable, clock: ManualClock, body: Callable[[Run], Awaitable[object]]) -> Finished[str] | Failed:
+async def worked(
+    durable: MemoryDurable, clock: ManualClock, body: Callable[[Run], Awaitable[object]]
+) -> Finished[str] | Failed:
     """Let a workflow run to its end."""
     for _ in range(10):
         await Worker(durable).settle(body)
@@ -137,11 +155,15 @@ async def test_who_revives_a_workflow_gives_the_step_all_its_attempts_again() ->
 
 
 async def test_a_store_that_is_away_when_a_workflow_is_to_be_given_up_ends_no_worker() -> None:
-    """RUN-STEP-RETRY, RUN-WORK: the workflow has failed a little later, and can be revived all the same."""
+    """RUN-STEP-RETRY, RUN-WORK: the workflow has failed a little later, and can be revived all the
+    same.
+    """
     durable, effect = MemoryDurable(lease=timedelta(milliseconds=400)), Effect(DOWN)
     record, refused = durable.checkpointer.record, list[str]()
 
-    async def away(holder: Pass, key: str, value: object, /, *, took: timedelta | None = None) -> Recorded:
+    async def away(
+        holder: Pass, key: str, value: object, /, *, took: timedelta | None = None
+    ) -> Recorded:
         if key == "again:2:ocr" and len(refused) < 5:  # for longer than a lease
             refused.append(key)
             raise ConnectionError("away")
@@ -177,17 +199,25 @@ async def test_a_failure_that_the_body_acted_on_stands() -> None:
 
 
 async def test_operators_see_why_a_workflow_sleeps(caplog: pytest.LogCaptureFixture) -> None:
-    """RUN-STEP-RETRY, RUN-WORK-LOG: the store has the reason and the traceback, and the log a line for each attempt."""
+    """RUN-STEP-RETRY, RUN-WORK-LOG: the store has the reason and the traceback, and the log a line
+    for each attempt.
+    """
     durable = MemoryDurable(clock=ManualClock())
     await start(durable, "doc/1")
     await Worker(durable).settle(step(Effect(DOWN)))
     [listed] = await durable.workflows()
-    assert (listed.state, listed.reason) == ("retrying", "step 'ocr': ConnectionError: the service hung up")
+    assert (listed.state, listed.reason) == (
+        "retrying",
+        "step 'ocr': ConnectionError: the service hung up",
+    )
     failure = await durable.failure("doc/1")
     assert failure is not None
     assert "in __call__" in failure.trace
     [said] = caplog.messages
-    assert said.startswith("doc/1: attempt 1 of 3 of step 'ocr' failed: ConnectionError: the service hung up (probe.py:")
+    assert said.startswith(
+        "doc/1: attempt 1 of 3 of step 'ocr' failed: ConnectionError: the service hung up "
+        "(probe.py:"
+    )
     assert said.endswith(" s")
     await start(durable, "doc/2")
     await Worker(durable, log_messages=False).settle(step(Effect(DOWN)))
@@ -195,7 +225,9 @@ async def test_operators_see_why_a_workflow_sleeps(caplog: pytest.LogCaptureFixt
 
 
 async def test_a_fork_has_the_attempts_of_steps_that_ended() -> None:
-    """RUN-FORK, RUN-STEP-RETRY: a failure that was handled is handled there too; a step that is to run again has all attempts."""
+    """RUN-FORK, RUN-STEP-RETRY: a failure that was handled is handled there too; a step that is to
+    run again has all attempts.
+    """
     clock = ManualClock()
     durable = MemoryDurable(clock=clock)
 
@@ -209,7 +241,12 @@ async def test_a_fork_has_the_attempts_of_steps_that_ended() -> None:
     await start(durable, "doc/1")
     assert isinstance(await worked(durable, clock, body), Failed)
     await fork(durable, "doc/1", "doc/2", before="index")
-    assert list(await durable.checkpointer.load("doc/2")) == ["input", "again:1:ocr", "by hand", "life:fork"]
+    assert list(await durable.checkpointer.load("doc/2")) == [
+        "input",
+        "again:1:ocr",
+        "by hand",
+        "life:fork",
+    ]
     await fork(durable, "doc/1", "doc/3", before="ocr")
     assert list(await durable.checkpointer.load("doc/3")) == ["input"]
 

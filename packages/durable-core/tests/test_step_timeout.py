@@ -49,7 +49,9 @@ async def test_step_timeout_can_be_a_failure(probe: Probe) -> None:
 
 
 async def test_step_timeout_is_unknown_at_most_once(probe: Probe) -> None:
-    """RUN-STEP-TIMEOUT: an undeclared timeout of an at_most_once step is OutcomeUnknown on the same pass."""
+    """RUN-STEP-TIMEOUT: an undeclared timeout of an at_most_once step is OutcomeUnknown on the same
+    pass.
+    """
 
     async def body(run: Run) -> str:
         return await run.step("a", Held("done"), returns=str, timeout=SOON, at_most_once=True)
@@ -98,7 +100,9 @@ async def test_step_timeout_of_an_effect_that_ends_in_time_does_nothing(probe: P
     assert await probe.advance(body) == Completed("first")
 
 
-async def test_step_timeout_that_fires_while_the_step_is_being_cancelled_is_no_failure(probe: Probe) -> None:
+async def test_step_timeout_that_fires_while_the_step_is_being_cancelled_is_no_failure(
+    probe: Probe,
+) -> None:
     """RUN-STEP-TIMEOUT: an effect that was stopped by somebody else did not take too long."""
     began = asyncio.Event()
 
@@ -111,7 +115,9 @@ async def test_step_timeout_that_fires_while_the_step_is_being_cancelled_is_no_f
         return "unreached"
 
     async def body(run: Run) -> str:
-        return await run.step("a", slow_to_stop, timeout=timedelta(seconds=0.15), failures=(TimeoutError,))
+        return await run.step(
+            "a", slow_to_stop, timeout=timedelta(seconds=0.15), failures=(TimeoutError,)
+        )
 
     task = asyncio.create_task(probe.advance(body))
     await began.wait()
@@ -121,7 +127,9 @@ async def test_step_timeout_that_fires_while_the_step_is_being_cancelled_is_no_f
     assert await probe.keys() == []
 
 
-async def test_step_timeout_raises_a_cancellation_from_outside_once_the_record_has_landed(probe: Probe) -> None:
+async def test_step_timeout_raises_a_cancellation_from_outside_once_the_record_has_landed(
+    probe: Probe,
+) -> None:
     """RUN-STEP-TIMEOUT: a cancellation is not turned into a value."""
     gate = probe.gate("record", "a")
 
@@ -185,7 +193,9 @@ async def test_step_budget_covers_all_of_within(probe: Probe) -> None:
 
 
 async def test_step_budget_covers_within_though_the_answer_came_late(probe: Probe) -> None:
-    """RUN-STEP-BUDGET: the extension counts from the request, and the effect starts after the reply."""
+    """RUN-STEP-BUDGET: the extension counts from the request, and the effect starts after the
+    reply.
+    """
     holder = await probe.take()
     probe.then("extend", "w", lambda: probe.tick(20), after=True)
     probe.then("record", "start:a", lambda: probe.tick(20), after=True)
@@ -194,13 +204,17 @@ async def test_step_budget_covers_within_though_the_answer_came_late(probe: Prob
         return covered(probe, holder.token, 3_600)
 
     async def body(run: Run) -> bool:
-        return await run.step("a", effect, returns=bool, within=timedelta(hours=1), at_most_once=True)
+        return await run.step(
+            "a", effect, returns=bool, within=timedelta(hours=1), at_most_once=True
+        )
 
     assert await probe.advance(body, holder=holder) == Completed(True)
 
 
 async def test_step_budget_covers_half_of_it_where_nothing_is_said(probe: Probe) -> None:
-    """RUN-STEP-BUDGET: a pass of many short steps outlives its first budget, and asks for more only when half of it is gone."""
+    """RUN-STEP-BUDGET: a pass of many short steps outlives its first budget, and asks for more only
+    when half of it is gone.
+    """
     holder = await probe.take()
     effects: list[bool] = []
 
@@ -222,7 +236,9 @@ async def test_step_budget_asks_for_nothing_it_has(probe: Probe) -> None:
 
     async def body(run: Run) -> None:
         for number in range(10):
-            await run.step(f"{number}", Effect(None), returns=lambda _: None, within=timedelta(minutes=10))
+            await run.step(
+                f"{number}", Effect(None), returns=lambda _: None, within=timedelta(minutes=10)
+            )
 
     await probe.advance(body)
     assert probe.count("extend") == probe.count("renew") == 0
@@ -269,7 +285,9 @@ async def test_step_budget_is_asked_for_a_transaction_too(probe: Probe) -> None:
 # Freshness
 
 
-async def test_step_fresh_renews_before_an_effect_when_the_last_sign_is_older_than_the_window(probe: Probe) -> None:
+async def test_step_fresh_renews_before_an_effect_when_the_last_sign_is_older_than_the_window(
+    probe: Probe,
+) -> None:
     """RUN-STEP-FRESH: a blocked event loop runs no effect on a claim that may be gone."""
     effect = Effect("done")
 
@@ -353,7 +371,11 @@ async def test_step_fresh_after_a_slow_start_too(probe: Probe) -> None:
         return await run.step("a", Effect("done"), returns=str, at_most_once=True)
 
     assert await probe.advance(body) == Completed("done")
-    assert probe.calls.index(("record", "start:a")) < probe.calls.index(("extend", "w")) < probe.calls.index(("record", "a"))
+    assert (
+        probe.calls.index(("record", "start:a"))
+        < probe.calls.index(("extend", "w"))
+        < probe.calls.index(("record", "a"))
+    )
 
 
 async def test_step_fresh_though_a_sibling_blocked_the_loop(probe: Probe) -> None:
@@ -370,5 +392,6 @@ async def test_step_fresh_though_a_sibling_blocked_the_loop(probe: Probe) -> Non
                 group.create_task(run.step(name, blocking, name, returns=lambda _: None))
 
     await probe.advance(body)
-    # From 3.12 on the first step is recorded before the second one begins, and a record is a sign of life.
+    # From 3.12 on the first step is recorded before the second one begins, and a record is a sign
+    # of life.
     assert order == ["a after 0 calls", f"b after {int(sys.version_info < (3, 12))} calls"]

@@ -21,7 +21,10 @@ SOON = Retry(first=timedelta(milliseconds=1), attempts=3)
 async def read(durable: MemoryDurable, after: int = 0) -> list[tuple[str, int, object]]:
     """Give all that a workflow told."""
     async with asyncio.timeout(30):
-        return [(entry.step, entry.token, entry.value) async for entry in told(durable, "chat/1", after=after)]
+        return [
+            (entry.step, entry.token, entry.value)
+            async for entry in told(durable, "chat/1", after=after)
+        ]
 
 
 async def answer(words: list[str]) -> str:
@@ -32,7 +35,9 @@ async def answer(words: list[str]) -> str:
 
 
 async def test_an_effect_tells_while_it_runs() -> None:
-    """RUN-TELL, RUN-TOLD: a reader has the first words before the effect has ended, and all of them at the end."""
+    """RUN-TELL, RUN-TOLD: a reader has the first words before the effect has ended, and all of them
+    at the end.
+    """
     durable, goes_on = MemoryDurable(), asyncio.Event()
 
     async def slow() -> None:
@@ -57,7 +62,9 @@ async def test_an_effect_tells_while_it_runs() -> None:
 
 
 async def test_a_replay_tells_nothing_and_a_reader_goes_on_where_it_was() -> None:
-    """RUN-TELL, RUN-TOLD: an effect whose result is recorded does not run, so nothing comes twice."""
+    """RUN-TELL, RUN-TOLD: an effect whose result is recorded does not run, so nothing comes
+    twice.
+    """
     durable = MemoryDurable()
 
     async def body(run: Run) -> None:
@@ -77,7 +84,9 @@ async def test_a_replay_tells_nothing_and_a_reader_goes_on_where_it_was() -> Non
 
 
 async def test_entries_say_which_attempt_told_them() -> None:
-    """RUN-TELL: the name differs where the token is the same, so that a reader can drop what a failed attempt left."""
+    """RUN-TELL: the name differs where the token is the same, so that a reader can drop what a
+    failed attempt left.
+    """
     durable, done = MemoryDurable(), asyncio.Event()
     attempts = iter(range(3))
 
@@ -98,7 +107,9 @@ async def test_entries_say_which_attempt_told_them() -> None:
 
 
 async def test_many_words_are_few_writes() -> None:
-    """RUN-TELL: fifty words at once are one write, from a thread as well, and each is as it was when it was told."""
+    """RUN-TELL: fifty words at once are one write, from a thread as well, and each is as it was
+    when it was told.
+    """
     durable = MemoryDurable()
     writes: list[int] = []
     publish = durable.checkpointer.publish
@@ -120,12 +131,16 @@ async def test_many_words_are_few_writes() -> None:
 
     await start(durable, "chat/1")
     await Worker(durable).settle(body)
-    assert [value for _, _, value in await read(durable)] == [list(range(number + 1)) for number in range(50)]
+    assert [value for _, _, value in await read(durable)] == [
+        list(range(number + 1)) for number in range(50)
+    ]
     assert len(writes) <= 2
 
 
 async def test_what_cannot_be_told_is_refused_at_its_line(probe: Probe) -> None:
-    """RUN-TELL: a value without a plain form, a body, and a store without streams; outside of a workflow it does nothing."""
+    """RUN-TELL: a value without a plain form, a body, and a store without streams; outside of a
+    workflow it does nothing.
+    """
     tell("nobody")
 
     async def bad() -> None:
@@ -183,8 +198,12 @@ async def types_follow_from_what_is_written(durable: MemoryDurable) -> None:
         assert_type(entry, Published[object])
 
 
-async def test_a_result_waits_for_entries_that_are_on_their_way(monkeypatch: pytest.MonkeyPatch) -> None:
-    """RUN-TELL: if the result came first, a crash would lose them, because the step does not run again."""
+async def test_a_result_waits_for_entries_that_are_on_their_way(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """RUN-TELL: if the result came first, a crash would lose them, because the step does not run
+    again.
+    """
     durable, on_their_way, records_then = MemoryDurable(), asyncio.Event(), list[str]()
     publish = durable.checkpointer.publish
 

@@ -84,7 +84,9 @@ async def test_thread_leaves_the_loop_free(probe: Probe) -> None:
 
 
 async def test_thread_is_waited_for_when_the_pass_is_cancelled(probe: Probe) -> None:
-    """RUN-CLOSED: a thread cannot be stopped; what it returns is recorded, and then the cancellation is raised."""
+    """RUN-CLOSED: a thread cannot be stopped; what it returns is recorded, and then the
+    cancellation is raised.
+    """
     blocking = Blocking("done")
 
     async def body(run: Run) -> str:
@@ -105,19 +107,27 @@ async def test_thread_is_waited_for_when_the_pass_is_cancelled(probe: Probe) -> 
 
 
 async def test_thread_is_waited_for_when_it_times_out_and_its_value_stands(probe: Probe) -> None:
-    """RUN-STEP-TIMEOUT: the effect returned in spite of the timeout, so the step returns the value."""
+    """RUN-STEP-TIMEOUT: the effect returned in spite of the timeout, so the step returns the
+    value.
+    """
     blocking = Blocking("done")
 
     async def body(run: Run) -> str:
         soon(blocking)
-        return await run.step("a", in_thread(blocking), returns=str, timeout=timedelta(milliseconds=1))
+        return await run.step(
+            "a", in_thread(blocking), returns=str, timeout=timedelta(milliseconds=1)
+        )
 
     assert await probe.advance(body) == Completed("done")
     assert await probe.keys() == ["a"]
 
 
-async def test_thread_inside_an_effect_does_not_give_its_value_for_the_effect_s(probe: Probe) -> None:
-    """RUN-STEP: an effect that was cancelled while it awaited a thread has not returned, and records nothing."""
+async def test_thread_inside_an_effect_does_not_give_its_value_for_the_effect_s(
+    probe: Probe,
+) -> None:
+    """RUN-STEP: an effect that was cancelled while it awaited a thread has not returned, and
+    records nothing.
+    """
     blocking = Blocking("raw")
 
     async def effect() -> str:
@@ -146,7 +156,9 @@ async def test_thread_inside_an_effect_that_times_out_is_a_timeout(probe: Probe)
 
     async def body(run: Run) -> str:
         soon(blocking)
-        return await run.step("a", effect, timeout=timedelta(milliseconds=1), failures=(TimeoutError,))
+        return await run.step(
+            "a", effect, timeout=timedelta(milliseconds=1), failures=(TimeoutError,)
+        )
 
     for _ in range(2):
         with pytest.raises(StepFailed, match="TimeoutError"):
@@ -206,7 +218,9 @@ async def test_thread_comes_from_the_executor_of_the_worker(probe: Probe) -> Non
         token = executor.set(ours)
 
         async def body(run: Run) -> str:
-            return await run.step("a", in_thread(lambda: threading.current_thread().name), returns=str)
+            return await run.step(
+                "a", in_thread(lambda: threading.current_thread().name), returns=str
+            )
 
         outcome = await probe.advance(body)
         executor.reset(token)
@@ -233,7 +247,9 @@ async def test_thread_keeps_name_and_docstring() -> None:
 
 
 async def test_thread_with_a_loop_of_its_own_cannot_use_the_run(probe: Probe) -> None:
-    """RUN-STEP: a run belongs to one event loop; elsewhere it refuses at once, and runs no effect."""
+    """RUN-STEP: a run belongs to one event loop; elsewhere it refuses at once, and runs no
+    effect.
+    """
     effect = Effect("done")
 
     async def body(run: Run) -> None:
@@ -279,7 +295,9 @@ async def test_thread_may_hand_a_call_to_the_body_s_loop(probe: Probe) -> None:
         loop = asyncio.get_running_loop()
 
         def elsewhere() -> str:
-            return asyncio.run_coroutine_threadsafe(run.step("inner", effect, returns=str), loop).result(10)
+            return asyncio.run_coroutine_threadsafe(
+                run.step("inner", effect, returns=str), loop
+            ).result(10)
 
         return await run.step("outer", in_thread(elsewhere), returns=str)
 

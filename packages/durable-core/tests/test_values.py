@@ -1,4 +1,6 @@
-"""A value of a declared type comes back as it was given, or is refused by name when it is written."""
+"""A value of a declared type comes back as it was given, or is refused by name when it is
+written.
+"""
 
 import gc
 import json
@@ -23,7 +25,19 @@ import pytest
 from typing_extensions import TypeAliasType, TypedDict
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import Finished, JsonCodec, NotEncodable, StepFailed, Worker, result, revive, start, status, tell, told
+from durable_core import (
+    Finished,
+    JsonCodec,
+    NotEncodable,
+    StepFailed,
+    Worker,
+    result,
+    revive,
+    start,
+    status,
+    tell,
+    told,
+)
 from durable_core._values import verification
 from durable_core.parsing import parsed
 
@@ -156,12 +170,18 @@ Tree = TypeAliasType("Tree", "dict[str, Tree] | date")
 Pair = TypeAliasType("Pair", tuple[T, T], type_params=(T,))
 
 ORDINARY = [
-    (Cleanup.model_validate({"dryRun": True, "owner": "ada", "names": ["", "b"], "count": 3}), Cleanup),
+    (
+        Cleanup.model_validate({"dryRun": True, "owner": "ada", "names": ["", "b"], "count": 3}),
+        Cleanup,
+    ),
     ({"a": [Cleanup.model_validate({"dryRun": True})]}, dict[str, list[Cleanup]]),
     (Area(side=2), Area),
     (Aliased(dryRun=True), Aliased),
     (Article(tags={f"tag-{number}" for number in range(50)}), Article),
-    (pydantic.RootModel[dict[str, datetime]]({"b": NINE, "a": NINE}), pydantic.RootModel[dict[str, datetime]]),
+    (
+        pydantic.RootModel[dict[str, datetime]]({"b": NINE, "a": NINE}),
+        pydantic.RootModel[dict[str, datetime]],
+    ),
     ({"rail": 0.9, "air": 0.5, "barge": 0.1}, dict[str, float]),
     (NINE, datetime),
     (NINE.timetz(), type(NINE.time())),
@@ -189,7 +209,10 @@ ORDINARY = [
 
 @pytest.mark.parametrize(("value", "declared"), ORDINARY, ids=lambda given: type(given).__name__)
 async def test_an_ordinary_value_comes_back(value, declared, caplog):
-    """RUN-VALUE, RUN-VALUE-NOTES: as an input, as the result of a step, and on replay. `repr` shows order, types and zones."""
+    """RUN-VALUE, RUN-VALUE-NOTES: as an input, as the result of a step, and on replay.
+
+    `repr` shows order, types and zones.
+    """
     for read in [await as_input(value, declared), *await run_step(returning(value, declared))]:
         assert read == value
         assert isinstance(value, Article) or repr(read) == repr(value)
@@ -209,9 +232,18 @@ async def test_a_patch_leaves_out_what_was_not_set():
 
 
 async def test_notes_reach_no_other_reader():
-    """RUN-VALUE-NOTES: neither a reader of the JSON, nor a body that declares no type, nor a reader of the stream."""
-    value, expected = [Patch(), NINE], [{"city": None, "phone": None, "plan": None}, NINE.isoformat()]
-    assert json.loads(JsonCodec().encode(value)) == msgspec.json.decode(JsonCodec().encode(value)) == expected
+    """RUN-VALUE-NOTES: neither a reader of the JSON, nor a body that declares no type, nor a reader
+    of the stream.
+    """
+    value, expected = (
+        [Patch(), NINE],
+        [{"city": None, "phone": None, "plan": None}, NINE.isoformat()],
+    )
+    assert (
+        json.loads(JsonCodec().encode(value))
+        == msgspec.json.decode(JsonCodec().encode(value))
+        == expected
+    )
 
     async def telling() -> None:
         tell(value)
@@ -220,7 +252,13 @@ async def test_notes_reach_no_other_reader():
     await run_step(telling, store)
     entry = await anext(entries := told(store, "w"))
     await entries.aclose()
-    for read in [entry.value, *[await as_input(value, parse) for parse in (object, list, list[Any], lambda stored: stored)]]:
+    for read in [
+        entry.value,
+        *[
+            await as_input(value, parse)
+            for parse in (object, list, list[Any], lambda stored: stored)
+        ],
+    ]:
         assert read == expected
         assert [type(read), *map(type, read)] == [list, dict, str]
 
@@ -228,7 +266,10 @@ async def test_notes_reach_no_other_reader():
 def test_many_notes_take_little_room():
     text = JsonCodec().encode([Patch(city="Porto")] * 1000)
     assert len(text) < 2 * len(text.rstrip())
-    assert all(patch.model_fields_set == {"city"} for patch in parsed("w", "k", list[Patch], JsonCodec().decode(text)))
+    assert all(
+        patch.model_fields_set == {"city"}
+        for patch in parsed("w", "k", list[Patch], JsonCodec().decode(text))
+    )
 
 
 def test_damaged_notes_are_an_error_and_other_white_space_is_none():
@@ -241,18 +282,25 @@ def test_a_set_is_written_in_order():
     """RUN-VALUE-NOTES"""
     tags = [f"tag-{letter}" for letter in "abcdefghijkl"]
     assert json.loads(JsonCodec().encode(Article(tags=set(tags)))) == {"tags": tags}
-    assert JsonCodec().encode(msgspec.defstruct("Numbers", [("all", set[int])])({1024, 9, 10})) == '{"all":[9,10,1024]}'
+    assert (
+        JsonCodec().encode(msgspec.defstruct("Numbers", [("all", set[int])])({1024, 9, 10}))
+        == '{"all":[9,10,1024]}'
+    )
 
 
 @pytest.mark.slow
 def test_the_text_is_the_same_in_every_process():
     """RUN-VALUE-NOTES: whatever the seed of its hashes."""
     program = (
-        "import pydantic, durable_core; fields = {name: (set[str], set('abcdef')) for name in 'uvwxyz'};"
-        "print(durable_core.JsonCodec().encode(pydantic.create_model('Tags', **fields)()))"
+        "import pydantic, durable_core; fields = {name: (set[str], set('abcdef')) for name in "
+        "'uvwxyz'};print(durable_core.JsonCodec().encode(pydantic.create_model('Tags', "
+        "**fields)()))"
     )
     texts = {
-        subprocess.check_output([sys.executable, "-c", program], env=os.environ | {"PYTHONHASHSEED": seed}) for seed in "123"
+        subprocess.check_output(
+            [sys.executable, "-c", program], env=os.environ | {"PYTHONHASHSEED": seed}
+        )
+        for seed in "123"
     }
     assert len(texts) == 1
 
@@ -368,15 +416,26 @@ CHANGING = [
     (Payment(amount=5), Payment, "Payment.amount would come back with another value"),
     (Box(Payment(amount=5)), Box[Payment], "content.amount would come back"),
     ({"a": [Payment(amount=5)]}, dict[str, list[Payment]], "['a'][0].amount would come back"),
-    (Assessment(verdict=Rejected(note="")), Assessment, "verdict is of type Rejected, and would come back as Approved"),
+    (
+        Assessment(verdict=Rejected(note="")),
+        Assessment,
+        "verdict is of type Rejected, and would come back as Approved",
+    ),
     (Account(codes=["1234"]), Account, "Account.codes[0] is a SecretStr"),
-    (DayOrText(when=date(2027, 1, 1)), DayOrText, "when is of type date, and would come back as str"),
+    (
+        DayOrText(when=date(2027, 1, 1)),
+        DayOrText,
+        "when is of type date, and would come back as str",
+    ),
     (Ticket(), Ticket, "Ticket.number would come back"),
     (Invoice(100), Invoice, "Invoice.total would come back"),
 ]
 
 
-@pytest.mark.parametrize(("value", "why"), [(value, why) for value, _, why in CHANGING] + [(Whole("1"), "Whole cannot read")])
+@pytest.mark.parametrize(
+    ("value", "why"),
+    [(value, why) for value, _, why in CHANGING] + [(Whole("1"), "Whole cannot read")],
+)
 async def test_an_input_that_would_change_is_refused_and_nothing_is_written(value, why):
     """RUN-VALUE"""
     store = MemoryDurable()
@@ -386,9 +445,14 @@ async def test_an_input_that_would_change_is_refused_and_nothing_is_written(valu
     assert await status(store, "w") is None
 
 
-@pytest.mark.parametrize(("value", "declared", "why"), [*CHANGING, (Refund(1), Whole, "of type Refund, and would come back as")])
+@pytest.mark.parametrize(
+    ("value", "declared", "why"),
+    [*CHANGING, (Refund(1), Whole, "of type Refund, and would come back as")],
+)
 async def test_a_step_that_would_change_runs_once_and_stays_refused(value, declared, why):
-    """RUN-VALUE-STEP: reviving the workflow neither runs the effect again nor lets the changed value through."""
+    """RUN-VALUE-STEP: reviving the workflow neither runs the effect again nor lets the changed
+    value through.
+    """
     store, effect = MemoryDurable(), returning(value, declared)
     assert await run_step(effect, store) == []
     assert why in (await status(store, "w")).reason
@@ -406,7 +470,9 @@ async def test_a_refused_step_goes_on_when_its_class_is_corrected():
 
 async def test_a_step_with_a_parser_of_its_own_is_not_held_to_its_class():
     """RUN-VALUE-STEP"""
-    assert await run_step(returning(Invoice(100), Invoice), returns=lambda stored: stored["total"]) == [120, 120]
+    assert await run_step(
+        returning(Invoice(100), Invoice), returns=lambda stored: stored["total"]
+    ) == [120, 120]
 
 
 @pytest.mark.parametrize("value", [Login(password="secret"), Whole(None)])
@@ -433,14 +499,24 @@ class Row(TypedDict):
     [
         ("dict", {"price": Decimal("12.50")}, dict[str, Any], {"price": "12.50"}),
         ("object", Decimal("12.50"), object, "12.50"),
-        ("row", {"due": date.min, "extra": {"on": date.min}}, Row, {"due": date.min, "extra": {"on": "0001-01-01"}}),
+        (
+            "row",
+            {"due": date.min, "extra": {"on": date.min}},
+            Row,
+            {"due": date.min, "extra": {"on": "0001-01-01"}},
+        ),
         ("field", Page[Any](items=[Decimal(1)]), Page[Any], Page[Any](items=["1"])),
     ],
 )
-async def test_an_undeclared_type_keeps_its_plain_form_with_one_warning(name, value, declared, read, caplog):
+async def test_an_undeclared_type_keeps_its_plain_form_with_one_warning(
+    name, value, declared, read, caplog
+):
     """RUN-VALUE-ANY: however many workflows of the kind there are."""
     for number in range(2):
-        assert await run_step(returning(value, declared), workflow=f"untyped {name}/{number}") == [read, read]
+        assert await run_step(returning(value, declared), workflow=f"untyped {name}/{number}") == [
+            read,
+            read,
+        ]
     (warning,) = caplog.messages
     assert warning.startswith(f"'step' of workflow 'untyped {name}/0'")
     assert "declare the type in place of Any or object" in warning
@@ -458,7 +534,9 @@ async def test_a_zone_without_a_name_keeps_its_offset_with_a_warning(caplog):
 # Effects
 
 
-async def typed_parameter(connection: "Connection | None" = None) -> "list[Identifier | Literal[1]]":
+async def typed_parameter(
+    connection: "Connection | None" = None,
+) -> "list[Identifier | Literal[1]]":
     return [1]
 
 
@@ -495,7 +573,11 @@ async def test_what_an_inner_effect_closes_over_is_freed():
     assert not alive
 
 
-@pytest.mark.parametrize("failures", [[KeyError], {KeyError}, KeyError, (KeyError,), "KeyError", [KeyError("a")]], ids=repr)
+@pytest.mark.parametrize(
+    "failures",
+    [[KeyError], {KeyError}, KeyError, (KeyError,), "KeyError", [KeyError("a")]],
+    ids=repr,
+)
 async def test_failures_work_in_any_collection_or_are_refused_before_the_effect(failures):
     """RUN-STEP-FAILURES"""
     store, calls = MemoryDurable(), []

@@ -1,4 +1,6 @@
-"""A value of a generated type comes back as it was given at every entry point, or is refused by name."""
+"""A value of a generated type comes back as it was given at every entry point, or is refused by
+name.
+"""
 
 import json
 from collections import defaultdict
@@ -10,9 +12,33 @@ from generated_types import Types, fingerprint
 
 import durable_core
 from durable_conformance.memory import MemoryDurable
-from durable_core import Again, Finished, JsonCodec, NotEncodable, NotParsed, Worker, answer, result, send, start, status
+from durable_core import (
+    Again,
+    Finished,
+    JsonCodec,
+    NotEncodable,
+    NotParsed,
+    Worker,
+    answer,
+    result,
+    send,
+    start,
+    status,
+)
 
-ENTRY_POINTS = ["input", "step", "each", "transact", "answer", "signal", "default", "message", "child", "again", "result"]
+ENTRY_POINTS = [
+    "input",
+    "step",
+    "each",
+    "transact",
+    "answer",
+    "signal",
+    "default",
+    "message",
+    "child",
+    "again",
+    "result",
+]
 
 
 def body_that_passes(declared, value, seen):
@@ -37,14 +63,18 @@ def body_that_passes(declared, value, seen):
             case "answer" | "signal":
                 got = await run.awaiting(run.workflow, declared)
             case "default":
-                got = await run.awaiting("default", declared, timeout=timedelta.resolution, default=value)
+                got = await run.awaiting(
+                    "default", declared, timeout=timedelta.resolution, default=value
+                )
             case "message":
                 got = (await run.receive("message", declared, after=None))[0].value
             case "child":
                 got = await run.child("child", "echo", value, returns=declared)
             case "echo":
                 return await run.input(declared)
-            case "again" if first_life.setdefault("key", run.idempotency_key("life")) == run.idempotency_key("life"):
+            case "again" if first_life.setdefault(
+                "key", run.idempotency_key("life")
+            ) == run.idempotency_key("life"):
                 return Again(value)
             case "again":
                 got = await run.input(declared)
@@ -57,7 +87,9 @@ def body_that_passes(declared, value, seen):
 
 
 async def through_every_entry_point(store, declared, value):
-    """Returns what came back at each entry point, on every pass, and why the others were refused."""
+    """Returns what came back at each entry point, on every pass, and why the others were
+    refused.
+    """
     seen, refused = defaultdict(list), {}
     body = body_that_passes(declared, value, seen)
 
@@ -98,18 +130,26 @@ async def check(seed, *, hazards, opened=None):
             assert fingerprint(got) == fingerprint(value), f"seed {seed}, {name}"
         if name in refused:
             assert types.has_hazard, f"seed {seed}, {name}: {refused[name]}"
-            assert f"of workflow {name!r}" in refused[name] or "of workflow 'echo'" in refused[name], f"seed {seed}"
+            assert (
+                f"of workflow {name!r}" in refused[name] or "of workflow 'echo'" in refused[name]
+            ), f"seed {seed}"
         else:
-            assert len(seen[name]) >= (1 if name == "result" else 2), f"seed {seed}, {name}: it was not replayed"
+            assert len(seen[name]) >= (1 if name == "result" else 2), (
+                f"seed {seed}, {name}: it was not replayed"
+            )
     if not types.has_hazard:
         text = JsonCodec().encode(value)
-        assert json.loads(text) == JsonCodec().decode(text), "other readers of JSON see the same value"
+        assert json.loads(text) == JsonCodec().decode(text), (
+            "other readers of JSON see the same value"
+        )
     return refused
 
 
 @pytest.mark.parametrize("seed", range(15))
 async def test_an_ordinary_value_comes_back_as_it_was_given(seed):
-    """RUN-VALUE, RUN-VALUE-NOTES: types, order, zones and unset fields, on the first pass and on replay."""
+    """RUN-VALUE, RUN-VALUE-NOTES: types, order, zones and unset fields, on the first pass and on
+    replay.
+    """
     await check(seed, hazards=False)
 
 
@@ -132,4 +172,8 @@ async def test_many_generated_values(first, hazards):
 @pytest.mark.parametrize("seed", range(2000, 2040))
 async def test_generated_values_in_a_file(seed, tmp_path):
     """RUN-VALUE"""
-    await check(seed, hazards=seed % 2, opened=durable_core.open(f"sqlite:///{tmp_path}/values.db", synchronous="NORMAL"))
+    await check(
+        seed,
+        hazards=seed % 2,
+        opened=durable_core.open(f"sqlite:///{tmp_path}/values.db", synchronous="NORMAL"),
+    )

@@ -54,7 +54,21 @@ def wrapping(stored):
 
 
 REFUSING = [
-    *[(kind, TOKEN) for kind in (int, float, date, datetime, Decimal, UUID, Colour, Literal["a"], int | None, wrapping)],
+    *[
+        (kind, TOKEN)
+        for kind in (
+            int,
+            float,
+            date,
+            datetime,
+            Decimal,
+            UUID,
+            Colour,
+            Literal["a"],
+            int | None,
+            wrapping,
+        )
+    ],
     (lambda stored: float(stored), TOKEN),
     (tuple[int, int], [TOKEN]),
     (Grant, {"token": TOKEN, "expires_in": TOKEN}),
@@ -62,7 +76,10 @@ REFUSING = [
     (Cat, {"other": TOKEN}),
     (Cat.model_validate, {"kind": TOKEN}),
     (Cat | Grant, {"kind": TOKEN}),
-    (pydantic.RootModel[Annotated[Cat | Dog, pydantic.Field(discriminator="kind")]], {"kind": TOKEN}),
+    (
+        pydantic.RootModel[Annotated[Cat | Dog, pydantic.Field(discriminator="kind")]],
+        {"kind": TOKEN},
+    ),
     (msgspec.defstruct("Paint", [("colour", Colour)]), {"colour": TOKEN}),
 ]
 
@@ -83,7 +100,14 @@ def test_a_refusal_does_not_show_the_value(parse, stored):
 
 
 @pytest.mark.parametrize(
-    "value", [TOKEN + "\udc80", Grant(TOKEN, TOKEN), Cat.model_construct(kind=TOKEN), [datetime(1987, 3, 9)]], ids=range(4)
+    "value",
+    [
+        TOKEN + "\udc80",
+        Grant(TOKEN, TOKEN),
+        Cat.model_construct(kind=TOKEN),
+        [datetime(1987, 3, 9)],
+    ],
+    ids=range(4),
 )
 async def test_what_cannot_be_written_is_not_shown(value):
     """RUN-PARSE-QUIET"""

@@ -58,7 +58,9 @@ async def test_a_workflow_past_the_patch_keeps_the_old_path(shop):
 
 
 async def test_a_workflow_before_the_patch_takes_the_new_path_on_every_pass(shop):
-    """RUN-PATCHED: although later passes find records beyond it; and the patch may have the name of a step."""
+    """RUN-PATCHED: although later passes find records beyond it; and the patch may have the name of
+    a step.
+    """
     await shop.advance(shop.version())
     await shop.advance(shop.version(guard="patched"), "placed")
     await shop.advance(shop.version(guard="patched"), "packed")
@@ -77,7 +79,9 @@ async def test_a_patch_may_be_asked_many_times_and_in_parallel(shop):
 
     async def order(run):
         answers = [await run.patched("new") for _ in range(2)]
-        answers += await asyncio.gather(run.patched("other"), run.patched("other"), run.patched("new"))
+        answers += await asyncio.gather(
+            run.patched("other"), run.patched("other"), run.patched("new")
+        )
         await run.sleep("nap", DAY)
         return answers
 
@@ -116,7 +120,9 @@ async def test_the_next_iteration_takes_the_new_path(shop):
         ({"charge": "charge card"}, ("charge card",), ("charge",), False),
     ],
 )
-async def test_replay_reports_what_a_change_would_do_and_does_nothing(shop, change, new, unread, ok):
+async def test_replay_reports_what_a_change_would_do_and_does_nothing(
+    shop, change, new, unread, ok
+):
     """RUN-REPLAY: for a workflow in flight."""
     await shop.advance(shop.version(), "placed")
     before = await shop.store.checkpointer.history("order/1")
@@ -127,7 +133,12 @@ async def test_replay_reports_what_a_change_would_do_and_does_nothing(shop, chan
 
 
 @pytest.mark.parametrize(
-    ("change", "said"), [({}, "ok"), ({"returned": "sent"}, "returns something else"), ({"guard": "step"}, "run.patched")]
+    ("change", "said"),
+    [
+        ({}, "ok"),
+        ({"returned": "sent"}, "returns something else"),
+        ({"guard": "step"}, "run.patched"),
+    ],
 )
 async def test_replay_of_a_finished_workflow_compares_its_result(shop, change, said):
     """RUN-REPLAY: its history is complete."""
@@ -138,7 +149,9 @@ async def test_replay_of_a_finished_workflow_compares_its_result(shop, change, s
 async def test_replay_reports_what_the_function_raises(shop):
     """RUN-REPLAY: such as a record that it cannot read."""
     await shop.advance(shop.version(), "placed")
-    replayed = await replay(shop.store, "order/1", lambda run: run.step("charge", shop.do, "charge", returns=int))
+    replayed = await replay(
+        shop.store, "order/1", lambda run: run.step("charge", shop.do, "charge", returns=int)
+    )
     assert "NotParsed" in str(replayed)
     assert not replayed
 
@@ -177,5 +190,7 @@ async def test_replay_has_a_time_limit_and_refuses_an_unknown_id(shop):
     with pytest.raises(LookupError, match="order/1"):
         await replay(shop.store, "order/1", shop.version())
     await start(shop.store, "order/1")
-    replayed = await replay(shop.store, "order/1", lambda run: asyncio.sleep(3600), timeout=timedelta(seconds=0.01))
+    replayed = await replay(
+        shop.store, "order/1", lambda run: asyncio.sleep(3600), timeout=timedelta(seconds=0.01)
+    )
     assert "did not come to an end" in str(replayed)

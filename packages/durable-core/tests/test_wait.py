@@ -34,9 +34,13 @@ async def test_sleep_records_the_deadline_and_not_the_duration(probe: Probe) -> 
         await run.sleep("nap", duration)
         return "awake"
 
-    assert await probe.advance(lambda run: body(run, HOUR)) == Sleeping("nap", START + HOUR, ("nap",), ())
+    assert await probe.advance(lambda run: body(run, HOUR)) == Sleeping(
+        "nap", START + HOUR, ("nap",), ()
+    )
     probe.tick(1_800)
-    assert await probe.advance(lambda run: body(run, DAY)) == Sleeping("nap", START + HOUR, ("nap",), ())
+    assert await probe.advance(lambda run: body(run, DAY)) == Sleeping(
+        "nap", START + HOUR, ("nap",), ()
+    )
     probe.tick(1_800)
     assert await probe.advance(lambda run: body(run, DAY)) == Completed("awake")
     assert await probe.inner.load("w") == {"sleep:nap": "2024-01-01T01:00:00+00:00"}
@@ -44,7 +48,9 @@ async def test_sleep_records_the_deadline_and_not_the_duration(probe: Probe) -> 
 
 @pytest.mark.parametrize("duration", [timedelta(0), timedelta(seconds=-1), timedelta.min])
 async def test_sleep_of_zero_or_less_returns_at_once(probe: Probe, duration: timedelta) -> None:
-    """RUN-SLEEP: nothing waits, and what is over stays over when a later version of the body sleeps longer."""
+    """RUN-SLEEP: nothing waits, and what is over stays over when a later version of the body sleeps
+    longer.
+    """
 
     async def body(run: Run, duration: timedelta) -> str:
         await run.sleep("nap", duration)
@@ -55,7 +61,9 @@ async def test_sleep_of_zero_or_less_returns_at_once(probe: Probe, duration: tim
 
 
 async def test_sleep_takes_a_timedelta(probe: Probe) -> None:
-    """RUN-SLEEP: a number is a mistake in the code, which no other attempt makes good; the error says what to write."""
+    """RUN-SLEEP: a number is a mistake in the code, which no other attempt makes good; the error
+    says what to write.
+    """
 
     async def body(run: Run) -> None:
         await run.sleep("nap", 5)  # type: ignore[arg-type]  # pyright: ignore[reportArgumentType]
@@ -185,7 +193,9 @@ async def test_await_until_keeps_the_deadline_that_was_recorded_first(probe: Pro
 
 
 async def test_await_until_records_the_default_under_the_awaited_key(probe: Probe) -> None:
-    """RUN-AWAIT-UNTIL: a client that comes too late learns that it lost, and to what; every pass has the default."""
+    """RUN-AWAIT-UNTIL: a client that comes too late learns that it lost, and to what; every pass
+    has the default.
+    """
     await probe.advance(approval)
     probe.tick(3_600)
     assert await probe.advance(approval) == Completed("nobody")
@@ -206,7 +216,9 @@ async def test_await_until_takes_an_answer_that_came_before_the_default(probe: P
     assert await task == Completed("just in time")
 
 
-async def test_await_until_is_answered_when_its_deadline_passes_while_it_is_held(probe: Probe) -> None:
+async def test_await_until_is_answered_when_its_deadline_passes_while_it_is_held(
+    probe: Probe,
+) -> None:
     """RUN-AWAIT-UNTIL: the pass goes on with the default."""
     sibling = Held("done")
 
@@ -224,13 +236,17 @@ async def test_await_until_is_answered_when_its_deadline_passes_while_it_is_held
 
 
 async def test_await_until_wakes_by_itself_while_siblings_work(probe: Probe) -> None:
-    """RUN-AWAIT-UNTIL: the deadline of a held wait is not looked at only when the siblings are done."""
+    """RUN-AWAIT-UNTIL: the deadline of a held wait is not looked at only when the siblings are
+    done.
+    """
     sibling = Held("done")
 
     async def body(run: Run) -> str:
         async with asyncio.TaskGroup() as group:
             group.create_task(run.step("work", sibling, returns=str))
-            answer = await run.awaiting("answer", str, timeout=timedelta(milliseconds=20), default="nobody")
+            answer = await run.awaiting(
+                "answer", str, timeout=timedelta(milliseconds=20), default="nobody"
+            )
             sibling.go.set()
         return answer
 
@@ -242,7 +258,9 @@ async def test_await_until_wakes_by_itself_while_siblings_work(probe: Probe) -> 
 
 
 async def test_await_until_cannot_be_supplied_a_deadline_by_a_client(probe: Probe) -> None:
-    """RUN-AWAIT-UNTIL: a record of the deadline that cannot be read is reported, and not waited for."""
+    """RUN-AWAIT-UNTIL: a record of the deadline that cannot be read is reported, and not waited
+    for.
+    """
     await probe.supply_now("until:answer", "tomorrow")
     with pytest.raises(NotParsed, match="'until:answer'"):
         await probe.advance(approval)
@@ -263,8 +281,12 @@ async def test_await_until_wants_timeout_and_default_together(probe: Probe) -> N
     assert await probe.keys() == []
 
 
-async def test_await_default_that_cannot_be_stored_fails_when_the_wait_is_first_reached(probe: Probe) -> None:
-    """RUN-AWAIT-DEFAULT: today and not in three days, naming workflow and key, before the deadline is recorded."""
+async def test_await_default_that_cannot_be_stored_fails_when_the_wait_is_first_reached(
+    probe: Probe,
+) -> None:
+    """RUN-AWAIT-DEFAULT: today and not in three days, naming workflow and key, before the deadline
+    is recorded.
+    """
 
     async def body(run: Run) -> object:
         return await run.awaiting("answer", list[int], timeout=HOUR, default={1, 2})
@@ -274,7 +296,9 @@ async def test_await_default_that_cannot_be_stored_fails_when_the_wait_is_first_
     assert await probe.keys() == []
 
 
-async def test_await_default_that_cannot_be_read_fails_when_the_wait_is_first_reached(probe: Probe) -> None:
+async def test_await_default_that_cannot_be_read_fails_when_the_wait_is_first_reached(
+    probe: Probe,
+) -> None:
     """RUN-AWAIT-DEFAULT: the parser is asked about the default as it would be stored."""
 
     async def body(run: Run) -> object:

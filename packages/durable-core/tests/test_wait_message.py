@@ -115,7 +115,9 @@ async def test_receive_looks_again_when_its_deadline_passes_while_it_is_held(pro
     assert await task == Completed(["meanwhile"])
 
 
-@pytest.mark.parametrize("after", ["", "one", "inbox:1", "banana00000000000000000001", "00000000000000000001"])
+@pytest.mark.parametrize(
+    "after", ["", "one", "inbox:1", "banana00000000000000000001", "00000000000000000001"]
+)
 async def test_receive_refuses_a_cursor_that_is_no_entry(probe: Probe, after: str) -> None:
     """RUN-RECEIVE: it would read everything again, or nothing for ever."""
 
@@ -158,7 +160,9 @@ async def test_pending_gives_what_is_there_and_does_not_wait(probe: Probe) -> No
 
 
 async def test_receive_none_is_looked_at_again_when_it_was_the_last_thing(probe: Probe) -> None:
-    """RUN-RECEIVE-NONE: a body that returned after it found nothing finds, on the next pass, what came meanwhile."""
+    """RUN-RECEIVE-NONE: a body that returned after it found nothing finds, on the next pass, what
+    came meanwhile.
+    """
 
     async def body(run: Run) -> list[str]:
         return [entry.value for entry in await run.pending("more?", str, after=None)]
@@ -169,7 +173,9 @@ async def test_receive_none_is_looked_at_again_when_it_was_the_last_thing(probe:
 
 
 async def test_receive_none_is_recorded_before_whatever_comes_next(probe: Probe) -> None:
-    """RUN-RECEIVE-NONE: an effect, a wait or a clock that follows from finding nothing never stands alone."""
+    """RUN-RECEIVE-NONE: an effect, a wait or a clock that follows from finding nothing never stands
+    alone.
+    """
     calls: dict[str, Callable[[Run], Awaitable[object]]] = {
         "step": lambda run: run.step("x", Effect("done"), returns=str),
         "now": lambda run: run.now("x"),
@@ -189,7 +195,9 @@ async def test_receive_none_is_recorded_before_whatever_comes_next(probe: Probe)
 
 
 async def test_receive_none_tells_the_worker_what_was_seen(probe: Probe) -> None:
-    """RUN-RECEIVE-NONE: the last message that was read, and whether another pass would look again."""
+    """RUN-RECEIVE-NONE: the last message that was read, and whether another pass would look
+    again.
+    """
     first, _ = [await probe.inner.append("w", text) for text in ("one", "two")]
 
     async def body(run: Run, looks: int) -> None:
@@ -201,7 +209,14 @@ async def test_receive_none_tells_the_worker_what_was_seen(probe: Probe) -> None
     seen: list[tuple[str | None, bool]] = []
     for looks in (0, 1, 3):
         holder = await probe.take()
-        claim = Claim(holder, HOUR, HOUR, probe.clock.monotonic, probe.clock.monotonic(), probe.clock.monotonic())
+        claim = Claim(
+            holder,
+            HOUR,
+            HOUR,
+            probe.clock.monotonic,
+            probe.clock.monotonic(),
+            probe.clock.monotonic(),
+        )
         advance = ActivePass(Records(probe, claim, await probe.inner.load("w"), None))
         await advance.outcome(partial(body, looks=looks))
         await probe.inner.release(holder)
@@ -211,7 +226,9 @@ async def test_receive_none_tells_the_worker_what_was_seen(probe: Probe) -> None
 
 @pytest.mark.parametrize("waits", [True, False])
 async def test_pending_fresh_sees_what_came_during_the_pass(probe: Probe, waits: bool) -> None:
-    """RUN-PENDING-FRESH: it looks at the store and not at what was loaded at the top, whatever the pass recorded since."""
+    """RUN-PENDING-FRESH: it looks at the store and not at what was loaded at the top, whatever the
+    pass recorded since.
+    """
 
     async def body(run: Run) -> list[str]:
         for number in range(3):
@@ -229,7 +246,9 @@ async def test_pending_fresh_sees_what_came_during_the_pass(probe: Probe, waits:
 
 
 async def test_pending_fresh_asks_for_what_it_has_not_loaded(probe: Probe) -> None:
-    """RUN-PENDING-FRESH: it leaves out as many records as the last load gave, and none is missed."""
+    """RUN-PENDING-FRESH: it leaves out as many records as the last load gave, and none is
+    missed.
+    """
     await probe.supply_now("input", None)
 
     async def body(run: Run) -> None:
@@ -240,7 +259,11 @@ async def test_pending_fresh_asks_for_what_it_has_not_loaded(probe: Probe) -> No
         await run.now("end")
 
     await probe.advance(body)
-    assert [key for method, key in probe.calls if method == "load"] == ["w from 0", "w from 1", "w from 4"]
+    assert [key for method, key in probe.calls if method == "load"] == [
+        "w from 0",
+        "w from 1",
+        "w from 4",
+    ]
     probe.calls.clear()
     await probe.advance(body)
     assert probe.calls == [("load", "w from 0")]

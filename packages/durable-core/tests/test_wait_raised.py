@@ -80,7 +80,11 @@ async def test_wait_inside_an_effect_is_refused(probe: Probe) -> None:
 
         with pytest.raises((Misconfigured, ExceptionGroup)) as refused:
             await run.step("outer", effect, returns=str)
-        inner = refused.value.exceptions[0] if isinstance(refused.value, ExceptionGroup) else refused.value
+        inner = (
+            refused.value.exceptions[0]
+            if isinstance(refused.value, ExceptionGroup)
+            else refused.value
+        )
         assert "the effect of step 'outer' of workflow 'w' waits for" in str(inner)
 
     for kind in ("value", "message", "time", "group"):

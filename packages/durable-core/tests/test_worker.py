@@ -38,7 +38,9 @@ class Counted(MemoryDurable):
         self.begun: list[tuple[timedelta, int]] = []
         self.lean = lean
 
-    async def begin(self, wait: timedelta, budget: timedelta, /, *, limit: int = 1, worker: str = "") -> Sequence[Turn]:
+    async def begin(
+        self, wait: timedelta, budget: timedelta, /, *, limit: int = 1, worker: str = ""
+    ) -> Sequence[Turn]:
         self.begun.append((wait, limit))
         turns = await super().begin(wait, budget, limit=limit)
         return [Turn(turn.holder, turn.delivery, None) for turn in turns] if self.lean else turns
@@ -65,7 +67,10 @@ async def test_work_the_part_before_the_first_slash_names_the_body() -> None:
     for workflow in ("order", "order/1", "order/1/2", "orders/1"):
         await start(durable, workflow)
     await Worker(durable).settle({"order": named("order"), "orders": named("orders")})
-    names = [await result(durable, workflow, str) for workflow in ("order", "order/1", "order/1/2", "orders/1")]
+    names = [
+        await result(durable, workflow, str)
+        for workflow in ("order", "order/1", "order/1/2", "orders/1")
+    ]
     assert names == [Finished("order"), Finished("order"), Finished("order"), Finished("orders")]
 
 
@@ -84,7 +89,9 @@ async def test_work_an_empty_name_is_for_plain_ids() -> None:
     for workflow in ("42", "quick/1", "order/1"):
         await start(durable, workflow)
     await Worker(durable).settle({"quick": quick, "": quick})
-    assert [listed.workflow for listed in await durable.workflows() if listed.state != "finished"] == ["order/1"]
+    assert [
+        listed.workflow for listed in await durable.workflows() if listed.state != "finished"
+    ] == ["order/1"]
 
 
 async def test_work_runs_at_most_limit_passes_and_uses_every_slot() -> None:
@@ -107,7 +114,9 @@ async def test_work_runs_at_most_limit_passes_and_uses_every_slot() -> None:
         await start(durable, f"job/{number}")
     await Worker(durable, limit=7).settle({"job": body})
     assert most == 7
-    assert all([isinstance(await durable.result(f"job/{number}"), Finished) for number in range(30)])
+    assert all(
+        [isinstance(await durable.result(f"job/{number}"), Finished) for number in range(30)]
+    )
 
 
 async def test_work_asks_for_as_many_turns_as_there_are_free_slots() -> None:
@@ -122,7 +131,10 @@ async def test_work_asks_for_as_many_turns_as_there_are_free_slots() -> None:
 
 
 async def test_an_idle_worker_asks_the_store_once_and_waits_there() -> None:
-    """RUN-WORK: a third of the lease at a time, by the store's clock. Its first question does not wait. [RUN-WORK-HELD]"""
+    """RUN-WORK: a third of the lease at a time, by the store's clock.
+
+    Its first question does not wait. [RUN-WORK-HELD]
+    """
     clock = ManualClock()
     durable = Counted(clock=clock)
     worker = Worker(durable)
@@ -141,7 +153,9 @@ async def test_an_idle_worker_asks_the_store_once_and_waits_there() -> None:
 
 
 async def test_work_operators_see_who_works_what_is_awaited_and_what_failed() -> None:
-    """RUN-WORK: while the workflow waits, and while it is tried again; not only when it has failed."""
+    """RUN-WORK: while the workflow waits, and while it is tried again; not only when it has
+    failed.
+    """
     durable = MemoryDurable(clock=ManualClock())
 
     async def waiting(run: Run) -> None:
@@ -166,7 +180,9 @@ async def test_work_operators_see_who_works_what_is_awaited_and_what_failed() ->
 
 
 async def test_work_unread_a_message_of_the_last_moment_is_read() -> None:
-    """RUN-WORK-UNREAD: the body reads until there is nothing more; what comes while it ends, it reads on another pass."""
+    """RUN-WORK-UNREAD: the body reads until there is nothing more; what comes while it ends, it
+    reads on another pass.
+    """
     durable = MemoryDurable()
 
     async def ticket(run: Run) -> list[str]:
@@ -180,10 +196,14 @@ async def test_work_unread_a_message_of_the_last_moment_is_read() -> None:
 
     await durable.deliver("ticket/1", "question 0")
     await Worker(durable).settle({"ticket": ticket})
-    assert await result(durable, "ticket/1", list[str]) == Finished(["question 0", "question 1", "question 2"])
+    assert await result(durable, "ticket/1", list[str]) == Finished(
+        ["question 0", "question 1", "question 2"]
+    )
 
 
-async def test_work_unread_what_a_body_does_not_ask_for_is_said(caplog: pytest.LogCaptureFixture) -> None:
+async def test_work_unread_what_a_body_does_not_ask_for_is_said(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     """RUN-WORK-UNREAD: it looked once, and finishes."""
     durable = MemoryDurable()
 
@@ -198,7 +218,9 @@ async def test_work_unread_what_a_body_does_not_ask_for_is_said(caplog: pytest.L
     await durable.deliver("ticket/1", "hello")
     await Worker(durable).settle({"ticket": ticket})
     assert await result(durable, "ticket/1", int) == Finished(1)
-    assert [record.getMessage() for record in caplog.records] == ["ticket/1: ended, and its body has not read all its messages"]
+    assert [record.getMessage() for record in caplog.records] == [
+        "ticket/1: ended, and its body has not read all its messages"
+    ]
 
 
 async def test_work_loads_a_history_that_came_without_its_records() -> None:
@@ -218,7 +240,9 @@ async def test_work_loads_a_history_that_came_without_its_records() -> None:
 
 
 async def test_settle_runs_what_is_ready_and_does_not_wait_for_the_rest() -> None:
-    """RUN-SETTLE: what sleeps is left until the clock gets there; what waits for somebody is left for good."""
+    """RUN-SETTLE: what sleeps is left until the clock gets there; what waits for somebody is left
+    for good.
+    """
     clock = ManualClock()
     durable = MemoryDurable(clock=clock)
     worker = Worker(durable)
@@ -229,7 +253,9 @@ async def test_settle_runs_what_is_ready_and_does_not_wait_for_the_rest() -> Non
 
     await start(durable, "reminder/1")
     await worker.settle({"reminder": reminder})
-    assert [(one.state, one.due) for one in await durable.workflows()] == [("sleeping", clock.now() + DAY)]
+    assert [(one.state, one.due) for one in await durable.workflows()] == [
+        ("sleeping", clock.now() + DAY)
+    ]
     clock.advance(DAY)
     await worker.settle({"reminder": reminder})
     assert [one.state for one in await durable.workflows()] == ["waiting"]
@@ -266,7 +292,10 @@ class Odd(BaseException):
     """Derives from neither Exception nor anything of ours."""
 
 
-@pytest.mark.parametrize("error", [asyncio.CancelledError(), SystemExit(3), GeneratorExit(), Odd("odd"), ValueError("no")])
+@pytest.mark.parametrize(
+    "error",
+    [asyncio.CancelledError(), SystemExit(3), GeneratorExit(), Odd("odd"), ValueError("no")],
+)
 async def test_work_whatever_a_body_raises_is_its_own_failure(error: BaseException) -> None:
     """RUN-WORK: the worker and its other workflows go on; the attempt counts."""
     clock = ManualClock()
@@ -318,7 +347,9 @@ async def begun(durable: MemoryDurable) -> Sequence[Turn]:
         ({"grace": timedelta(seconds=-1)}, ["-1 day"]),
     ],
 )
-def test_work_refuses_nonsensical_timings_at_construction(options: dict[str, object], said: list[str]) -> None:
+def test_work_refuses_nonsensical_timings_at_construction(
+    options: dict[str, object], said: list[str]
+) -> None:
     """RUN-WORK: with the numbers that do not go together."""
     with pytest.raises(ValueError) as refused:
         Worker(MemoryDurable(), **options)  # type: ignore[arg-type]  # pyright: ignore[reportArgumentType]

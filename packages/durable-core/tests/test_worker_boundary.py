@@ -15,7 +15,9 @@ MINUTE = timedelta(minutes=1)
 
 
 class Steps:
-    """Step functions that run until they are released, under a grace period whose clock moves by hand."""
+    """Step functions that run until they are released, under a grace period whose clock moves by
+    hand.
+    """
 
     def __init__(self):
         self.store = MemoryDurable()
@@ -60,7 +62,13 @@ async def turns():
 
 @pytest.mark.parametrize(
     ("before", "after", "within", "begins"),
-    [(0, 19, None, True), (0, 21, None, False), (60, 0, None, False), (0, 0, 2 * MINUTE, False), (60, 0, MINUTE, True)],
+    [
+        (0, 19, None, True),
+        (0, 21, None, False),
+        (60, 0, None, False),
+        (0, 0, 2 * MINUTE, False),
+        (60, 0, MINUTE, True),
+    ],
     ids=["early", "late", "after a slow step", "declared too long", "declared short"],
 )
 async def test_a_draining_worker_begins_only_steps_that_fit(steps, before, after, within, begins):
@@ -68,7 +76,9 @@ async def test_a_draining_worker_begins_only_steps_that_fit(steps, before, after
 
     async def job(run: Run):
         await run.step("first", steps.held, "first", returns=object)
-        await run.step("second", steps.held, "second", returns=object, within=within, at_most_once=True)
+        await run.step(
+            "second", steps.held, "second", returns=object, within=within, at_most_once=True
+        )
 
     running = await steps.run(job)
     steps.now += before
@@ -101,7 +111,9 @@ async def test_after_a_signal_no_step_begins(steps):
 
 
 async def test_running_steps_end_before_the_workflow_is_handed_back(steps, monkeypatch):
-    """RUN-WORK-BOUNDARY: a branch at the boundary cuts off no other, nor a step inside a running step."""
+    """RUN-WORK-BOUNDARY: a branch at the boundary cuts off no other, nor a step inside a running
+    step.
+    """
     monkeypatch.setattr(_drain, "_POLL", 0)
     second = asyncio.Event()
 
@@ -142,7 +154,12 @@ async def test_a_function_without_a_thread_is_left_to_the_next_worker(is_wrapped
         return await in_thread(resize)(number)
 
     async def album(run: Run):
-        return await run.each("resize", wrapped if is_wrapped else in_thread(resize), range(3), at_most_once=not is_wrapped)
+        return await run.each(
+            "resize",
+            wrapped if is_wrapped else in_thread(resize),
+            range(3),
+            at_most_once=not is_wrapped,
+        )
 
     await start(store, "album/1")
     worker = Worker(store, limit=1, grace=timedelta(0))
@@ -170,7 +187,10 @@ async def test_the_timeout_of_a_blocking_step_is_logged_while_it_blocks(caplog):
 
     await start(store, "report/1")
     settling = asyncio.create_task(Worker(store).settle(report))
-    while "report/1: step 'download' has passed its timeout" not in caplog.text and not settling.done():  # noqa: ASYNC110
+    while (
+        "report/1: step 'download' has passed its timeout" not in caplog.text
+        and not settling.done()
+    ):  # noqa: ASYNC110
         await asyncio.sleep(0.005)
     release.set()
     await settling
@@ -178,12 +198,16 @@ async def test_the_timeout_of_a_blocking_step_is_logged_while_it_blocks(caplog):
 
 
 async def test_each_step_gets_the_whole_budget(monkeypatch):
-    """RUN-STEP-BUDGET: also one that begins when half of the claim is used; fast steps cost no call."""
+    """RUN-STEP-BUDGET: also one that begins when half of the claim is used; fast steps cost no
+    call.
+    """
     monkeypatch.setattr("durable_core._worker_loop._MOVED_CLOCK", 0)
     clock, began, extended = ManualClock(), [], []
     store = MemoryDurable(clock=clock)
     extend = store.checkpointer.extend
-    monkeypatch.setattr(store.checkpointer, "extend", lambda *arguments: extended.append(1) or extend(*arguments))
+    monkeypatch.setattr(
+        store.checkpointer, "extend", lambda *arguments: extended.append(1) or extend(*arguments)
+    )
 
     async def work(minutes: int) -> None:
         began.append(minutes)

@@ -25,7 +25,13 @@ THIRD = timedelta(seconds=20)
 class Store(MemoryDurable):
     """Counts renewals, and can be out of reach."""
 
-    def __init__(self, *, clock: ManualClock | None = None, memory: Memory | None = None, lease: timedelta = MINUTE) -> None:
+    def __init__(
+        self,
+        *,
+        clock: ManualClock | None = None,
+        memory: Memory | None = None,
+        lease: timedelta = MINUTE,
+    ) -> None:
         super().__init__(clock=clock, memory=memory, lease=lease)
         self.asked = self.renewed = 0
         self.down = self.deaf = False
@@ -93,7 +99,9 @@ async def test_work_renews_three_times_per_window_while_the_body_is_at_work() ->
 
 
 async def test_case_137_one_id_runs_one_body() -> None:
-    """RUN-WORK: a second worker in the same process, and a claim by hand, get nothing while it runs."""
+    """RUN-WORK: a second worker in the same process, and a claim by hand, get nothing while it
+    runs.
+    """
     durable, effect = Store(), Effect()
 
     async def body(run: Run) -> int:
@@ -113,7 +121,9 @@ async def test_case_137_one_id_runs_one_body() -> None:
 
 
 async def test_cases_91_and_144_a_deleted_workflow_stops_and_stays_away() -> None:
-    """RUN-WORK: the delete does not wait for the pass; the body ends with the next renewal; nothing comes back."""
+    """RUN-WORK: the delete does not wait for the pass; the body ends with the next renewal; nothing
+    comes back.
+    """
     clock = ManualClock()
     durable, effect = Store(clock=clock), Effect()
     events: list[Event] = []
@@ -129,7 +139,10 @@ async def test_cases_91_and_144_a_deleted_workflow_stops_and_stays_away() -> Non
     clock.advance(THIRD)
     await until(lambda: any(isinstance(event, PassEnded) for event in events))
     assert effect.cancelled == 1
-    assert [type(event) for event in events if not isinstance(event, PutBack)][-2:] == [ClaimLost, PassEnded]
+    assert [type(event) for event in events if not isinstance(event, PutBack)][-2:] == [
+        ClaimLost,
+        PassEnded,
+    ]
     assert await durable.checkpointer.load("job/1") == {}
     assert await durable.workflows() == []
     worker.drain()
@@ -164,7 +177,9 @@ async def test_work_a_pass_whose_claim_was_taken_is_handed_back_with_its_counts(
 
 
 @pytest.mark.parametrize("fault", ["down", "deaf"])
-async def test_work_an_unanswered_renewal_ends_the_body_when_the_window_is_over_and_not_before(fault: str) -> None:
+async def test_work_an_unanswered_renewal_ends_the_body_when_the_window_is_over_and_not_before(
+    fault: str,
+) -> None:
     """RUN-WORK: whether the store refuses or says nothing at all."""
     clock = ManualClock()
     durable, effect = Store(clock=clock), Effect()
@@ -225,12 +240,17 @@ async def test_work_a_short_outage_is_survived_by_the_pass() -> None:
     assert await result(durable, "job/1", int, wait=MINUTE) == Finished(1)
     worker.drain()
     await running
-    assert [type(event) for event in events if isinstance(event, (StoreLost, StoreBack))] == [StoreLost, StoreBack]
+    assert [type(event) for event in events if isinstance(event, (StoreLost, StoreBack))] == [
+        StoreLost,
+        StoreBack,
+    ]
     assert effect.runs == 1
 
 
 async def test_step_budget_a_pass_that_ran_out_of_it_is_a_failed_attempt() -> None:
-    """RUN-STEP-BUDGET: the reason names the step at work and the budget; renewals do not lift it."""
+    """RUN-STEP-BUDGET: the reason names the step at work and the budget; renewals do not lift
+    it.
+    """
     clock = ManualClock()
     durable, effect = Store(clock=clock), Effect()
     events: list[Event] = []
@@ -262,7 +282,9 @@ async def test_step_budget_a_pass_that_ran_out_of_it_is_a_failed_attempt() -> No
 async def test_case_7_a_blocked_loop_is_warned_of_and_its_pass_goes_on_when_nobody_claimed(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    """RUN-WORK: the record of the blocking effect stands, and the pass renews before the next one."""
+    """RUN-WORK: the record of the blocking effect stands, and the pass renews before the next
+    one.
+    """
     durable = Store(lease=timedelta(seconds=0.3))
     # The clock of this store is the system's; only a blocked loop needs real time.
     caplog.set_level(logging.WARNING, "durable_core")

@@ -44,7 +44,13 @@ class Effect:
 class Scene:
     """A worker that is inside an effect."""
 
-    def __init__(self, durable: MemoryDurable, worker: Worker[MemoryEffect], running: asyncio.Task[None], effect: Effect) -> None:
+    def __init__(
+        self,
+        durable: MemoryDurable,
+        worker: Worker[MemoryEffect],
+        running: asyncio.Task[None],
+        effect: Effect,
+    ) -> None:
         self.durable, self.worker, self.running, self.effect = durable, worker, running, effect
         self.events: list[Event] = []
 
@@ -94,7 +100,9 @@ def is_untouched(turn: Turn) -> bool:
 
 
 async def test_work_drain_takes_nothing_more_and_lets_passes_finish() -> None:
-    """RUN-WORK-DRAIN: within the grace time nothing is cancelled, and `run` returns once everything is answered."""
+    """RUN-WORK-DRAIN: within the grace time nothing is cancelled, and `run` returns once everything
+    is answered.
+    """
     async with scene() as at:
         at.worker.drain()
         at.worker.drain()
@@ -229,13 +237,19 @@ async def test_work_drain_an_at_most_once_step_is_not_cancelled_within_the_grace
         assert (at.effect.runs, at.effect.cancelled) == (1, 0)
         turn = await at.turn()
         assert is_untouched(turn)
-        assert list(await at.durable.checkpointer.load("job/1")) == ["input", "start:first", "first"]
+        assert list(await at.durable.checkpointer.load("job/1")) == [
+            "input",
+            "start:first",
+            "first",
+        ]
 
 
 class Sent(MemoryCheckpointer):
     """Writes what it was asked to, though the caller is cancelled: the bytes are on their way."""
 
-    async def record(self, holder: Pass, key: str, value: object, /, *, took: timedelta | None = None) -> Recorded:
+    async def record(
+        self, holder: Pass, key: str, value: object, /, *, took: timedelta | None = None
+    ) -> Recorded:
         return await asyncio.shield(asyncio.ensure_future(super().record(holder, key, value)))
 
 
@@ -255,7 +269,11 @@ async def test_work_drain_no_at_most_once_step_begins_when_the_pass_is_about_to_
         at.effect.go.set()
         await asyncio.wait((at.running,))
         await turns()
-        assert list(await at.durable.checkpointer.load("job/1")) == ["input", "start:first", "first"]
+        assert list(await at.durable.checkpointer.load("job/1")) == [
+            "input",
+            "start:first",
+            "first",
+        ]
 
 
 async def test_work_drain_a_second_cancellation_ends_an_at_most_once_step() -> None:
@@ -314,15 +332,21 @@ async def test_work_drain_what_runs_in_a_thread_is_waited_for() -> None:
 class Swallowing(MemoryDurable):
     """Swallows one cancellation while it begins, as `wait_for` of Python 3.11 may."""
 
-    async def begin(self, wait: timedelta, budget: timedelta, /, *, limit: int = 1, worker: str = "") -> Sequence[Turn]:
+    async def begin(
+        self, wait: timedelta, budget: timedelta, /, *, limit: int = 1, worker: str = ""
+    ) -> Sequence[Turn]:
         try:
             return await super().begin(wait, budget, limit=limit)
         except asyncio.CancelledError:
             return await super().begin(ZERO, budget, limit=limit)
 
 
-async def test_work_drain_ends_a_body_that_swallows_its_cancellation(caplog: pytest.LogCaptureFixture) -> None:
-    """RUN-CLOSED: it is cancelled again after a window, with a word: the worker would else never end."""
+async def test_work_drain_ends_a_body_that_swallows_its_cancellation(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    """RUN-CLOSED: it is cancelled again after a window, with a word: the worker would else never
+    end.
+    """
     began, cancelled = asyncio.Event(), list[int]()
 
     async def stubborn(run: Run) -> None:
@@ -356,7 +380,9 @@ async def test_work_drain_survives_a_store_that_swallows_cancellations() -> None
 class Racing(MemoryDurable):
     """Takes a turn at the very moment at which it is cancelled."""
 
-    async def begin(self, wait: timedelta, budget: timedelta, /, *, limit: int = 1, worker: str = "") -> Sequence[Turn]:
+    async def begin(
+        self, wait: timedelta, budget: timedelta, /, *, limit: int = 1, worker: str = ""
+    ) -> Sequence[Turn]:
         try:
             return await super().begin(wait, budget, limit=limit)
         except asyncio.CancelledError:
@@ -380,7 +406,9 @@ async def test_work_drain_hands_back_what_was_taken_while_it_was_told_to_end() -
 
 
 async def test_work_drain_signals_drain_and_then_hand_back() -> None:
-    """RUN-WORK-DRAIN, case 105: the first drains, the second hands back now; the handlers are put back."""
+    """RUN-WORK-DRAIN, case 105: the first drains, the second hands back now; the handlers are put
+    back.
+    """
     before = [signal.getsignal(number) for number in (signal.SIGTERM, signal.SIGINT)]
     async with scene(signals=(signal.SIGTERM, signal.SIGINT)) as at:
         os.kill(os.getpid(), signal.SIGTERM)
@@ -412,7 +440,9 @@ async def test_work_drain_installs_no_handlers_unless_asked() -> None:
 
 
 async def test_work_drain_leaves_handlers_of_the_loop_in_place() -> None:
-    """RUN-WORK-DRAIN: a handler that the application gave its loop is called as well, and afterwards again."""
+    """RUN-WORK-DRAIN: a handler that the application gave its loop is called as well, and
+    afterwards again.
+    """
     heard: list[int] = []
     loop = asyncio.get_running_loop()
     loop.add_signal_handler(signal.SIGTERM, heard.append, 1)
@@ -434,7 +464,9 @@ class Bare(asyncio.SelectorEventLoop):
         raise NotImplementedError
 
 
-def run_with(loop: asyncio.AbstractEventLoop, main: Callable[[], Coroutine[object, object, None]]) -> None:
+def run_with(
+    loop: asyncio.AbstractEventLoop, main: Callable[[], Coroutine[object, object, None]]
+) -> None:
     """Run it on this loop."""
     try:
         loop.run_until_complete(main())
@@ -471,7 +503,9 @@ def test_case_107_in_another_thread_the_worker_runs_and_drains_by_its_method() -
 
 
 async def test_work_drain_beside_a_block_finishes_what_it_has_when_the_block_ends() -> None:
-    """`running` works while the block runs, and at its end lets the passes finish and takes no more."""
+    """`running` works while the block runs, and at its end lets the passes finish and takes no
+    more.
+    """
     durable, effect = MemoryDurable(), Effect()
 
     async def body(run: Run[MemoryEffect]) -> int:

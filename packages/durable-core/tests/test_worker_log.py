@@ -64,15 +64,26 @@ payment/42: attempt 2 failed in step 'charge': KeyError: 'iban' (shop.py:10); no
 """
 
 
-def test_work_log_the_first_mistake_is_printed_without_any_logging_configured(tmp_path: Path) -> None:
-    """RUN-WORK-LOG: one line that names everything, one traceback for all attempts, and none of our own frames."""
+def test_work_log_the_first_mistake_is_printed_without_any_logging_configured(
+    tmp_path: Path,
+) -> None:
+    """RUN-WORK-LOG: one line that names everything, one traceback for all attempts, and none of our
+    own frames.
+    """
     (tmp_path / "shop.py").write_text(FIRST)
-    printed = subprocess.run([sys.executable, "shop.py"], cwd=tmp_path, capture_output=True, text=True, check=True).stderr
+    printed = subprocess.run(
+        [sys.executable, "shop.py"], cwd=tmp_path, capture_output=True, text=True, check=True
+    ).stderr
     without_marks = re.sub(r"^ +[~^]+\n", "", printed, flags=re.MULTILINE)
     assert without_marks.replace(f"{tmp_path}/", "") == PRINTED
 
 
-async def logged(body: Callable[[Run], Awaitable[object]], caplog: pytest.LogCaptureFixture, *, log_messages: bool = True) -> str:
+async def logged(
+    body: Callable[[Run], Awaitable[object]],
+    caplog: pytest.LogCaptureFixture,
+    *,
+    log_messages: bool = True,
+) -> str:
     """Give what is logged of a body's only attempt."""
     durable = MemoryDurable(clock=ManualClock())
     await start(durable, "job/1", "hunter2")
@@ -81,8 +92,12 @@ async def logged(body: Callable[[Run], Awaitable[object]], caplog: pytest.LogCap
     return caplog.text
 
 
-async def test_work_log_messages_of_errors_can_be_left_out(caplog: pytest.LogCaptureFixture) -> None:
-    """RUN-WORK-LOG: they may hold personal data; the store and the observer have them all the same."""
+async def test_work_log_messages_of_errors_can_be_left_out(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    """RUN-WORK-LOG: they may hold personal data; the store and the observer have them all the
+    same.
+    """
 
     async def body(run: Run) -> None:
         raise GiveUp(f"cannot do {await run.input(str)}")
@@ -94,7 +109,9 @@ async def test_work_log_messages_of_errors_can_be_left_out(caplog: pytest.LogCap
     assert "cannot do hunter2" in await logged(body, caplog)
 
 
-async def test_work_log_the_causes_of_an_error_are_shown_without_our_frames(caplog: pytest.LogCaptureFixture) -> None:
+async def test_work_log_the_causes_of_an_error_are_shown_without_our_frames(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     """RUN-WORK-LOG: in groups too."""
 
     async def broken() -> int:
@@ -112,12 +129,18 @@ async def test_work_log_the_causes_of_an_error_are_shown_without_our_frames(capl
     assert "durable_core/run.py" not in text
 
 
-async def test_work_held_a_restarted_program_says_what_it_waits_for(caplog: pytest.LogCaptureFixture) -> None:
+async def test_work_held_a_restarted_program_says_what_it_waits_for(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     """RUN-WORK-HELD: its predecessor was killed, and the lease of that one has to end."""
     killed = await asyncio.create_subprocess_exec(sys.executable, "-c", "")
     await killed.wait()
     durable = MemoryDurable(clock=ManualClock())
-    for name in (f"{platform.node()}:{killed.pid}", f"{platform.node()}:{os.getppid()}", "elsewhere:1"):
+    for name in (
+        f"{platform.node()}:{killed.pid}",
+        f"{platform.node()}:{os.getppid()}",
+        "elsewhere:1",
+    ):
         await start(durable, f"for {name}")
         await durable.begin(timedelta(0), timedelta(hours=1), worker=name)
     worker = Worker(durable)
@@ -131,8 +154,12 @@ async def test_work_held_a_restarted_program_says_what_it_waits_for(caplog: pyte
     assert [record.getMessage() for record in caplog.records] == [said]
 
 
-async def test_work_held_what_goes_on_at_once_is_not_called_held(caplog: pytest.LogCaptureFixture) -> None:
-    """RUN-WORK-HELD: the worker's first question has taken it, as a store allows that can prove the death of a process."""
+async def test_work_held_what_goes_on_at_once_is_not_called_held(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    """RUN-WORK-HELD: the worker's first question has taken it, as a store allows that can prove the
+    death of a process.
+    """
     durable, done = MemoryDurable(), asyncio.Event()
 
     async def body(run: Run) -> None:
@@ -150,11 +177,15 @@ async def test_work_held_what_goes_on_at_once_is_not_called_held(caplog: pytest.
 class Old(MemoryDurable):
     """A store whose schema turns out to be too old for this code."""
 
-    async def begin(self, wait: timedelta, budget: timedelta, /, *, limit: int = 1, worker: str = "") -> Sequence[Turn]:
+    async def begin(
+        self, wait: timedelta, budget: timedelta, /, *, limit: int = 1, worker: str = ""
+    ) -> Sequence[Turn]:
         raise SchemaMismatch("the schema is older than this code")
 
 
-async def test_work_beside_a_worker_that_ends_ends_its_block_at_once(caplog: pytest.LogCaptureFixture) -> None:
+async def test_work_beside_a_worker_that_ends_ends_its_block_at_once(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     """RUN-WORK-BESIDE: an application must not go on for weeks without its worker."""
     with pytest.raises(SchemaMismatch, match="older"):
         async with Worker(Old()).running({}):

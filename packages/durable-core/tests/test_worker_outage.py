@@ -1,4 +1,6 @@
-"""The worker and a store that does not answer, answers late, or refuses one answer only; and names without a body."""
+"""The worker and a store that does not answer, answers late, or refuses one answer only; and names
+without a body.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +19,16 @@ from durable_core import Failed, Finished, Run, answer, result, start, status
 from durable_core._worker_loop import Outage, body_of_schedules
 from durable_core.contract import Recorded, Turn, Wait
 from durable_core.errors import Misconfigured, NotEncodable
-from durable_core.events import Event, GaveUp, PassBegan, PassEnded, PutBack, Retried, StoreBack, StoreLost
+from durable_core.events import (
+    Event,
+    GaveUp,
+    PassBegan,
+    PassEnded,
+    PutBack,
+    Retried,
+    StoreBack,
+    StoreLost,
+)
 from durable_core.worker import Retry, Worker
 
 ZERO = timedelta(0)
@@ -26,7 +37,9 @@ MINUTE = timedelta(minutes=1)
 
 
 class Faulty(MemoryDurable):
-    """Raises, hangs, or loses its reply, as often as it is told to, in the methods it is told to."""
+    """Raises, hangs, or loses its reply, as often as it is told to, in the methods it is told
+    to.
+    """
 
     def __init__(self, *, clock: ManualClock | None = None, lease: timedelta = MINUTE) -> None:
         super().__init__(clock=clock, lease=lease)
@@ -49,7 +62,9 @@ class Faulty(MemoryDurable):
             self.lost_replies[method] -= 1
             raise ConnectionResetError
 
-    async def begin(self, wait: timedelta, budget: timedelta, /, *, limit: int = 1, worker: str = "") -> Sequence[Turn]:
+    async def begin(
+        self, wait: timedelta, budget: timedelta, /, *, limit: int = 1, worker: str = ""
+    ) -> Sequence[Turn]:
         await self._met("begin")
         return await super().begin(wait, budget, limit=limit)
 
@@ -64,14 +79,28 @@ class Faulty(MemoryDurable):
         return recorded
 
     async def pause(
-        self, turn: Turn, due: datetime | None, /, *, waiting: Sequence[Wait] = (), reason: str | None = None, trace: str = ""
+        self,
+        turn: Turn,
+        due: datetime | None,
+        /,
+        *,
+        waiting: Sequence[Wait] = (),
+        reason: str | None = None,
+        trace: str = "",
     ) -> None:
         await self._met("pause")
         await super().pause(turn, due, waiting=waiting, reason=reason, trace=trace)
         self._reply("pause")
 
     async def fail(
-        self, turn: Turn, reason: str, again_in: timedelta | None, /, *, trace: str = "", attempt: int | None = None
+        self,
+        turn: Turn,
+        reason: str,
+        again_in: timedelta | None,
+        /,
+        *,
+        trace: str = "",
+        attempt: int | None = None,
     ) -> None:
         await self._met("fail")
         await super().fail(turn, reason, again_in, trace=trace, attempt=attempt)
@@ -98,7 +127,9 @@ async def napping(run: Run) -> None:
 
 
 async def test_work_survives_an_outage_and_says_so_once(caplog: pytest.LogCaptureFixture) -> None:
-    """RUN-WORK: once when the store goes and once when it is back, not once a second; the delay is bounded."""
+    """RUN-WORK: once when the store goes and once when it is back, not once a second; the delay is
+    bounded.
+    """
     durable = Faulty()
     durable.faults["begin"] = [ConnectionError("refused") for _ in range(3)]
     events: list[Event] = []
@@ -115,7 +146,10 @@ async def test_work_survives_an_outage_and_says_so_once(caplog: pytest.LogCaptur
         StoreBack(),
     ]
     away, back = (record.getMessage() for record in caplog.records)
-    assert away == "the store does not answer (begin): ConnectionError: refused; the worker keeps trying"
+    assert (
+        away
+        == "the store does not answer (begin): ConnectionError: refused; the worker keeps trying"
+    )
     assert back.startswith("the store answers again, ")
 
 
@@ -153,7 +187,10 @@ async def test_work_a_begin_that_never_answers_is_given_up() -> None:
     assert await result(durable, "job/1", int, wait=MINUTE) == Finished(1)
     worker.drain()
     await running
-    assert [type(event) for event in events if isinstance(event, (StoreLost, StoreBack))] == [StoreLost, StoreBack]
+    assert [type(event) for event in events if isinstance(event, (StoreLost, StoreBack))] == [
+        StoreLost,
+        StoreBack,
+    ]
 
 
 async def test_work_a_misconfigured_store_ends_the_worker() -> None:
@@ -173,23 +210,33 @@ async def test_settle_raises_what_the_store_raises() -> None:
 
 
 @pytest.mark.parametrize("method", ["finish", "pause", "fail"])
-async def test_work_an_answer_is_repeated_until_it_is_taken_and_the_body_is_not(method: str) -> None:
+async def test_work_an_answer_is_repeated_until_it_is_taken_and_the_body_is_not(
+    method: str,
+) -> None:
     """RUN-WORK: errors of the store while answering cost no second pass."""
     durable = Faulty()
-    durable.faults = {method: [ConnectionError(), ConnectionError()], "renew": [ConnectionError(), ConnectionError()]}
+    durable.faults = {
+        method: [ConnectionError(), ConnectionError()],
+        "renew": [ConnectionError(), ConnectionError()],
+    }
     events: list[Event] = []
 
     async def bad(run: Run) -> None:
         raise ValueError("no")
 
     await start(durable, "job/1")
-    await Worker(durable, observer=events.append).settle({"job": {"finish": quick, "pause": napping, "fail": bad}[method]})
+    await Worker(durable, observer=events.append).settle(
+        {"job": {"finish": quick, "pause": napping, "fail": bad}[method]}
+    )
     assert len([event for event in events if isinstance(event, PassBegan)]) == 1
     assert durable.calls.count(method) == 3
     assert [listed.state for listed in await durable.workflows()] == [
         {"finish": "finished", "pause": "sleeping", "fail": "retrying"}[method]
     ]
-    assert [type(event) for event in events if isinstance(event, (StoreLost, StoreBack))] == [StoreLost, StoreBack]
+    assert [type(event) for event in events if isinstance(event, (StoreLost, StoreBack))] == [
+        StoreLost,
+        StoreBack,
+    ]
 
 
 @pytest.mark.parametrize("method", ["finish", "pause", "fail"])
@@ -203,7 +250,9 @@ async def test_work_an_answer_whose_reply_was_lost_is_not_given_twice(method: st
         raise ValueError("no")
 
     await start(durable, "job/1")
-    await Worker(durable, observer=events.append).settle({"job": {"finish": quick, "pause": napping, "fail": bad}[method]})
+    await Worker(durable, observer=events.append).settle(
+        {"job": {"finish": quick, "pause": napping, "fail": bad}[method]}
+    )
     assert len([event for event in events if isinstance(event, PassBegan)]) == 1
     (listed,) = await durable.workflows()
     assert listed.state == {"finish": "finished", "pause": "sleeping", "fail": "retrying"}[method]
@@ -214,7 +263,9 @@ async def test_work_an_answer_whose_reply_was_lost_is_not_given_twice(method: st
 
 
 async def test_case_64_an_outcome_that_the_store_does_not_take_is_a_failed_attempt() -> None:
-    """RUN-WORK-RETRY: the store is there and refuses this one answer; the reason says why, and it has failed at the limit."""
+    """RUN-WORK-RETRY: the store is there and refuses this one answer; the reason says why, and it
+    has failed at the limit.
+    """
     durable = Faulty()
     durable.faults["finish"] = [OSError("value of 600 MB is above the limit of 512 MB")] * 9
     events: list[Event] = []
@@ -236,8 +287,12 @@ async def test_work_retry_an_outcome_refused_by_finish_gives_up() -> None:
     assert isinstance(await durable.result("job/1"), Failed)
 
 
-async def test_work_a_store_that_stays_away_while_answering_is_given_up_when_the_window_is_over() -> None:
-    """RUN-WORK: the slot is free again; the workflow comes back when its lease is over, with every record."""
+async def test_work_a_store_that_stays_away_while_answering_is_given_up_when_the_window_is_over() -> (
+    None
+):
+    """RUN-WORK: the slot is free again; the workflow comes back when its lease is over, with every
+    record.
+    """
     clock = ManualClock()
     durable = Faulty(clock=clock)
     durable.faults = {"finish": [ConnectionError()] * 1_000, "renew": [ConnectionError()] * 1_000}
@@ -253,7 +308,10 @@ async def test_work_a_store_that_stays_away_while_answering_is_given_up_when_the
     assert await result(durable, "job/1", int, wait=MINUTE) == Finished(1)
     worker.drain()
     await running
-    assert [event.ending for event in events if isinstance(event, PassEnded)] == ["lost", "completed"]
+    assert [event.ending for event in events if isinstance(event, PassEnded)] == [
+        "lost",
+        "completed",
+    ]
     assert [event.attempt for event in events if isinstance(event, PassBegan)] == [1, 2]
 
 
@@ -271,8 +329,12 @@ async def test_work_a_hung_answer_is_sent_again_after_a_lease() -> None:
 # Names without a body
 
 
-async def test_work_unknown_is_put_off_for_longer_with_time_and_never_given_up(caplog: pytest.LogCaptureFixture) -> None:
-    """RUN-WORK-UNKNOWN: up to a minute, and soon when it was woken; counts unchanged, said once a name."""
+async def test_work_unknown_is_put_off_for_longer_with_time_and_never_given_up(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    """RUN-WORK-UNKNOWN: up to a minute, and soon when it was woken; counts unchanged, said once a
+    name.
+    """
     clock = ManualClock()
     durable = MemoryDurable(clock=clock)
     events: list[Event] = []
@@ -285,8 +347,14 @@ async def test_work_unknown_is_put_off_for_longer_with_time_and_never_given_up(c
         await worker.settle({"job": quick})
         clock.advance(timedelta(seconds=seconds))
     delays = [event.again_in.total_seconds() for event in events if isinstance(event, PutBack)]
-    assert all(most / 2 <= delay <= most for delay, most in zip(delays, [0.25, 0.25, 1, 1, 6, 6, 60, 60], strict=True))
-    said = "new/1: this worker has no function called 'new', and leaves the workflow to others; it has: job"
+    assert all(
+        most / 2 <= delay <= most
+        for delay, most in zip(delays, [0.25, 0.25, 1, 1, 6, 6, 60, 60], strict=True)
+    )
+    said = (
+        "new/1: this worker has no function called 'new', and leaves the workflow to others; it "
+        "has: job"
+    )
     assert [record.getMessage() for record in caplog.records] == [said]
     await worker.settle({"job": quick})
     await durable.scheduler.make_due("new/1")  # as a worker does that has the body
@@ -312,13 +380,18 @@ async def test_work_unknown_is_shown_with_the_reason_and_can_be_answered() -> No
     await Worker(durable, name="shop:7").settle({"ordr": approved})
     found = await status(durable, "order/1")
     assert found is not None
-    assert (found.state, found.reason) == ("retrying", "no function called 'order' in the worker shop:7, which has: ordr")
+    assert (found.state, found.reason) == (
+        "retrying",
+        "no function called 'order' in the worker shop:7, which has: ordr",
+    )
     assert [wait.key for wait in found.waiting] == ["approved"]
     await answer(durable, "order/1", "approved", True)
 
 
 async def test_work_unknown_leaves_the_reason_of_a_failure() -> None:
-    """RUN-WORK-UNKNOWN: another program on the same store knows nothing of the function, and less of what went wrong."""
+    """RUN-WORK-UNKNOWN: another program on the same store knows nothing of the function, and less
+    of what went wrong.
+    """
 
     async def order(run: Run) -> None:
         raise ConnectionError("the bank is down")
@@ -346,13 +419,21 @@ async def test_work_unknown_leaves_the_reason_of_a_failure() -> None:
     ],
 )
 async def test_work_unknown_schedules_have_the_body_that_a_distribution_brings(
-    point: str, says: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+    point: str,
+    says: str,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    caplog: pytest.LogCaptureFixture,
 ) -> None:
-    """RUN-WORK-UNKNOWN: without it, or when it is broken, they are left to others, and the log says why."""
+    """RUN-WORK-UNKNOWN: without it, or when it is broken, they are left to others, and the log says
+    why.
+    """
     info = tmp_path / "durable_flow-9.0.dist-info"  # found before the one that is really here
     info.mkdir()
     (info / "METADATA").write_text("Metadata-Version: 2.1\nName: durable-flow\nVersion: 9.0\n")
-    (info / "entry_points.txt").write_text(f"[durable.bodies]\nschedule = {point}\n" if point else "")
+    (info / "entry_points.txt").write_text(
+        f"[durable.bodies]\nschedule = {point}\n" if point else ""
+    )
     (tmp_path / "nights.py").write_text(
         "def made(store, body_of):\n"
         "    async def turn(run):\n"
@@ -369,7 +450,11 @@ async def test_work_unknown_schedules_have_the_body_that_a_distribution_brings(
     body_of_schedules.cache_clear()
     assert isinstance(await result(durable, "job/1"), Finished)
     assert await result(durable, "schedule:b") == (None if says else Finished([True, False]))
-    said = [record.getMessage() for record in caplog.records if record.getMessage().startswith("schedules ")]
+    said = [
+        record.getMessage()
+        for record in caplog.records
+        if record.getMessage().startswith("schedules ")
+    ]
     assert said == ([says] if says else [])
 
 
@@ -419,7 +504,9 @@ class Large(MemoryDurable):
     def checkpointer(self) -> MemoryCheckpointer:
         return Unreadable(self.memory)
 
-    async def begin(self, wait: timedelta, budget: timedelta, /, *, limit: int = 1, worker: str = "") -> Sequence[Turn]:
+    async def begin(
+        self, wait: timedelta, budget: timedelta, /, *, limit: int = 1, worker: str = ""
+    ) -> Sequence[Turn]:
         turns = await super().begin(wait, budget, limit=limit, worker=worker)
         return [Turn(turn.holder, turn.delivery, None) for turn in turns]
 

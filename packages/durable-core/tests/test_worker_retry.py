@@ -1,4 +1,6 @@
-"""What becomes of a pass that failed: it comes back, ever later, or has failed with a reason that says it all."""
+"""What becomes of a pass that failed: it comes back, ever later, or has failed with a reason that
+says it all.
+"""
 
 from __future__ import annotations
 
@@ -52,19 +54,27 @@ async def reason_after(body: Callable[[Run], Awaitable[object]]) -> str | None:
 
 
 async def test_work_retry_a_failure_comes_back_ever_later_and_is_given_up_at_the_limit() -> None:
-    """RUN-WORK-RETRY: exponential, with jitter of at most a half; the reason names the exception."""
+    """RUN-WORK-RETRY: exponential, with jitter of at most a half; the reason names the
+    exception.
+    """
     clock = ManualClock()
     durable = MemoryDurable(clock=clock)
     events: list[Event] = []
-    worker = Worker(durable, observer=events.append, retry=Retry(first=SECOND, most=5 * SECOND, attempts=6))
+    worker = Worker(
+        durable, observer=events.append, retry=Retry(first=SECOND, most=5 * SECOND, attempts=6)
+    )
     await start(durable, "job/1")
     for _ in range(6):
         await worker.settle({"job": raising(KeyError("nothing"))})
         clock.advance(5 * SECOND)
     delays = [event.again_in.total_seconds() for event in events if isinstance(event, Retried)]
     assert [event.attempt for event in events if isinstance(event, Retried)] == [1, 2, 3, 4, 5]
-    assert all(most / 2 <= delay <= most for delay, most in zip(delays, [1, 2, 4, 5, 5], strict=True))
-    assert [event for event in events if isinstance(event, GaveUp)] == [GaveUp("job/1", "KeyError: 'nothing'", 6)]
+    assert all(
+        most / 2 <= delay <= most for delay, most in zip(delays, [1, 2, 4, 5, 5], strict=True)
+    )
+    assert [event for event in events if isinstance(event, GaveUp)] == [
+        GaveUp("job/1", "KeyError: 'nothing'", 6)
+    ]
     assert await durable.result("job/1") == Failed("KeyError: 'nothing'")
 
 
@@ -124,7 +134,9 @@ async def test_work_retry_progress_begins_the_count_anew() -> None:
 
 
 async def test_work_retry_lapses_are_no_failures() -> None:
-    """RUN-WORK-RETRY: those that share a process with one that kills it have their attempts still."""
+    """RUN-WORK-RETRY: those that share a process with one that kills it have their attempts
+    still.
+    """
     clock = ManualClock()
     durable = MemoryDurable(clock=clock)
     events: list[Event] = []
@@ -132,7 +144,9 @@ async def test_work_retry_lapses_are_no_failures() -> None:
     for _ in range(2):
         assert await durable.begin(timedelta(0), HOUR)
         clock.advance(HOUR)
-    await Worker(durable, retry=Retry(attempts=2), observer=events.append).settle({"job": raising(ValueError("x"))})
+    await Worker(durable, retry=Retry(attempts=2), observer=events.append).settle(
+        {"job": raising(ValueError("x"))}
+    )
     assert [type(event) for event in events if isinstance(event, (Retried, GaveUp))] == [Retried]
 
 
@@ -156,7 +170,10 @@ async def test_work_retry_what_is_the_same_on_every_pass_gives_up_at_once(error:
 
 
 async def test_work_retry_a_call_that_this_library_refuses_gives_up_at_once() -> None:
-    """RUN-WORK-RETRY: nineteen more passes would say the same. An effect's own `TypeError` may heal."""
+    """RUN-WORK-RETRY: nineteen more passes would say the same.
+
+    An effect's own `TypeError` may heal.
+    """
 
     async def picky(number: int) -> int:
         return number + "1"  # type: ignore[operator]  # pyright: ignore[reportOperatorIssue, reportUnknownVariableType]
@@ -174,12 +191,16 @@ async def test_work_retry_a_call_that_this_library_refuses_gives_up_at_once() ->
         await run.step("picky", picky, 1)
 
     assert "timedelta" in (await reason_after(sleeps_a_number) or "")
-    assert "missing 1 required positional argument" in (await reason_after(forgets_an_argument) or "")
+    assert "missing 1 required positional argument" in (
+        await reason_after(forgets_an_argument) or ""
+    )
     assert "Run.input() missing 1 required" in (await reason_after(forgets_the_type) or "")
     assert await reason_after(has_a_bug) is None
 
 
-@pytest.mark.parametrize("error", [ValueError("x"), TimeoutError(), NotParsed("w", "k", "5", "no str")])
+@pytest.mark.parametrize(
+    "error", [ValueError("x"), TimeoutError(), NotParsed("w", "k", "5", "no str")]
+)
 async def test_work_retry_what_may_heal_is_tried_again(error: Exception) -> None:
     """RUN-WORK-RETRY: also a value that an older program wrote, in a rolling deploy."""
     assert await reason_after(raising(error)) is None
@@ -200,7 +221,9 @@ async def test_work_retry_give_up_on_names_further_exceptions() -> None:
 
 async def test_work_retry_a_group_is_given_up_when_all_its_leaves_are() -> None:
     """RUN-WORK-RETRY: one leaf that may heal is worth another pass."""
-    final = ExceptionGroup("both", [GiveUp("a"), ExceptionGroup("inner", [StepFailed("w", "k", "Declined", "no")])])
+    final = ExceptionGroup(
+        "both", [GiveUp("a"), ExceptionGroup("inner", [StepFailed("w", "k", "Declined", "no")])]
+    )
     mixed = ExceptionGroup("both", [GiveUp("a"), ConnectionError("b")])
     reason = await reason_after(raising(final))
     assert reason is not None
@@ -209,8 +232,12 @@ async def test_work_retry_a_group_is_given_up_when_all_its_leaves_are() -> None:
     assert await reason_after(raising(mixed)) is None
 
 
-async def test_case_103_a_value_of_an_older_program_is_retried_and_one_of_this_pass_is_not() -> None:
-    """RUN-WORK-RETRY, RUN-PARSE: the reason names workflow and key, no record changes, and a later program finishes it."""
+async def test_case_103_a_value_of_an_older_program_is_retried_and_one_of_this_pass_is_not() -> (
+    None
+):
+    """RUN-WORK-RETRY, RUN-PARSE: the reason names workflow and key, no record changes, and a later
+    program finishes it.
+    """
     clock = ManualClock()
     durable = MemoryDurable(clock=clock)
     worker = Worker(durable, retry=Retry(first=SECOND, attempts=2))
@@ -344,7 +371,9 @@ def test_work_retry_a_delay_is_doubled_and_never_too_long(failures: int) -> None
 
 
 async def test_work_retry_progress_begins_the_count_of_attempts_anew() -> None:
-    """RUN-WORK-RETRY: 25 steps that each fail once need one retry each, and a step that always fails has failed as ever."""
+    """RUN-WORK-RETRY: 25 steps that each fail once need one retry each, and a step that always
+    fails has failed as ever.
+    """
     clock = ManualClock()
     durable = MemoryDurable(clock=clock)
     failed: set[int] = set()

@@ -1,4 +1,6 @@
-"""Workflows whose body kills its process: found out by what a worker records before the body runs, and failed."""
+"""Workflows whose body kills its process: found out by what a worker records before the body runs,
+and failed.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +31,9 @@ async def lapse(durable: MemoryDurable, clock: ManualClock, times: int = 1) -> N
 
 
 async def crash(durable: MemoryDurable, clock: ManualClock, times: int) -> None:
-    """Leave what a worker leaves whose process is killed by a body, so many times in a row after two lapses."""
+    """Leave what a worker leaves whose process is killed by a body, so many times in a row after
+    two lapses.
+    """
     await lapse(durable, clock, 2)
     for crashes in range(times):
         for turn in await durable.begin(ZERO, MINUTE, limit=1_000):
@@ -46,7 +50,9 @@ async def until(condition: Callable[[], object]) -> None:
 
 
 async def begun(
-    worker: Worker[MemoryEffect], bodies: dict[str, Callable[[Run], Awaitable[object]]], clock: ManualClock
+    worker: Worker[MemoryEffect],
+    bodies: dict[str, Callable[[Run], Awaitable[object]]],
+    clock: ManualClock,
 ) -> asyncio.Task[None]:
     """Start a worker, and let time pass until workflows that may kill a process can run there."""
     running = asyncio.create_task(worker.run(bodies))
@@ -60,7 +66,9 @@ async def quick(run: Run) -> int:
 
 
 async def test_work_suspect_no_body_is_blamed_that_never_ran() -> None:
-    """RUN-WORK-SUSPECT: deliveries lapse also when the store is away, or answers `begin` too late."""
+    """RUN-WORK-SUSPECT: deliveries lapse also when the store is away, or answers `begin` too
+    late.
+    """
     clock = ManualClock()
     durable = MemoryDurable(clock=clock)
     await start(durable, "job/1")
@@ -69,8 +77,12 @@ async def test_work_suspect_no_body_is_blamed_that_never_ran() -> None:
     assert await result(durable, "job/1", int) == Finished(1)
 
 
-@pytest.mark.parametrize(("crashes", "allowed", "failed"), [(3, 4, False), (4, 4, True), (1, 1, True), (6, 7, False)])
-async def test_work_suspect_a_body_that_kills_its_process_is_given_up(crashes: int, allowed: int, failed: bool) -> None:
+@pytest.mark.parametrize(
+    ("crashes", "allowed", "failed"), [(3, 4, False), (4, 4, True), (1, 1, True), (6, 7, False)]
+)
+async def test_work_suspect_a_body_that_kills_its_process_is_given_up(
+    crashes: int, allowed: int, failed: bool
+) -> None:
     """RUN-WORK-SUSPECT: after `crashes` of them, without another pass, and with the reason."""
     clock = ManualClock()
     durable = MemoryDurable(clock=clock)
@@ -86,7 +98,9 @@ async def test_work_suspect_a_body_that_kills_its_process_is_given_up(crashes: i
 
 
 async def test_work_suspect_progress_clears_it_and_a_message_does_not() -> None:
-    """RUN-WORK-SUSPECT: the body got further, and died at another place; a sender who tries again changes nothing."""
+    """RUN-WORK-SUSPECT: the body got further, and died at another place; a sender who tries again
+    changes nothing.
+    """
     clock = ManualClock()
     durable = MemoryDurable(clock=clock)
     for workflow in ("further/1", "told/1"):
@@ -126,7 +140,9 @@ class Away(MemoryDurable):
 
     refusals = 1
 
-    async def begin(self, wait: timedelta, budget: timedelta, /, *, limit: int = 1, worker: str = "") -> Sequence[Turn]:
+    async def begin(
+        self, wait: timedelta, budget: timedelta, /, *, limit: int = 1, worker: str = ""
+    ) -> Sequence[Turn]:
         if self.refusals:
             self.refusals -= 1
             raise ConnectionError("refused")
@@ -134,7 +150,9 @@ class Away(MemoryDurable):
 
 
 async def test_work_suspect_an_outage_is_no_crash() -> None:
-    """RUN-WORK-SUSPECT: long steps lapse in it, and their workflows go on side by side afterwards."""
+    """RUN-WORK-SUSPECT: long steps lapse in it, and their workflows go on side by side
+    afterwards.
+    """
     clock = ManualClock()
     before = MemoryDurable(clock=clock)
     durable = Away(memory=before.memory)
@@ -148,7 +166,9 @@ async def test_work_suspect_an_outage_is_no_crash() -> None:
 
 
 async def test_work_suspect_an_application_that_crashes_at_its_start_gives_up_nothing() -> None:
-    """RUN-WORK-SUSPECT: what crashed once waits until a worker has run for a while, and runs then."""
+    """RUN-WORK-SUSPECT: what crashed once waits until a worker has run for a while, and runs
+    then.
+    """
     clock = ManualClock()
     durable = MemoryDurable(clock=clock)
     events: list[Event] = []
@@ -170,8 +190,12 @@ async def test_work_suspect_an_application_that_crashes_at_its_start_gives_up_no
     await running
 
 
-async def test_work_suspect_an_application_that_always_crashes_after_a_while_gives_up_nothing() -> None:
-    """RUN-WORK-SUSPECT: each process lives for two leases, whatever it runs; what crashed three times has to wait for longer."""
+async def test_work_suspect_an_application_that_always_crashes_after_a_while_gives_up_nothing() -> (
+    None
+):
+    """RUN-WORK-SUSPECT: each process lives for two leases, whatever it runs; what crashed three
+    times has to wait for longer.
+    """
     clock = ManualClock()
     durable = MemoryDurable(clock=clock)
     events: list[Event] = []
@@ -185,7 +209,9 @@ async def test_work_suspect_an_application_that_always_crashes_after_a_while_giv
         clock.advance(2 * MINUTE)
         await start(durable, f"other/{process}")
         assert await result(durable, f"other/{process}", int, wait=MINUTE) == Finished(1)
-        assert not [event for event in events if isinstance(event, PassBegan) and event.workflow == "job/1"]
+        assert not [
+            event for event in events if isinstance(event, PassBegan) and event.workflow == "job/1"
+        ]
         events.clear()
         worker.drain()
         await running
@@ -197,7 +223,9 @@ async def test_work_suspect_an_application_that_always_crashes_after_a_while_giv
 
 
 async def test_work_suspect_one_runs_at_a_time_beside_healthy_ones() -> None:
-    """RUN-WORK-SUSPECT: the others come back after a second, with their counts, and hold up nobody."""
+    """RUN-WORK-SUSPECT: the others come back after a second, with their counts, and hold up
+    nobody.
+    """
     clock = ManualClock()
     durable = MemoryDurable(clock=clock)
     events: list[Event] = []
@@ -224,4 +252,8 @@ async def test_work_suspect_one_runs_at_a_time_beside_healthy_ones() -> None:
             await asyncio.sleep(0.001)
     worker.drain()
     await running
-    assert [event.attempt for event in events if isinstance(event, PassBegan) and event.workflow != "job/1"] == [4, 4, 4]
+    assert [
+        event.attempt
+        for event in events
+        if isinstance(event, PassBegan) and event.workflow != "job/1"
+    ] == [4, 4, 4]

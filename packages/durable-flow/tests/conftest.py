@@ -9,6 +9,8 @@ from probe import Probe, probing
 
 @pytest.fixture
 async def probe() -> AsyncGenerator[Probe]:
-    """A checkpointer whose calls can be counted, held and broken; the test fails when it leaves tasks or complaints behind."""
+    """A checkpointer whose calls can be counted, held and broken; the test fails when it leaves
+    tasks or complaints behind.
+    """
     async with probing() as opened:
         yield opened

@@ -42,7 +42,9 @@ def first_times(cron, after, count, zone="Europe/Berlin"):
 def test_a_common_form_is_due_when_it_says(typed, meant):
     expected = list(islice(CronSim(meant, FRIDAY), 12))
     assert list(islice(times_after(typed, "UTC", FRIDAY), 12)) == expected
-    assert list(islice(CronSim(normalize(typed), FRIDAY), 12)) == expected, "a worker that does not translate reads it too"
+    assert list(islice(CronSim(normalize(typed), FRIDAY), 12)) == expected, (
+        "a worker that does not translate reads it too"
+    )
 
 
 @pytest.mark.parametrize(
@@ -68,21 +70,38 @@ def test_what_cannot_run_is_refused_with_advice(cron, zone, advice):
 @pytest.mark.parametrize("cron", ["0,30 2 * * *", "*/30 2 * * *", "0 */30 2 * * *"])
 def test_a_fixed_hour_is_due_after_the_gap_and_once_in_the_repeated_hour(cron):
     """RUN-SCHEDULE"""
-    assert first_times(cron, datetime(2026, 3, 28, 12, tzinfo=UTC), 2) == ["29 03:00+0200", "30 02:00+0200"]
-    assert first_times(cron, datetime(2026, 10, 24, 12, tzinfo=UTC), 3) == ["25 02:00+0200", "25 02:30+0200", "26 02:00+0100"]
+    assert first_times(cron, datetime(2026, 3, 28, 12, tzinfo=UTC), 2) == [
+        "29 03:00+0200",
+        "30 02:00+0200",
+    ]
+    assert first_times(cron, datetime(2026, 10, 24, 12, tzinfo=UTC), 3) == [
+        "25 02:00+0200",
+        "25 02:30+0200",
+        "26 02:00+0100",
+    ]
 
 
 def test_a_plan_that_begins_in_the_repeated_hour_is_not_due_in_the_past():
-    assert first_times("30 2 * * *", datetime(2026, 10, 25, 1, 10, tzinfo=UTC), 1) == ["26 02:30+0100"]
+    assert first_times("30 2 * * *", datetime(2026, 10, 25, 1, 10, tzinfo=UTC), 1) == [
+        "26 02:30+0100"
+    ]
 
 
 def test_an_hourly_plan_follows_real_time():
-    assert first_times("@hourly", datetime(2026, 10, 24, 23, 30, tzinfo=UTC), 2) == ["25 02:00+0200", "25 02:00+0100"]
-    assert first_times("@hourly", datetime(2026, 3, 28, 23, 30, tzinfo=UTC), 2) == ["29 01:00+0100", "29 03:00+0200"]
+    assert first_times("@hourly", datetime(2026, 10, 24, 23, 30, tzinfo=UTC), 2) == [
+        "25 02:00+0200",
+        "25 02:00+0100",
+    ]
+    assert first_times("@hourly", datetime(2026, 3, 28, 23, 30, tzinfo=UTC), 2) == [
+        "29 01:00+0100",
+        "29 03:00+0200",
+    ]
 
 
 def test_a_daily_plan_runs_where_midnight_is_skipped():
-    assert first_times("@daily", datetime(2026, 9, 5, 12, tzinfo=UTC), 1, "America/Santiago") == ["06 01:00-0300"]
+    assert first_times("@daily", datetime(2026, 9, 5, 12, tzinfo=UTC), 1, "America/Santiago") == [
+        "06 01:00-0300"
+    ]
 
 
 @pytest.mark.parametrize("cron", ["*/7 * * * *", "* 8 * * mon", "0 0 1 * *"])

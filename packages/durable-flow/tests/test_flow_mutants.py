@@ -11,7 +11,8 @@ from noticing import by_clause, check_noticed
 from replacing import Mutant
 
 pytestmark = pytest.mark.skipif(
-    not hasattr(os, "fork"), reason="this system has no os.fork, and each mutant needs a process of its own"
+    not hasattr(os, "fork"),
+    reason="this system has no os.fork, and each mutant needs a process of its own",
 )
 
 
@@ -23,6 +24,8 @@ def tests(request: pytest.FixtureRequest) -> Mapping[str, Sequence[pytest.Item]]
 
 @pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
 @pytest.mark.parametrize("mutant", MUTANTS, ids=str)
-def test_a_test_of_its_clause_notices(mutant: Mutant, tests: Mapping[str, Sequence[pytest.Item]], tmp_path: Path) -> None:
+def test_a_test_of_its_clause_notices(
+    mutant: Mutant, tests: Mapping[str, Sequence[pytest.Item]], tmp_path: Path
+) -> None:
     """One fails with the mutant, and passes without it."""
     check_noticed(mutant, tests[mutant.clause], tmp_path / "log")

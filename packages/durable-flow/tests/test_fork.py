@@ -40,7 +40,9 @@ async def test_a_fork_holds_what_was_recorded_before_the_step(durable: MemoryDur
     assert list(await durable.checkpointer.load("a")) == ["input", "charged", "shipped", "thanked"]
 
 
-async def test_a_fork_before_the_first_record_is_a_workflow_without_any(durable: MemoryDurable) -> None:
+async def test_a_fork_before_the_first_record_is_a_workflow_without_any(
+    durable: MemoryDurable,
+) -> None:
     """RUN-FORK: nothing to copy is no error."""
     await supplied(durable, "a", input=1)
     await fork(durable, "a", "b", before="input")
@@ -49,7 +51,9 @@ async def test_a_fork_before_the_first_record_is_a_workflow_without_any(durable:
 
 
 async def test_entries_keep_their_keys(durable: MemoryDurable) -> None:
-    """RUN-FORK, CKP-APPEND-ABOVE: entries before the cut are copied, and the next one sorts after them."""
+    """RUN-FORK, CKP-APPEND-ABOVE: entries before the cut are copied, and the next one sorts after
+    them.
+    """
     first = await durable.deliver("a", "hello")
     await supplied(durable, "a", read=first.key)
     second = await durable.deliver("a", "again")
@@ -75,7 +79,11 @@ RESERVED: list[tuple[list[str], str, list[str]]] = [
     (["until:k", "a", "b"], "b", ["a"]),
     (["until:k", "failed:k", "b"], "b", ["until:k", "failed:k"]),
     (["a", "until:k"], "k", ["a"]),
-    (["sleep:k", "clock:c", "until:r", "read:r", "a"], "a", ["sleep:k", "clock:c", "until:r", "read:r"]),
+    (
+        ["sleep:k", "clock:c", "until:r", "read:r", "a"],
+        "a",
+        ["sleep:k", "clock:c", "until:r", "read:r"],
+    ),
     (["a", "sleep:k", "b"], "k", ["a"]),
     (["a", "until:r", "read:r"], "r", ["a"]),
     (["a", "began:7", "b", "c"], "c", ["a", "b"]),
@@ -89,10 +97,14 @@ RESERVED: list[tuple[list[str], str, list[str]]] = [
 async def test_reserved_keys_are_copied_as_the_table_says(
     durable: MemoryDurable, held: list[str], before: str, copied: list[str]
 ) -> None:
-    """RUN-FORK, CKP-KEY-RESERVED: until: and start: only with what they belong to, outcome: and began: never."""
+    """RUN-FORK, CKP-KEY-RESERVED: until: and start: only with what they belong to, outcome:
+    and began: never.
+    """
     await supplied(durable, "a", **{key: f"value of {key}" for key in held})
     await fork(durable, "a", "b", before=before)
-    assert list((await durable.checkpointer.load("b")).items()) == [(key, f"value of {key}") for key in copied]
+    assert list((await durable.checkpointer.load("b")).items()) == [
+        (key, f"value of {key}") for key in copied
+    ]
 
 
 async def test_an_unknown_step_is_refused_by_name(durable: MemoryDurable) -> None:
@@ -113,16 +125,30 @@ async def test_a_fork_that_broke_off_can_be_repeated(durable: MemoryDurable) -> 
         await supplied(durable, new, **held)
         for _ in range(2):
             await fork(durable, "a", new, before="z")
-        assert list((await durable.checkpointer.load(new)).items()) == [("input", 1), ("x", 2), ("y", 3)]
+        assert list((await durable.checkpointer.load(new)).items()) == [
+            ("input", 1),
+            ("x", 2),
+            ("y", 3),
+        ]
 
 
 @pytest.mark.parametrize(
     "held",
-    [{"other": 1}, {"x": 2}, {"x": 2, "input": 1}, {"input": 1, "x": 2, "z": 4}, {"input": 1, "x": 2, "y": 3, "z": 4}],
+    [
+        {"other": 1},
+        {"x": 2},
+        {"x": 2, "input": 1},
+        {"input": 1, "x": 2, "z": 4},
+        {"input": 1, "x": 2, "y": 3, "z": 4},
+    ],
     ids=", ".join,
 )
-async def test_an_id_that_holds_something_else_is_refused(durable: MemoryDurable, held: dict[str, object]) -> None:
-    """RUN-FORK: other keys, another order, or more than the fork has: nothing is written and nobody woken."""
+async def test_an_id_that_holds_something_else_is_refused(
+    durable: MemoryDurable, held: dict[str, object]
+) -> None:
+    """RUN-FORK: other keys, another order, or more than the fork has: nothing is written and nobody
+    woken.
+    """
     await supplied(durable, "a", input=1, x=2, y=3, z=4)
     await supplied(durable, "b", **held)
     with pytest.raises(ValueError, match="'b' holds records that this fork does not begin with"):
@@ -183,7 +209,9 @@ async def test_a_fork_refuses_bad_ids(durable: MemoryDurable) -> None:
 
 
 def test_a_torn_key_is_not_copied() -> None:
-    """RUN-FORK, CKP-TRANSACT-TORN: `EffectTorn` for a key before the cut; the torn key itself may be the cut."""
+    """RUN-FORK, CKP-TRANSACT-TORN: `EffectTorn` for a key before the cut; the torn key itself may
+    be the cut.
+    """
     records: dict[str, object] = {"input": 1, "paid": Torn("it raised after a write"), "shipped": 3}
     with pytest.raises(EffectTorn, match="'paid' of workflow 'a' is torn: it raised after a write"):
         copied_before("a", records, "shipped")

@@ -44,7 +44,9 @@ def shop():
     return Shop()
 
 
-@pytest.mark.parametrize("moment", ["before the start", "before the first pass", "during the sleep", "in time"])
+@pytest.mark.parametrize(
+    "moment", ["before the start", "before the first pass", "during the sleep", "in time"]
+)
 @pytest.mark.parametrize("value", [False, "mistyped"])
 async def test_a_fork_before_a_wait_keeps_what_preceded_it(shop, moment, value):
     """RUN-FORK-WAIT: whenever the answer came, and whether or not the source got past it."""
@@ -69,7 +71,9 @@ async def test_a_fork_before_a_wait_keeps_what_preceded_it(shop, moment, value):
     assert (await result(shop.store, "b"), shop.done) == (Finished(["fragile", True]), ["ship"])
 
 
-@pytest.mark.parametrize(("before", "runs_again"), [("confirmed", []), ("label", ["label", "ship"]), ("ship", ["ship"])])
+@pytest.mark.parametrize(
+    ("before", "runs_again"), [("confirmed", []), ("label", ["label", "ship"]), ("ship", ["ship"])]
+)
 async def test_a_fork_keeps_a_signal_unless_it_is_for_the_fork_point(shop, before, runs_again):
     """RUN-FORK-WAIT: read or not."""
     await start(shop.store, "a", "piano")
@@ -79,7 +83,10 @@ async def test_a_fork_keeps_a_signal_unless_it_is_for_the_fork_point(shop, befor
     shop.done.clear()
     await fork(shop.store, "a", "b", before=before)
     await shop.work(shop.order)
-    assert (await result(shop.store, "b"), shop.done) == (Finished(["fragile", False]) if runs_again else None, runs_again)
+    assert (await result(shop.store, "b"), shop.done) == (
+        Finished(["fragile", False]) if runs_again else None,
+        runs_again,
+    )
 
 
 async def test_without_a_recorded_position_a_fork_names_the_steps_at_risk(shop, monkeypatch):
@@ -102,9 +109,13 @@ async def test_without_a_recorded_position_a_fork_names_the_steps_at_risk(shop, 
     assert "charge" in await shop.store.checkpointer.load("b")
 
 
-@pytest.mark.parametrize(("before", "expected"), [("act", ["timer", "timer"]), ("timer", ["approval", "approval"])])
+@pytest.mark.parametrize(
+    ("before", "expected"), [("act", ["timer", "timer"]), ("timer", ["approval", "approval"])]
+)
 async def test_a_fork_keeps_the_winner_of_an_earlier_race(shop, before, expected):
-    """RUN-FORK-ORDER: although the loser's answer is there; a race after the fork point is open again."""
+    """RUN-FORK-ORDER: although the loser's answer is there; a race after the fork point is open
+    again.
+    """
 
     async def race(run: Run):
         await run.step("open", shop.do, "open")
@@ -127,14 +138,25 @@ def test_the_copied_order_ends_at_the_first_call_that_runs_again():
     note = {"order": ["a", "c", {"event": "returned", "call": "b", "at": 1}], "waiting": ["d"]}
     records = {"a": 1, "life:order:1": note, "c": 3, "b": 2, "life:order:2": {"order": ["d"]}}
     skips = {"order": [{"skip": 2}, {"skip": 1}]}
-    assert copied_before("w", records, "b") == {"a": 1, "life:order:1": note, "c": 3, "life:order:2": skips}
+    assert copied_before("w", records, "b") == {
+        "a": 1,
+        "life:order:1": note,
+        "c": 3,
+        "life:order:2": skips,
+    }
 
 
 @pytest.mark.parametrize(
-    ("before", "copied"), [("old", ["nap", "life:format"]), ("newest", ["nap", "old", "cancel:hotel", "life:format", "new"])]
+    ("before", "copied"),
+    [
+        ("old", ["nap", "life:format"]),
+        ("newest", ["nap", "old", "cancel:hotel", "life:format", "new"]),
+    ],
 )
 def test_the_mark_of_format_1_follows_the_old_records(before, copied):
-    """RUN-FORK-ORDER: so the sleep under its plain name does not start again, and no new record counts as old."""
+    """RUN-FORK-ORDER: so the sleep under its plain name does not start again, and no new record
+    counts as old.
+    """
     records = dict.fromkeys(["nap", "old", "cancel:hotel", "life:format", "new", "newest"], 1)
     assert list(copied_before("w", records, before)) == copied
 
@@ -147,15 +169,25 @@ async def test_a_fork_tells_copied_results_from_answers(shop):
     await shop.work(shop.order, days=1)
     await fork(shop.store, "a", "b", before="ship")
     await fork(shop.store, "b", "c", before="label")
-    assert [(await shop.store.checkpointer.load(one))["life:fork"] for one in "bc"] == [["confirmed"]] * 2
+    assert [(await shop.store.checkpointer.load(one))["life:fork"] for one in "bc"] == [
+        ["confirmed"]
+    ] * 2
 
 
-@pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(2, 150))])
+@pytest.mark.parametrize(
+    "seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(2, 150))]
+)
 async def test_a_fork_of_random_races_reaches_its_step_on_the_same_path(shop, seed):
-    """RUN-FORK-ORDER: for every step that follows a race, with all answers there before the fork runs."""
+    """RUN-FORK-ORDER: for every step that follows a race, with all answers there before the fork
+    runs.
+    """
     chance, paths = random.Random(seed), {}
     plan = {
-        f"{branch}{number}": [chance.choice(("sleep", "step", "wait")), chance.choice(("sleep", "step")), chance.randrange(30)]
+        f"{branch}{number}": [
+            chance.choice(("sleep", "step", "wait")),
+            chance.choice(("sleep", "step")),
+            chance.randrange(30),
+        ]
         for branch in "xy"
         for number in range(3)
     }
@@ -174,13 +206,20 @@ async def test_a_fork_of_random_races_reaches_its_step_on_the_same_path(shop, se
             if kind == "wait":
                 await run.awaiting(name, bool)
             else:
-                await (run.sleep(name, DAY * (size % 3)) if kind == "sleep" else run.step(name, slow, size))
+                await (
+                    run.sleep(name, DAY * (size % 3))
+                    if kind == "sleep"
+                    else run.step(name, slow, size)
+                )
             path.append(name)
 
         async def branch(prefix):
             for name in (f"{prefix}{number}" for number in range(3)):
                 one, other, size = plan[name]
-                rivals = [asyncio.create_task(call(f"{name} a", one, size)), asyncio.create_task(call(f"{name} b", other, 14))]
+                rivals = [
+                    asyncio.create_task(call(f"{name} a", one, size)),
+                    asyncio.create_task(call(f"{name} b", other, 14)),
+                ]
                 await asyncio.wait(rivals, return_when=asyncio.FIRST_COMPLETED)
                 for rival in rivals[: size % 3]:
                     rival.cancel()
@@ -200,4 +239,6 @@ async def test_a_fork_of_random_races_reaches_its_step_on_the_same_path(shop, se
             await shop.store.arrive(name, f"{waited} a", True)
     await shop.work(body, days=7)
     assert [await result(shop.store, name) for name in plan] == [Finished(None)] * len(plan)
-    assert {name: paths[name, name] for name in plan} == {name: paths["source", name] for name in plan}
+    assert {name: paths[name, name] for name in plan} == {
+        name: paths["source", name] for name in plan
+    }

@@ -32,7 +32,9 @@ async def count(*values: object) -> int:
 
 
 async def test_graph_gives_the_value_of_its_output(probe: Probe) -> None:
-    """RUN-GRAPH: values flow from node to node, each is a step of its name, and a replay calls none."""
+    """RUN-GRAPH: values flow from node to node, each is a step of its name, and a replay calls
+    none.
+    """
 
     async def body(run: Run) -> int:
         twice = Node("twice", double, await run.input(int))
@@ -51,7 +53,15 @@ async def test_graph_goes_on_where_it_broke_off(probe: Probe) -> None:
     done, flaky = Effect(1), Effect(ConnectionError("down"), 2)
 
     async def body(run: Run) -> object:
-        return await compute(run, Node("both", count, Node("done", done), Node("flaky", flaky, after=(Node("first", done),))))
+        return await compute(
+            run,
+            Node(
+                "both",
+                count,
+                Node("done", done),
+                Node("flaky", flaky, after=(Node("first", done),)),
+            ),
+        )
 
     with pytest.raises(ExceptionGroup) as failed:
         await probe.advance(body)
@@ -61,7 +71,9 @@ async def test_graph_goes_on_where_it_broke_off(probe: Probe) -> None:
 
 
 async def test_graph_starts_a_node_when_what_it_needs_is_recorded(probe: Probe) -> None:
-    """RUN-GRAPH: neither sooner, nor later because of somebody else; `after` orders without a value."""
+    """RUN-GRAPH: neither sooner, nor later because of somebody else; `after` orders without a
+    value.
+    """
     slow, seen = Held(0), list[list[str]]()
 
     async def look(*values: object) -> int:
@@ -92,7 +104,9 @@ async def test_graph_runs_so_many_at_once_and_no_more(probe: Probe) -> None:
         return 1
 
     async def body(run: Run) -> int:
-        return await compute(run, Node("all", total, *(Node(f"{number}", work) for number in range(9))), limit=3)
+        return await compute(
+            run, Node("all", total, *(Node(f"{number}", work) for number in range(9))), limit=3
+        )
 
     assert await probe.advance(body) == Completed(9)
     assert most == 3
@@ -126,7 +140,9 @@ async def test_graph_gives_the_next_node_what_the_function_says(probe: Probe) ->
     """RUN-GRAPH, RUN-PARSE: also on the pass that takes it from the store."""
 
     async def body(run: Run) -> str:
-        return repr(await compute(run, Node("distance", distance, Node("a", point, 3), Node("b", point, 1))))
+        return repr(
+            await compute(run, Node("distance", distance, Node("a", point, 3), Node("b", point, 1)))
+        )
 
     for _ in range(2):
         assert await probe.advance(body) == Completed("Decimal('2')")
@@ -134,12 +150,18 @@ async def test_graph_gives_the_next_node_what_the_function_says(probe: Probe) ->
 
 
 async def test_graph_beside_a_wait_is_done_before_the_pass_suspends(probe: Probe) -> None:
-    """RUN-SUSPEND-SETTLE: its nodes are branches like any other, also those that wait for a place."""
+    """RUN-SUSPEND-SETTLE: its nodes are branches like any other, also those that wait for a
+    place.
+    """
 
     async def body(run: Run) -> None:
         async with asyncio.TaskGroup() as group:
             group.create_task(run.awaiting("approved", bool))
-            group.create_task(compute(run, Node("all", total, *(Node(f"{n}", double, n) for n in range(5))), limit=1))
+            group.create_task(
+                compute(
+                    run, Node("all", total, *(Node(f"{n}", double, n) for n in range(5))), limit=1
+                )
+            )
 
     assert await probe.advance(body) == Waiting(("approved",), ())
     assert (await probe.keys())[-1] == "all"

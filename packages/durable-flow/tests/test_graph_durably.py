@@ -31,7 +31,9 @@ async def same(value):
 
 
 async def test_a_graph_goes_on_where_it_broke_off(checkpointer, holder):
-    """RUN-GRAPH: nodes need no annotation, the failure is raised as it is, and what is recorded does not run again."""
+    """RUN-GRAPH: nodes need no annotation, the failure is raised as it is, and what is recorded
+    does not run again.
+    """
     calls = []
 
     def first():
@@ -86,7 +88,9 @@ async def test_an_equal_value_of_another_type_is_refused():
     """RUN-GRAPH-VERIFIED: `1 == 1.0`, and a node that needs it would see the difference."""
     checkpointer = MemoryCheckpointer(codec=FloatsOnly())
     with pytest.raises(NotEncodable, match="int and comes back as float"):
-        await run_durably(Node("one", same, 1), checkpointer, await checkpointer.claim("w", BUDGET, ALIVE))
+        await run_durably(
+            Node("one", same, 1), checkpointer, await checkpointer.claim("w", BUDGET, ALIVE)
+        )
 
 
 class Plain:
@@ -128,7 +132,9 @@ async def test_each_node_gets_a_copy_of_its_own(checkpointer, holder):
 
 
 async def test_a_pass_that_lost_the_race_for_a_node_stops(checkpointer, holder):
-    """RUN-GRAPH-CONTENDED: before any failure of another node, and the next pass has the winner's value."""
+    """RUN-GRAPH-CONTENDED: before any failure of another node, and the next pass has the winner's
+    value.
+    """
     began = asyncio.Event()
 
     async def raced():
@@ -145,7 +151,11 @@ async def test_a_pass_that_lost_the_race_for_a_node_stops(checkpointer, holder):
 
     node = Node("raced", raced)
     with pytest.raises(Contended) as lost:
-        await run_durably(Node("after", same, node, after=(Node("other", fails_when_cancelled),)), checkpointer, holder)
+        await run_durably(
+            Node("after", same, node, after=(Node("other", fails_when_cancelled),)),
+            checkpointer,
+            holder,
+        )
     assert (lost.value.workflow, lost.value.key) == ("w", "raced")
     assert await checkpointer.load("w") == {"raced": "theirs"}
     assert await run_durably(Node("after", same, node), checkpointer, holder) == "theirs"

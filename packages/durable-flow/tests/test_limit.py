@@ -47,7 +47,9 @@ def scan(service: Service, limit: Limit) -> Callable[[Run], Awaitable[int]]:
 
 
 async def test_workflows_share_a_limit_and_all_come_to_their_end() -> None:
-    """RUN-STEP-LIMIT: in two workers on one store never more than two effects run, each of them once."""
+    """RUN-STEP-LIMIT: in two workers on one store never more than two effects run, each of them
+    once.
+    """
     durable, service = MemoryDurable(), Service()
     other = MemoryDurable(memory=durable.memory)
     body = scan(service, Limit("ocr", at_once=2))
@@ -55,7 +57,9 @@ async def test_workflows_share_a_limit_and_all_come_to_their_end() -> None:
         for number in range(12):
             await start(durable, f"doc/{number}")
         for number in range(12):
-            assert await result(durable, f"doc/{number}", int, wait=timedelta(minutes=1)) == Finished(1)
+            assert await result(
+                durable, f"doc/{number}", int, wait=timedelta(minutes=1)
+            ) == Finished(1)
     assert (service.most, service.calls) == (2, 12)
 
 
@@ -77,13 +81,17 @@ async def test_without_a_place_the_pass_sleeps() -> None:
 
 
 async def test_so_many_a_minute() -> None:
-    """RUN-STEP-LIMIT: what is over the limit waits for the next minute, every attempt counts, and so does whoever names it."""
+    """RUN-STEP-LIMIT: what is over the limit waits for the next minute, every attempt counts, and
+    so does whoever names it.
+    """
     clock = ManualClock()
     durable, service = MemoryDurable(clock=clock), Service(failures=1)
 
     async def body(run: Run) -> list[int]:
         retry = Retry(first=timedelta(seconds=1), most=timedelta(seconds=1))
-        first = await run.step("first", service.read, 0, retry=retry, limit=Limit("ocr", per_minute=2))
+        first = await run.step(
+            "first", service.read, 0, retry=retry, limit=Limit("ocr", per_minute=2)
+        )
         limit = Limit("ocr", at_once=9, per_minute=2)
         return [first, *await run.each("page", service.read, range(1, 5), retry=retry, limit=limit)]
 
@@ -94,12 +102,16 @@ async def test_so_many_a_minute() -> None:
         calls.append(service.calls)
         clock.advance(timedelta(seconds=12))
     assert await result(durable, "doc/1", list[int]) == Finished(list(range(5)))
-    assert all(later - earlier <= 2 for earlier, later in zip(calls, calls[5:], strict=False)), calls
+    assert all(later - earlier <= 2 for earlier, later in zip(calls, calls[5:], strict=False)), (
+        calls
+    )
     assert service.calls == 6
 
 
 async def test_many_steps_of_one_workflow_follow_each_other() -> None:
-    """RUN-STEP-LIMIT, RUN-EACH: each goes on when the one before it has ended, and only the first in line asks the store."""
+    """RUN-STEP-LIMIT, RUN-EACH: each goes on when the one before it has ended, and only the first
+    in line asks the store.
+    """
     durable, service = MemoryDurable(), Service()
     asked: list[str] = []
     enter = durable.checkpointer.enter
@@ -134,17 +146,26 @@ async def test_crashes_change_nothing() -> None:
     service = Service(failures=1)
 
     async def body(run: Run) -> int:
-        return sum(await run.each("page", service.read, range(4), limit=ALONE, retry=Retry(attempts=3)))
+        return sum(
+            await run.each("page", service.read, range(4), limit=ALONE, retry=Retry(attempts=3))
+        )
 
     assert (await crash_everywhere(body)).value == 6
 
 
-async def test_a_step_that_is_cancelled_as_it_takes_its_place_keeps_none(monkeypatch: pytest.MonkeyPatch) -> None:
-    """RUN-STEP-LIMIT: its pass may go on for long, and others would wait for it. The store goes on with the cancelled call."""
+async def test_a_step_that_is_cancelled_as_it_takes_its_place_keeps_none(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """RUN-STEP-LIMIT: its pass may go on for long, and others would wait for it.
+
+    The store goes on with the cancelled call.
+    """
     durable, service = MemoryDurable(), Service()
     enter, is_first = durable.checkpointer.enter, [True]
 
-    async def late(holder: Pass, name: str, step: str, /, *, most: int, keep: timedelta | None = None) -> timedelta | None:
+    async def late(
+        holder: Pass, name: str, step: str, /, *, most: int, keep: timedelta | None = None
+    ) -> timedelta | None:
         async def arrives_late() -> timedelta | None:
             await asyncio.sleep(0.05)
             return await enter(holder, name, step, most=most, keep=keep)
@@ -161,7 +182,9 @@ async def test_a_step_that_is_cancelled_as_it_takes_its_place_keeps_none(monkeyp
             async with asyncio.timeout(0.01):
                 await run.step("ocr", service.read, 1, limit=ALONE)
         await asyncio.sleep(0.1)
-        other = await durable.checkpointer.claim("other", timedelta(minutes=1), timedelta(minutes=1))
+        other = await durable.checkpointer.claim(
+            "other", timedelta(minutes=1), timedelta(minutes=1)
+        )
         assert other is not None
         return await durable.checkpointer.enter(other, "ocr, at once", "ocr", most=1) is None
 
@@ -171,7 +194,9 @@ async def test_a_step_that_is_cancelled_as_it_takes_its_place_keeps_none(monkeyp
 
 
 async def test_steps_do_not_wait_for_one_before_them_that_was_cancelled() -> None:
-    """RUN-STEP-LIMIT: only the first in line asks the store, and the others would sleep for a minute."""
+    """RUN-STEP-LIMIT: only the first in line asks the store, and the others would sleep for a
+    minute.
+    """
     clock, service = ManualClock(), Service()
     durable = MemoryDurable(clock=clock)
     other = await durable.checkpointer.claim("other", timedelta(minutes=1), timedelta(minutes=1))

@@ -37,7 +37,9 @@ class Nights:
         self.ran.clear()
         for _ in range(round(timedelta(days=days) / every)):
             self.clock.advance(every)
-            await asyncio.gather(*(Worker(self.durable).settle({"nightly": self.nightly}) for _ in range(2)))
+            await asyncio.gather(
+                *(Worker(self.durable).settle({"nightly": self.nightly}) for _ in range(2))
+            )
         return self.ran
 
 
@@ -50,7 +52,9 @@ class Nights:
         (datetime(2026, 3, 28, 12, tzinfo=UTC), "30 2 * * *", ["29 03:00+0200", "30 02:30+0200"]),
     ],
 )
-async def test_schedule_is_right_when_the_clocks_change(begin: datetime, cron: str, expected: list[str]) -> None:
+async def test_schedule_is_right_when_the_clocks_change(
+    begin: datetime, cron: str, expected: list[str]
+) -> None:
     """RUN-SCHEDULE: once a night, with two workers, and however often the application starts."""
     nights = Nights(begin)
     for _ in range(3):
@@ -78,9 +82,15 @@ async def test_schedule_can_be_listed_paused_changed_and_started_by_hand() -> No
 
 @pytest.mark.parametrize(
     ("missed", "expected"),
-    [("each", [f"0{day} 03:00+0200" for day in range(2, 6)]), ("last", ["05 03:00+0200"]), ("none", [])],
+    [
+        ("each", [f"0{day} 03:00+0200" for day in range(2, 6)]),
+        ("last", ["05 03:00+0200"]),
+        ("none", []),
+    ],
 )
-async def test_schedule_missed_runs_are_made_up_for_as_the_application_says(missed: Missed, expected: list[str]) -> None:
+async def test_schedule_missed_runs_are_made_up_for_as_the_application_says(
+    missed: Missed, expected: list[str]
+) -> None:
     """RUN-SCHEDULE-MISSED: here no worker was there for four days; afterwards all goes on."""
     nights = Nights(datetime(2026, 6, 1, 12, tzinfo=UTC))
     await schedule(nights.durable, "nightly", "0 3 * * *", zone="Europe/Berlin", missed=missed)
@@ -97,24 +107,34 @@ async def test_schedule_makes_up_for_the_last_run_alone_however_many_were_missed
     assert await nights.pass_by(1 / 8_640, every=timedelta(seconds=1)) == ["01 19:00+0200"]
 
 
-async def test_schedule_that_was_cancelled_does_not_keep_the_application_from_starting(caplog: pytest.LogCaptureFixture) -> None:
+async def test_schedule_that_was_cancelled_does_not_keep_the_application_from_starting(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     """RUN-SCHEDULE: it stays cancelled, and the log says what to do."""
     nights = Nights(datetime(2026, 6, 1, 12, tzinfo=UTC))
     await schedule(nights.durable, "nightly", "0 3 * * *")
     await cancel(nights.durable, "schedule:nightly")
     assert await nights.pass_by(1) == []
     await schedule(nights.durable, "nightly", "0 3 * * *")
-    assert "schedule:nightly starts nothing, because it was cancelled: delete it to begin again" in caplog.text
+    assert (
+        "schedule:nightly starts nothing, because it was cancelled: delete it to begin again"
+        in caplog.text
+    )
     assert await nights.pass_by(1) == []
 
 
-async def test_schedule_of_a_function_that_nobody_has_is_said_at_once(caplog: pytest.LogCaptureFixture) -> None:
+async def test_schedule_of_a_function_that_nobody_has_is_said_at_once(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     """RUN-SCHEDULE: once, and not in the middle of the first night."""
     nights = Nights(datetime(2026, 6, 1, 12, tzinfo=UTC))
     for name in ("nightly", "nigthly"):
         await schedule(nights.durable, name, "0 3 * * *")
     assert await nights.pass_by(0.2) == []
-    said = "schedule:nigthly: this worker has no function called 'nigthly', and leaves what the schedule starts to others"
+    said = (
+        "schedule:nigthly: this worker has no function called 'nigthly', and leaves what the "
+        "schedule starts to others"
+    )
     assert [record.getMessage() for record in caplog.records] == [said]
 
 
@@ -124,7 +144,8 @@ async def test_schedule_refuses_what_is_no_schedule() -> None:
     for cron, zone in (("every night", "UTC"), ("0 3 * * *", "Europe/Atlantis")):
         with pytest.raises(ValueError, match="is no schedule"):
             await schedule(durable, "nightly", cron, zone=zone)
-    with pytest.raises(ValueError, match="write what it starts, 'nightly'"):  # as `durable list` shows it
+    # as `durable list` shows it
+    with pytest.raises(ValueError, match="write what it starts, 'nightly'"):
         await schedule(durable, "schedule:nightly", "0 3 * * *")
     assert not await durable.workflows()
 
@@ -132,5 +153,7 @@ async def test_schedule_refuses_what_is_no_schedule() -> None:
 async def test_schedule_survives_every_crash() -> None:
     """RUN-SCHEDULE: a turn starts the same run again, which does no harm."""
     begun = State(Plan("0 3 * * *", "Europe/Berlin", "each"), datetime(2024, 1, 3, 2, tzinfo=UTC))
-    survived = await crash_everywhere(turns_of(MemoryDurable(), str), value=begun, workflow="schedule:nightly")
+    survived = await crash_everywhere(
+        turns_of(MemoryDurable(), str), value=begun, workflow="schedule:nightly"
+    )
     assert isinstance(survived.value, Again)

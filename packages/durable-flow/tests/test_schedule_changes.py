@@ -1,4 +1,6 @@
-"""Schedules that are changed, paused, late or stuck: which runs start, and what operators are told of the others."""
+"""Schedules that are changed, paused, late or stuck: which runs start, and what operators are told
+of the others.
+"""
 
 from datetime import UTC, datetime, timedelta
 
@@ -95,11 +97,23 @@ async def test_a_change_waits_for_a_backlog_longer_than_a_round():
 @pytest.mark.parametrize(
     ("missed", "runs", "notice"),
     [
-        ("last", ["03 08:00"], "skipped 2 runs, due from 2026-06-01T08:00:00+00:00 to 2026-06-02T08:00:00+00:00: no worker came"),
-        ("none", [], "skipped 3 runs, due from 2026-06-01T08:00:00+00:00 to 2026-06-03T08:00:00+00:00: no worker came"),
+        (
+            "last",
+            ["03 08:00"],
+            "skipped 2 runs, due from 2026-06-01T08:00:00+00:00 to 2026-06-02T08:00:00+00:00: no "
+            "worker came",
+        ),
+        (
+            "none",
+            [],
+            "skipped 3 runs, due from 2026-06-01T08:00:00+00:00 to 2026-06-03T08:00:00+00:00: no "
+            "worker came",
+        ),
     ],
 )
-async def test_missed_runs_leave_a_log_line_and_a_trace_that_outlives_the_round(office, missed, runs, notice, caplog):
+async def test_missed_runs_leave_a_log_line_and_a_trace_that_outlives_the_round(
+    office, missed, runs, notice, caplog
+):
     """RUN-SCHEDULE-SKIPPED"""
     await schedule(office.store, "report", "0 8 * * *", missed=missed)
     office.wait(days=2, hours=3)
@@ -119,7 +133,9 @@ async def test_runs_during_a_pause_are_reported_when_it_ends(office):
     await pause(office.store, "report", paused=False)
     office.wait(hours=3)
     assert await office.work() == ["02 08:00"]
-    assert await office.notices() == ["skipped 1 run, due at 2026-06-01T08:00:00+00:00: the schedule was paused"]
+    assert await office.notices() == [
+        "skipped 1 run, due at 2026-06-01T08:00:00+00:00: the schedule was paused"
+    ]
 
 
 async def test_millions_of_skipped_runs_are_not_counted():
@@ -128,7 +144,10 @@ async def test_millions_of_skipped_runs_are_not_counted():
     office.wait(days=365)
     assert await office.work() == ["01 06:00"]
     [notice] = await office.notices()
-    assert notice.startswith("skipped more than 10000 runs, due from 2026-06-01T06:00:01+00:00 to 2027-06-01T05:59:59+00:00")
+    assert notice.startswith(
+        "skipped more than 10000 runs, due from 2026-06-01T06:00:01+00:00 to "
+        "2027-06-01T05:59:59+00:00"
+    )
 
 
 @pytest.mark.parametrize(
@@ -171,14 +190,19 @@ async def test_a_message_that_the_codec_cannot_read_is_ignored():
 @pytest.mark.parametrize("has_failed", [False, True])
 async def test_a_stuck_schedule_recovers_with_a_valid_call(plan, has_failed):
     office = Office()
-    stored = {"plan": {"cron": "0 8 * * *", "zone": "UTC", "missed": "last"} | plan, "due": "2026-06-01T08:00:00+00:00"}
+    stored = {
+        "plan": {"cron": "0 8 * * *", "zone": "UTC", "missed": "last"} | plan,
+        "due": "2026-06-01T08:00:00+00:00",
+    }
     await office.store.arrive(SCHEDULE, "input", stored | {"paused": False})
     if has_failed:
         [turn] = await office.store.begin(timedelta(0), timedelta(minutes=5))
         await office.store.fail(turn, "NotParsed", None)
     else:
         assert await office.work() == []
-        assert (await office.notices())[0].startswith("starts nothing until schedule() is called with a valid plan")
+        assert (await office.notices())[0].startswith(
+            "starts nothing until schedule() is called with a valid plan"
+        )
     office.wait(days=2)
     await schedule(office.store, "report", "0 8 * * *", missed="each")
     assert await office.work() == ["01 08:00", "02 08:00"]
@@ -188,8 +212,18 @@ async def test_a_stuck_schedule_recovers_with_a_valid_call(plan, has_failed):
 @pytest.mark.parametrize(
     ("arguments", "options", "error", "words"),
     [
-        (("report", "@daily"), {"missed": "all"}, ValueError, "schedule:report is refused: missed='all' is none of 'each'"),
-        (("report", timedelta(hours=1)), {}, TypeError, "cron expression of schedule:report must be a str"),
+        (
+            ("report", "@daily"),
+            {"missed": "all"},
+            ValueError,
+            "schedule:report is refused: missed='all' is none of 'each'",
+        ),
+        (
+            ("report", timedelta(hours=1)),
+            {},
+            TypeError,
+            "cron expression of schedule:report must be a str",
+        ),
         (("report", "@daily"), {"zone": UTC}, TypeError, "zone of schedule:report must be a str"),
         ((print, "@daily"), {}, TypeError, "name of a schedule must be a str"),
         (("r" * 980, "@daily"), {}, ValueError, "the limit is 974"),

@@ -1,4 +1,6 @@
-"""What the tests share: a server, an empty database on it, a pool and a store, as an application has them."""
+"""What the tests share: a server, an empty database on it, a pool and a store, as an application
+has them.
+"""
 
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import AbstractAsyncContextManager
@@ -15,7 +17,11 @@ from durable_conformance.servers.fixtures import or_say_so
 from durable_postgres import PostgresDurable
 
 Pool = AsyncConnectionPool[AsyncConnection[TupleRow]]
-SETTINGS = {"shared_preload_libraries": "pg_stat_statements", "max_prepared_transactions": "5", "deadlock_timeout": "100ms"}
+SETTINGS = {
+    "shared_preload_libraries": "pg_stat_statements",
+    "max_prepared_transactions": "5",
+    "deadlock_timeout": "100ms",
+}
 LEASE = timedelta(seconds=30)
 
 
@@ -49,11 +55,18 @@ def operator(url: str) -> Iterator[psycopg.Connection[TupleRow]]:
 
 @pytest.fixture
 def make_pool(url: str) -> Callable[..., AbstractAsyncContextManager[Pool]]:
-    """Gives pools: of so many connections, on another address, with other options of a connection."""
+    """Gives pools: of so many connections, on another address, with other options of a
+    connection.
+    """
 
     def make(size: int = 4, at: str = "", **options: object) -> AbstractAsyncContextManager[Pool]:
         pool: Pool = AsyncConnectionPool(
-            at or url, min_size=1, max_size=size, open=False, timeout=20, kwargs={"autocommit": True, **options}
+            at or url,
+            min_size=1,
+            max_size=size,
+            open=False,
+            timeout=20,
+            kwargs={"autocommit": True, **options},
         )
         return pool
 

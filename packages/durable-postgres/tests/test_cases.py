@@ -1,4 +1,6 @@
-"""Cases of people who do this job, as they are on Postgres; those of other files are named there."""
+"""Cases of people who do this job, as they are on Postgres; those of other files are named
+there.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -38,12 +40,28 @@ def giving(value: object) -> SqlEffect:
     return effect
 
 
-VALUES: list[object] = ["a\x00b", {"k\x00": 1}, "😀", 2**53 + 1, 2**63, 2**64 - 1, -(2**80), None, 0, False, "", [], {}]
+VALUES: list[object] = [
+    "a\x00b",
+    {"k\x00": 1},
+    "😀",
+    2**53 + 1,
+    2**63,
+    2**64 - 1,
+    -(2**80),
+    None,
+    0,
+    False,
+    "",
+    [],
+    {},
+]
 
 
 @pytest.mark.parametrize("value", VALUES, ids=[str(number) for number in range(len(VALUES))])
 async def test_case_58_61_132_values_come_back(durable: PostgresDurable, value: object) -> None:
-    """Cases 58, 61, 132: NUL, emoji, large numbers and what is empty come back as they are, through every door."""
+    """Cases 58, 61, 132: NUL, emoji, large numbers and what is empty come back as they are, through
+    every door.
+    """
     cp, holder = durable.checkpointer, await claimed(durable)
     assert await cp.record(holder, "r", value) == Recorded(value, True)
     assert await cp.supply("w", "s", value) == Recorded(value, True)
@@ -55,8 +73,12 @@ async def test_case_58_61_132_values_come_back(durable: PostgresDurable, value: 
     assert all(type(one) is type(value) for one in loaded.values())
 
 
-async def test_case_60_a_lone_surrogate_is_refused_before_anything_is_sent(durable: PostgresDurable) -> None:
-    """Case 60: what UTF-8 cannot hold is refused by name, an effect's result undoes it, and the next record works."""
+async def test_case_60_a_lone_surrogate_is_refused_before_anything_is_sent(
+    durable: PostgresDurable,
+) -> None:
+    """Case 60: what UTF-8 cannot hold is refused by name, an effect's result undoes it, and the
+    next record works.
+    """
     holder = await claimed(durable)
     with pytest.raises(NotEncodable):
         await durable.checkpointer.record(holder, "k", "x\ud83d")
@@ -66,21 +88,29 @@ async def test_case_60_a_lone_surrogate_is_refused_before_anything_is_sent(durab
 
 
 async def test_case_64_large_values(durable: PostgresDurable) -> None:
-    """Case 64: ten megabytes as a result and as a message, beside small ones; `begin` leaves such a history to `load`."""
+    """Case 64: ten megabytes as a result and as a message, beside small ones; `begin` leaves such a
+    history to `load`.
+    """
     large = "x" * 10_000_000
     await durable.deliver("w", large)
     (turn,) = await durable.begin(NOW, LONG)
     assert turn.records is None
     async with asyncio.TaskGroup() as group:
         for number in range(5):
-            group.create_task(durable.checkpointer.record(turn.holder, f"k{number}", large if number == 3 else number))
+            group.create_task(
+                durable.checkpointer.record(
+                    turn.holder, f"k{number}", large if number == 3 else number
+                )
+            )
     loaded = await durable.checkpointer.load("w")
     assert loaded[inbox_key(1)] == loaded["k3"] == large
     assert len(loaded) == 6
 
 
 async def test_case_66_long_names(durable: PostgresDurable) -> None:
-    """Case 66: the longest id and key that are allowed fit into every index; one byte more is refused before anything is done."""
+    """Case 66: the longest id and key that are allowed fit into every index; one byte more is
+    refused before anything is done.
+    """
     name = "".join(chr(33 + (number * 7919) % 90) for number in range(MAX_BYTES))
     await durable.arrive(name, name, 1)
     (turn,) = await durable.begin(NOW, LONG)
@@ -99,7 +129,9 @@ async def test_case_69_the_column_holds_what_the_codec_gave(
     """Case 69: the column holds exactly what the codec gave, so the same value again is a tie."""
     value = {"b": 1, "a": [1.0, 1.10, 1e2]}
     first = await durable.checkpointer.record(await claimed(durable), "k", value)
-    stored = operator.execute("SELECT value, value::jsonb ->> 'b' FROM workflow_checkpoint").fetchone()
+    stored = operator.execute(
+        "SELECT value, value::jsonb ->> 'b' FROM workflow_checkpoint"
+    ).fetchone()
     assert stored is not None
     assert stored[0].replace(" ", "") == '{"b":1,"a":[1.0,1.1,100.0]}'
     assert stored[1] == "1"
@@ -114,16 +146,30 @@ async def test_case_77_before_any_pass(durable: PostgresDurable) -> None:
     assert dict(turn.records or {}) == {"payment": 5, entry.key: "m"}
 
 
-async def test_case_80_two_hundred_senders(durable: PostgresDurable, other: PostgresDurable) -> None:
-    """Case 80: of two hundred arrivals at once one is first; of two hundred messages none is lost, and an id makes one."""
+async def test_case_80_two_hundred_senders(
+    durable: PostgresDurable, other: PostgresDurable
+) -> None:
+    """Case 80: of two hundred arrivals at once one is first; of two hundred messages none is lost,
+    and an id makes one.
+    """
     stores = (durable, other)
     async with asyncio.TaskGroup() as group:
-        arrivals = [group.create_task(stores[number % 2].arrive("w", "order", number)) for number in range(200)]
-        messages = [group.create_task(stores[number % 2].deliver("v", number)) for number in range(200)]
-        repeats = [group.create_task(stores[number % 2].deliver("u", number, once="id")) for number in range(50)]
+        arrivals = [
+            group.create_task(stores[number % 2].arrive("w", "order", number))
+            for number in range(200)
+        ]
+        messages = [
+            group.create_task(stores[number % 2].deliver("v", number)) for number in range(200)
+        ]
+        repeats = [
+            group.create_task(stores[number % 2].deliver("u", number, once="id"))
+            for number in range(50)
+        ]
     assert sum(task.result().first for task in arrivals) == 1
     assert len({task.result().key for task in messages}) == 200
-    assert list(await durable.checkpointer.load("v")) == [inbox_key(number + 1) for number in range(200)]
+    assert list(await durable.checkpointer.load("v")) == [
+        inbox_key(number + 1) for number in range(200)
+    ]
     assert len({task.result().key for task in repeats}) == 1
 
 
@@ -155,18 +201,27 @@ CREATE TRIGGER gate AFTER DELETE ON workflow_queue FOR EACH ROW EXECUTE FUNCTION
 async def test_case_14_done_and_a_taker_at_one_moment(
     durable: PostgresDurable, make_pool: MakePool, operator: psycopg.Connection[TupleRow]
 ) -> None:
-    """Case 14: whoever takes passes over what `done` is answering; what was answered is given to nobody, lapsed or not."""
-    async with make_pool(2) as pool, PostgresDurable.on(pool, lease=timedelta(milliseconds=1)) as hasty:
+    """Case 14: whoever takes passes over what `done` is answering; what was answered is given to
+    nobody, lapsed or not.
+    """
+    async with (
+        make_pool(2) as pool,
+        PostgresDurable.on(pool, lease=timedelta(milliseconds=1)) as hasty,
+    ):
         await hasty.scheduler.make_due("w")
         delivery = await hasty.scheduler.next_delivery(LONG)
         assert delivery is not None
         operator.execute(GATE)
         operator.execute("SELECT pg_advisory_lock(77)")
         answering = asyncio.ensure_future(hasty.scheduler.done(delivery))
-        waiting = b"SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'advisory' AND datname = current_database()"
+        waiting = (
+            b"SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'advisory' AND datname = "
+            b"current_database()"
+        )
         while operator.execute(waiting).fetchone() == (0,):  # noqa: ASYNC110 - the server's word
             await asyncio.sleep(0.005)
-        assert await durable.scheduler.next_delivery(NOW) is None  # lapsed, and locked by who answers it
+        # lapsed, and locked by who answers it
+        assert await durable.scheduler.next_delivery(NOW) is None
         operator.execute("SELECT pg_advisory_unlock(77)")
         await answering
         assert await durable.scheduler.next_delivery(NOW) is None
@@ -174,8 +229,13 @@ async def test_case_14_done_and_a_taker_at_one_moment(
 
 
 async def test_case_14_answered_too_late(durable: PostgresDurable, make_pool: MakePool) -> None:
-    """Case 14: a lapsed delivery that somebody else has is not answered by its old receipt; a finished one runs nothing."""
-    async with make_pool(2) as pool, PostgresDurable.on(pool, lease=timedelta(milliseconds=1)) as hasty:
+    """Case 14: a lapsed delivery that somebody else has is not answered by its old receipt; a
+    finished one runs nothing.
+    """
+    async with (
+        make_pool(2) as pool,
+        PostgresDurable.on(pool, lease=timedelta(milliseconds=1)) as hasty,
+    ):
         await hasty.arrive("w", "input", 1)
         (late,) = await hasty.begin(LONG, LONG)
         (turn,) = await durable.begin(LONG, LONG)
@@ -195,12 +255,20 @@ class Broken(JsonCodec):
 
 
 @pytest.mark.parametrize("call", ["load", "record", "supply", "arrive", "transact", "result"])
-async def test_case_50_a_decode_error_surfaces(durable: PostgresDurable, pool: Pool, call: str) -> None:
-    """Case 50: through every door it names workflow and key and chains the original, and never becomes a value."""
+async def test_case_50_a_decode_error_surfaces(
+    durable: PostgresDurable, pool: Pool, call: str
+) -> None:
+    """Case 50: through every door it names workflow and key and chains the original, and never
+    becomes a value.
+    """
     await durable.arrive("w", "input", 1)
     (turn,) = await durable.begin(NOW, LONG)
     said = {"load": "'input'", "result": "the result"}.get(call, "'k'")
-    await (durable.finish(turn, 1) if call == "result" else durable.checkpointer.record(turn.holder, "k", 1))
+    await (
+        durable.finish(turn, 1)
+        if call == "result"
+        else durable.checkpointer.record(turn.holder, "k", 1)
+    )
     broken = PostgresDurable.on(pool, codec=Broken())
     made: dict[str, Callable[[], Awaitable[object]]] = {
         "load": lambda: broken.checkpointer.load("w"),
@@ -210,16 +278,24 @@ async def test_case_50_a_decode_error_surfaces(durable: PostgresDurable, pool: P
         "transact": lambda: broken.checkpointer.transact(turn.holder, "k", giving(2)),
         "result": lambda: broken.result("w"),
     }
-    error = NotEncodable if call in ("record", "supply", "arrive") else NotParsed  # what cannot be read again is not written
+    # what cannot be read again is not written
+    error = NotEncodable if call in ("record", "supply", "arrive") else NotParsed
     with pytest.raises(error, match=f"{said} of workflow 'w'") as refused:
         await made[call]()
     assert isinstance(refused.value.__cause__, LookupError)
     await broken.aclose()
 
 
-async def test_case_90_a_backlog_of_one_workflow_is_one_delivery(durable: PostgresDurable, make_pool: MakePool) -> None:
-    """Case 90: a wakeup of three days ago, five more, and a delivery that lapsed, before anybody works: one delivery."""
-    async with make_pool(2) as pool, PostgresDurable.on(pool, lease=timedelta(milliseconds=1)) as hasty:
+async def test_case_90_a_backlog_of_one_workflow_is_one_delivery(
+    durable: PostgresDurable, make_pool: MakePool
+) -> None:
+    """Case 90: a wakeup of three days ago, five more, and a delivery that lapsed, before
+    anybody works: one delivery.
+    """
+    async with (
+        make_pool(2) as pool,
+        PostgresDurable.on(pool, lease=timedelta(milliseconds=1)) as hasty,
+    ):
         await hasty.scheduler.make_due("w")
         delivery = await hasty.scheduler.next_delivery(LONG)
         assert delivery is not None
@@ -237,8 +313,12 @@ async def test_case_90_a_backlog_of_one_workflow_is_one_delivery(durable: Postgr
 
 @pytest.mark.parametrize("zone", ["UTC", "Pacific/Auckland", "America/New_York"])
 async def test_case_97_100_instants_in_any_zone(make_pool: MakePool, zone: str) -> None:
-    """Cases 97, 100: whatever zone and style the sessions have, instants are in UTC; the last one there is can be slept until."""
-    async with make_pool(2, options=f"-c timezone={zone} -c datestyle=german -c intervalstyle=sql_standard") as pool:
+    """Cases 97, 100: whatever zone and style the sessions have, instants are in UTC; the last one
+    there is can be slept until.
+    """
+    async with make_pool(
+        2, options=f"-c timezone={zone} -c datestyle=german -c intervalstyle=sql_standard"
+    ) as pool:
         async with PostgresDurable.on(pool) as durable:
             scheduler = durable.scheduler
             before = datetime.now(UTC)
@@ -257,7 +337,9 @@ async def test_case_97_100_instants_in_any_zone(make_pool: MakePool, zone: str) 
             await scheduler.make_due("w")
             delivery = await scheduler.next_delivery(NOW)
             assert delivery is not None
-            await scheduler.wake_at(delivery, (now - timedelta(days=3)).astimezone(timezone(timedelta(hours=13))))
+            await scheduler.wake_at(
+                delivery, (now - timedelta(days=3)).astimezone(timezone(timedelta(hours=13)))
+            )
             (turn,) = await durable.begin(NOW, timedelta(days=365_000))
             assert turn.delivery.due == now - timedelta(days=3)
             await durable.pause(turn, now + timedelta(days=36_500))
@@ -268,7 +350,9 @@ async def test_case_97_100_instants_in_any_zone(make_pool: MakePool, zone: str) 
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 async def test_case_126_ten_thousand_steps(durable: PostgresDurable) -> None:
-    """Case 126: a pass of ten thousand steps, and a replay of it that runs none of them and asks for the history once."""
+    """Case 126: a pass of ten thousand steps, and a replay of it that runs none of them and asks
+    for the history once.
+    """
     ran = 0
 
     async def effect() -> str:
@@ -283,13 +367,19 @@ async def test_case_126_ten_thousand_steps(durable: PostgresDurable) -> None:
 
     for _ in range(2):
         holder = await claimed(durable)
-        assert await resume(durable.checkpointer, holder, body, budget=LONG, alive=LONG) == Completed(10_000)
+        assert await resume(
+            durable.checkpointer, holder, body, budget=LONG, alive=LONG
+        ) == Completed(10_000)
         await durable.checkpointer.release(holder)
     assert ran == 10_000
 
 
-async def test_list_what_waits_without_a_wakeup_is_found_however_it_lost_it(durable: PostgresDurable) -> None:
-    """[CAT-LIST] [CAT-COUNTS] Also where no worker ever had it, and nothing that has ended or is gone is left among them."""
+async def test_list_what_waits_without_a_wakeup_is_found_however_it_lost_it(
+    durable: PostgresDurable,
+) -> None:
+    """[CAT-LIST] [CAT-COUNTS] Also where no worker ever had it, and nothing that has ended or is
+    gone is left among them.
+    """
     cp, sch = durable.checkpointer, durable.scheduler
     await cp.supply("supplied", "k", 1)
     await cp.append("written to", "m")
@@ -306,14 +396,23 @@ async def test_list_what_waits_without_a_wakeup_is_found_however_it_lost_it(dura
     await durable.delete("deleted")
     waiting = ["begins again", "put off", "supplied", "written to"]
     assert [one.workflow for one in await durable.workflows(state="waiting")] == waiting
-    assert [one.workflow for one in await durable.workflows()] == ["begins again", "ended", *waiting[1:]]
-    assert {state: count for state, count in (await durable.counts()).items() if count} == {"waiting": 4, "finished": 1}
+    assert [one.workflow for one in await durable.workflows()] == [
+        "begins again",
+        "ended",
+        *waiting[1:],
+    ]
+    assert {state: count for state, count in (await durable.counts()).items() if count} == {
+        "waiting": 4,
+        "finished": 1,
+    }
 
 
 async def test_list_what_waits_does_not_meet_what_has_waited_once_and_sleeps(
     durable: PostgresDurable, operator: psycopg.Connection[TupleRow]
 ) -> None:
-    """[CAT-LIST] [CAT-COUNTS] A trial that was approved may sleep for a month, and there may be many of them."""
+    """[CAT-LIST] [CAT-COUNTS] A trial that was approved may sleep for a month, and there may be
+    many of them.
+    """
     await durable.arrive("trial", "input", 1)
     for due, kept in ((None, 1), (await durable.scheduler.now() + LONG, 0)):
         (turn,) = await durable.begin(LONG, LONG)

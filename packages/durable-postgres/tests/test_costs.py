@@ -1,7 +1,9 @@
-"""What each transition costs the server, beside a bare `INSERT … ON CONFLICT`: `pytest -s` on this file prints the table.
+"""What each transition costs the server, beside a bare `INSERT … ON CONFLICT`: `pytest -s` on this
+file prints the table.
 
-Statements come from pg_stat_statements, commits are transactions that write, by their numbers, round trips come from a proxy, and
-bytes of the log from its position, on a server without full pages, where nobody else is.
+Statements come from pg_stat_statements, commits are transactions that write, by their numbers,
+round trips come from a proxy, and bytes of the log from its position, on a server without full
+pages, where nobody else is.
 """
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
@@ -63,7 +65,9 @@ class Cost:
 class Meter:
     """Measures calls on a store that is reached through a proxy."""
 
-    def __init__(self, durable: PostgresDurable, operator: psycopg.Connection[TupleRow], proxy: Proxy) -> None:
+    def __init__(
+        self, durable: PostgresDurable, operator: psycopg.Connection[TupleRow], proxy: Proxy
+    ) -> None:
         self.durable, self._operator, self._proxy = durable, operator, proxy
 
     def _read(self) -> tuple[int, int, int]:
@@ -78,7 +82,9 @@ class Meter:
         await calls()
         trips = self._proxy.round_trips - trips
         after = self._read()
-        statements, commits, log = ((then - now) / times for then, now in zip(after, before, strict=True))
+        statements, commits, log = (
+            (then - now) / times for then, now in zip(after, before, strict=True)
+        )
         return Cost(trips / times, statements, commits, log)
 
 
@@ -95,7 +101,9 @@ def own() -> Iterator[servers.PostgresServer]:
 
 
 @asynccontextmanager
-async def metered(own: servers.PostgresServer, monkeypatch: pytest.MonkeyPatch) -> AsyncGenerator[Meter]:
+async def metered(
+    own: servers.PostgresServer, monkeypatch: pytest.MonkeyPatch
+) -> AsyncGenerator[Meter]:
     def silent(_: Bell, name: str) -> None:
         assert name  # hints are beside the calls
 
@@ -118,7 +126,11 @@ async def measured(meter: Meter) -> dict[str, Cost]:
     async def bare(first: int = 0, times: int = TIMES) -> None:
         async with durable.checkpointer.pool.connection() as connection:
             for number in range(first, first + times):
-                await (await connection.execute(INSERT, ("w", f"s{number:06}", '{"ok":1}'), binary=True)).fetchall()
+                await (
+                    await connection.execute(
+                        INSERT, ("w", f"s{number:06}", '{"ok":1}'), binary=True
+                    )
+                ).fetchall()
 
     async def start() -> None:
         for number in range(TIMES):
@@ -162,8 +174,12 @@ async def measured(meter: Meter) -> dict[str, Cost]:
     return table
 
 
-async def test_costs_of_each_transition(own: servers.PostgresServer, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A step, a start, a begin, a renewal and an end are one statement, one round trip and one commit each."""
+async def test_costs_of_each_transition(
+    own: servers.PostgresServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A step, a start, a begin, a renewal and an end are one statement, one round trip and one
+    commit each.
+    """
     async with metered(own, monkeypatch) as meter:
         table = await measured(meter)
     print(f"\n{'':20} {'round trips':>12} {'statements':>12} {'commits':>12} {'log bytes':>12}")

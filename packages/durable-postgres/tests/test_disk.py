@@ -58,7 +58,11 @@ def disk() -> Generator[Disk]:
     with TemporaryDirectory(prefix="durable-disk-") as name:
         folder = Path(name)
         command = ["mount", "-t", "tmpfs", "-o", "size=160m,mode=755", "tmpfs", name]
-        if os.name != "posix" or os.geteuid() != 0 or subprocess.run(command, check=False, capture_output=True).returncode:
+        if (
+            os.name != "posix"
+            or os.geteuid() != 0
+            or subprocess.run(command, check=False, capture_output=True).returncode
+        ):
             pytest.skip("only root may make a small disk")
         try:
             yield Disk(folder)
@@ -69,7 +73,13 @@ def disk() -> Generator[Disk]:
 @asynccontextmanager
 async def opened(url: str) -> AsyncGenerator[PostgresDurable]:
     pool: AsyncConnectionPool[AsyncConnection[TupleRow]] = AsyncConnectionPool(
-        url, min_size=1, max_size=4, open=False, timeout=5, reconnect_timeout=60, kwargs={"autocommit": True}
+        url,
+        min_size=1,
+        max_size=4,
+        open=False,
+        timeout=5,
+        reconnect_timeout=60,
+        kwargs={"autocommit": True},
     )
     async with pool, PostgresDurable.on(pool, lease=timedelta(seconds=2)) as durable:
         yield durable
@@ -106,13 +116,17 @@ def small_database(server: servers.PostgresServer, space: Path) -> str:
 
 
 async def test_a_full_disk_is_an_error_and_no_half_transition(disk: Disk) -> None:
-    """Where the tables cannot grow each write fails as `DiskFull`, as a whole; reads go on, and writes once there is room."""
+    """Where the tables cannot grow each write fails as `DiskFull`, as a whole; reads go on, and
+    writes once there is room.
+    """
     with servers.postgres() as server:
         url = small_database(server, disk.folder / "tables")
         async with opened(url) as durable:
             await durable.arrive("w", "input", 1)
             with psycopg.connect(url, autocommit=True) as operator:
-                operator.execute("CREATE TABLE mine (t text); ALTER TABLE mine ALTER t SET STORAGE EXTERNAL")
+                operator.execute(
+                    "CREATE TABLE mine (t text); ALTER TABLE mine ALTER t SET STORAGE EXTERNAL"
+                )
             (turn,) = await durable.begin(NOW, LONG)
             disk.fill()
             large = "x" * MEGABYTE
@@ -145,11 +159,15 @@ async def test_a_full_disk_is_an_error_and_no_half_transition(disk: Disk) -> Non
 @pytest.mark.slow
 @pytest.mark.timeout(180)
 async def test_a_log_without_room_stops_the_server_and_loses_nothing(disk: Disk) -> None:
-    """Where the log cannot grow the server stops itself; once it is back a worker ends its work, each effect once."""
+    """Where the log cannot grow the server stops itself; once it is back a worker ends its work,
+    each effect once.
+    """
     with servers.postgres(folder=disk.folder, settings={"restart_after_crash": "off"}) as server:
         async with opened(server.url) as durable, asyncio.TaskGroup() as group:
             with psycopg.connect(server.url, autocommit=True) as operator:
-                operator.execute("CREATE TABLE mine (t text); ALTER TABLE mine ALTER t SET STORAGE EXTERNAL")
+                operator.execute(
+                    "CREATE TABLE mine (t text); ALTER TABLE mine ALTER t SET STORAGE EXTERNAL"
+                )
             for number in range(4):
                 await start(durable, f"job/{number}")
             working = group.create_task(Worker(durable).run({"job": body}))
@@ -160,7 +178,9 @@ async def test_a_log_without_room_stops_the_server_and_loses_nothing(disk: Disk)
             async with asyncio.timeout(60):
                 while server.running:
                     with suppress(OSError, servers.QueryError):
-                        server.query("SELECT pg_logical_emit_message(false, 'more', 'log'), pg_switch_wal()")
+                        server.query(
+                            "SELECT pg_logical_emit_message(false, 'more', 'log'), pg_switch_wal()"
+                        )
                     await asyncio.sleep(0.05)
             disk.free()
             await asyncio.to_thread(server.start)
@@ -174,5 +194,7 @@ async def test_a_log_without_room_stops_the_server_and_loses_nothing(disk: Disk)
                             pass
                         await asyncio.sleep(0.05)
             working.cancel()
-            assert [await durable.result(f"job/{number}") for number in range(4)] == [Finished("done")] * 4
+            assert [await durable.result(f"job/{number}") for number in range(4)] == [
+                Finished("done")
+            ] * 4
         assert mine(server.url) == 16

@@ -36,7 +36,9 @@ LOST = (psycopg.OperationalError, psycopg.InterfaceError, PoolTimeout)
 @asynccontextmanager
 async def opened(url: str, size: int = 4, **options: object) -> AsyncGenerator[PostgresDurable]:
     kwargs = {"autocommit": True, **options}
-    pool: Pool = AsyncConnectionPool(url, min_size=1, max_size=size, open=False, timeout=30, kwargs=kwargs)
+    pool: Pool = AsyncConnectionPool(
+        url, min_size=1, max_size=size, open=False, timeout=30, kwargs=kwargs
+    )
     async with pool, PostgresDurable.on(pool, lease=timedelta(seconds=3)) as durable:
         yield durable
 
@@ -80,8 +82,12 @@ async def tallied(run: Run[SqlEffect]) -> object:
 
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("count", [50, pytest.param(1_000, marks=pytest.mark.slow)])
-async def test_restart_in_the_middle_of_many_workflows(own: servers.PostgresServer, count: int) -> None:
-    """The server is restarted, and killed, while a worker is at many workflows: all end, every effect is applied once."""
+async def test_restart_in_the_middle_of_many_workflows(
+    own: servers.PostgresServer, count: int
+) -> None:
+    """The server is restarted, and killed, while a worker is at many workflows: all end, every
+    effect is applied once.
+    """
     with psycopg.connect(own.url, autocommit=True) as operator:
         counter(operator)
     async with opened(own.url, 8) as durable, asyncio.TaskGroup() as group:
@@ -92,10 +98,16 @@ async def test_restart_in_the_middle_of_many_workflows(own: servers.PostgresServ
 
         async def ended() -> int:
             async with durable.checkpointer.pool.connection() as connection:
-                found = await connection.execute("SELECT count(*) FROM workflow_checkpoint WHERE key = 'outcome:'")
+                found = await connection.execute(
+                    "SELECT count(*) FROM workflow_checkpoint WHERE key = 'outcome:'"
+                )
                 return int((await found.fetchall())[0][0])
 
-        for some, trouble in ((count // 10, own.restart), (count // 3, own.kill), (count // 2, own.restart)):
+        for some, trouble in (
+            (count // 10, own.restart),
+            (count // 3, own.kill),
+            (count // 2, own.restart),
+        ):
             while await until(ended) < some:  # noqa: ASYNC110 - the server's word
                 await asyncio.sleep(0.05)
             await asyncio.to_thread(trouble)
@@ -107,15 +119,19 @@ async def test_restart_in_the_middle_of_many_workflows(own: servers.PostgresServ
         working.cancel()
         assert await durable.result("job/7") == Finished(["one", 2, "three"])
     with psycopg.connect(own.url) as operator:
-        rows = operator.execute("SELECT count(*), count(DISTINCT (workflow, key)) FROM tally").fetchone()
+        rows = operator.execute(
+            "SELECT count(*), count(DISTINCT (workflow, key)) FROM tally"
+        ).fetchone()
     assert rows == (2 * count, 2 * count)
 
 
 @pytest.mark.timeout(180)
 @pytest.mark.parametrize("kills", [4, pytest.param(20, marks=pytest.mark.slow)])
-async def test_transact_atomic_the_server_is_killed_around_the_commit(own: servers.PostgresServer, kills: int) -> None:
-    """[CKP-TRANSACT-ATOMIC] [CKP-TRANSACT-ONCE] SIGKILL at any moment of transacts, fsync on: effect and record are both there or
-    both not, and none is there twice.
+async def test_transact_atomic_the_server_is_killed_around_the_commit(
+    own: servers.PostgresServer, kills: int
+) -> None:
+    """[CKP-TRANSACT-ATOMIC] [CKP-TRANSACT-ONCE] SIGKILL at any moment of transacts, fsync on:
+    effect and record are both there or both not, and none is there twice.
     """
     chance = random.Random(20)
     with psycopg.connect(own.url, autocommit=True) as operator:
@@ -131,7 +147,9 @@ async def test_transact_atomic_the_server_is_killed_around_the_commit(own: serve
                         return
                     key = f"{round_}/{number}"
                     try:
-                        await durable.checkpointer.transact(holder, key, tallying(holder.workflow, key))
+                        await durable.checkpointer.transact(
+                            holder, key, tallying(holder.workflow, key)
+                        )
                     except LOST:
                         return
 
@@ -144,7 +162,10 @@ async def test_transact_atomic_the_server_is_killed_around_the_commit(own: serve
             for task in tasks:
                 task.result()
         with psycopg.connect(own.url) as operator:
-            applied = {(str(w), str(k)) for w, k in operator.execute("SELECT workflow, key FROM tally").fetchall()}
+            applied = {
+                (str(w), str(k))
+                for w, k in operator.execute("SELECT workflow, key FROM tally").fetchall()
+            }
             rows = operator.execute("SELECT count(*) FROM tally").fetchone()
         recorded: set[tuple[str, str]] = set()
         for holder in holders:
@@ -155,12 +176,20 @@ async def test_transact_atomic_the_server_is_killed_around_the_commit(own: serve
         assert len(applied) > kills
 
 
-@pytest.mark.parametrize("part", [b"workflow_transact_v1", b"INSERT INTO tally", b"workflow_transacted_v1"])
+@pytest.mark.parametrize(
+    "part", [b"workflow_transact_v1", b"INSERT INTO tally", b"workflow_transacted_v1"]
+)
 @pytest.mark.parametrize("lost", ["request", "reply"])
 async def test_transact_once_a_connection_lost_at_each_flight(
-    server: servers.PostgresServer, url: str, operator: psycopg.Connection[TupleRow], part: bytes, lost: str
+    server: servers.PostgresServer,
+    url: str,
+    operator: psycopg.Connection[TupleRow],
+    part: bytes,
+    lost: str,
 ) -> None:
-    """[CKP-TRANSACT-ONCE] The connection is lost before or after the server did what a flight says: repeated, it lands once."""
+    """[CKP-TRANSACT-ONCE] The connection is lost before or after the server did what a flight says:
+    repeated, it lands once.
+    """
     counter(operator)
     with Proxy(server.url) as proxy:
         at = url.replace(f":{server.port}/", f":{proxy.port}/")
@@ -176,9 +205,11 @@ async def test_transact_once_a_connection_lost_at_each_flight(
 
 
 @pytest.mark.parametrize("call", ["record", "add", "finish"])
-async def test_a_reply_that_is_lost_is_safe_to_repeat(server: servers.PostgresServer, url: str, call: str) -> None:
-    """[ANY-REPEAT] A write whose reply nobody heard is an error, and repeating it gives what the first one did. The store itself
-    repeats a record.
+async def test_a_reply_that_is_lost_is_safe_to_repeat(
+    server: servers.PostgresServer, url: str, call: str
+) -> None:
+    """[ANY-REPEAT] A write whose reply nobody heard is an error, and repeating it gives what the
+    first one did. The store itself repeats a record.
     """
     with Proxy(server.url) as proxy:
         at = url.replace(f":{server.port}/", f":{proxy.port}/")
@@ -203,8 +234,9 @@ async def test_a_reply_that_is_lost_is_safe_to_repeat(server: servers.PostgresSe
 
 @pytest.mark.slow
 async def test_a_worker_whose_connections_went_silent_does_not_keep_its_workflow(url: str) -> None:
-    """[ANY-ENDS] New connections work, so it could renew its claim for ever while its record hangs. Another worker takes over,
-    and later the first one works again. All time limits are the default ones.
+    """[ANY-ENDS] New connections work, so it could renew its claim for ever while its record hangs.
+    Another worker takes over, and later the first one works again. All time limits are the default
+    ones.
     """
     silenced, wait = asyncio.Event(), timedelta(seconds=50)
 
@@ -228,14 +260,20 @@ async def test_a_worker_whose_connections_went_silent_does_not_keep_its_workflow
             assert await result(healthy, "second", str, wait=wait) == Finished("done")
 
 
-async def test_terminated_in_an_effect(durable: PostgresDurable, operator: psycopg.Connection[TupleRow]) -> None:
-    """A backend that is terminated while an effect runs: the server's word for it, nothing applied, and the store goes on."""
+async def test_terminated_in_an_effect(
+    durable: PostgresDurable, operator: psycopg.Connection[TupleRow]
+) -> None:
+    """A backend that is terminated while an effect runs: the server's word for it, nothing applied,
+    and the store goes on.
+    """
     counter(operator)
     holder = await claimed(durable)
 
     async def effect(cursor: Cursor) -> object:
         await cursor.execute("INSERT INTO tally VALUES ('w', 'k')")
-        operator.execute("SELECT pg_terminate_backend(%s, 5000)", (cursor.connection.info.backend_pid,))
+        operator.execute(
+            "SELECT pg_terminate_backend(%s, 5000)", (cursor.connection.info.backend_pid,)
+        )
         await cursor.execute("SELECT 1")
         return "done"
 
@@ -246,10 +284,17 @@ async def test_terminated_in_an_effect(durable: PostgresDurable, operator: psyco
 
 
 @pytest.mark.parametrize("setting", ["statement_timeout", "idle_in_transaction_session_timeout"])
-async def test_timeouts_of_the_database(make_pool: MakePool, operator: psycopg.Connection[TupleRow], setting: str) -> None:
-    """An effect that runs into a timeout of the database fails by its name, is undone, and the pass goes on."""
+async def test_timeouts_of_the_database(
+    make_pool: MakePool, operator: psycopg.Connection[TupleRow], setting: str
+) -> None:
+    """An effect that runs into a timeout of the database fails by its name, is undone, and the pass
+    goes on.
+    """
     counter(operator)
-    async with make_pool(2, options=f"-c {setting}=200") as pool, PostgresDurable.on(pool) as durable:
+    async with (
+        make_pool(2, options=f"-c {setting}=200") as pool,
+        PostgresDurable.on(pool) as durable,
+    ):
         holder = await claimed(durable)
 
         async def effect(cursor: Cursor) -> object:
@@ -267,11 +312,15 @@ async def test_timeouts_of_the_database(make_pool: MakePool, operator: psycopg.C
 
 
 async def test_too_many_connections(own: servers.PostgresServer) -> None:
-    """Where the server takes no more connections a call fails by the pool's timeout, and works when there is room again."""
+    """Where the server takes no more connections a call fails by the pool's timeout, and works when
+    there is room again.
+    """
     async with opened(own.url) as durable:
         await durable.arrive("w", "input", 1)
     taken: list[psycopg.Connection[TupleRow]] = []
-    pool: Pool = AsyncConnectionPool(own.url, min_size=0, max_size=2, open=False, timeout=1, reconnect_timeout=30)
+    pool: Pool = AsyncConnectionPool(
+        own.url, min_size=0, max_size=2, open=False, timeout=1, reconnect_timeout=30
+    )
     async with pool:
         store = PostgresDurable.on(pool)
         try:
@@ -288,7 +337,9 @@ async def test_too_many_connections(own: servers.PostgresServer) -> None:
 
 
 async def test_a_standby_is_read_only(own: servers.PostgresServer) -> None:
-    """A standby takes no write: the server's word for it, and reads go on; once it is promoted the same store writes."""
+    """A standby takes no write: the server's word for it, and reads go on; once it is promoted the
+    same store writes.
+    """
     async with opened(own.url) as durable:
         await durable.arrive("w", "input", 1)
     (folder,) = own.query("SHOW data_directory")[0]
@@ -309,9 +360,12 @@ async def test_a_standby_is_read_only(own: servers.PostgresServer) -> None:
         assert (await durable.arrive("w", "k", 1)).first
 
 
-async def test_no_connection_stays_on_a_standby(durable: PostgresDurable, operator: psycopg.Connection[TupleRow]) -> None:
-    """After a failover the address may lead to a server that is read-only for a moment. What connected then has to leave it: the
-    connection that records, and that of an effect."""
+async def test_no_connection_stays_on_a_standby(
+    durable: PostgresDurable, operator: psycopg.Connection[TupleRow]
+) -> None:
+    """After a failover the address may lead to a server that is read-only for a moment. What
+    connected then has to leave it: the connection that records, and that of an effect.
+    """
     holder, database = await claimed(durable), f'ALTER DATABASE "{operator.info.dbname}"'
 
     async def effect(cursor: AsyncCursor[TupleRow]) -> int:
@@ -320,9 +374,13 @@ async def test_no_connection_stays_on_a_standby(durable: PostgresDurable, operat
 
     operator.execute(f"{database} SET default_transaction_read_only = on".encode())
     operator.execute(
-        "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()"
+        "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = "
+        "current_database() AND pid <> pg_backend_pid()"
     )
-    for call in durable.checkpointer.record(holder, "k", 1), durable.checkpointer.transact(holder, "e", effect):
+    for call in (
+        durable.checkpointer.record(holder, "k", 1),
+        durable.checkpointer.transact(holder, "e", effect),
+    ):
         with pytest.raises(psycopg.errors.ReadOnlySqlTransaction):
             await call
     operator.execute(f"{database} RESET default_transaction_read_only".encode())
@@ -333,11 +391,15 @@ async def test_no_connection_stays_on_a_standby(durable: PostgresDurable, operat
 async def test_a_value_that_the_server_refuses_disturbs_nobody(
     durable: PostgresDurable, operator: psycopg.Connection[TupleRow]
 ) -> None:
-    """[CKP-RECORD-CONCURRENT] One item of a group that the database refuses fails alone, with the database's own error."""
+    """[CKP-RECORD-CONCURRENT] One item of a group that the database refuses fails alone, with the
+    database's own error.
+    """
     operator.execute("ALTER TABLE workflow_checkpoint ADD CHECK (value NOT LIKE '%bad%')")
     holder = await claimed(durable)
     tasks = [
-        asyncio.ensure_future(durable.checkpointer.record(holder, f"k{number}", "bad" if number == 7 else number))
+        asyncio.ensure_future(
+            durable.checkpointer.record(holder, f"k{number}", "bad" if number == 7 else number)
+        )
         for number in range(20)
     ]
     await asyncio.wait(tasks)
@@ -346,8 +408,12 @@ async def test_a_value_that_the_server_refuses_disturbs_nobody(
     assert len(await durable.checkpointer.load("w")) == 19
 
 
-async def test_a_group_goes_in_one_statement(durable: PostgresDurable, operator: psycopg.Connection[TupleRow]) -> None:
-    """[CKP-RECORD-CONCURRENT] Twenty branches of four passes, woken together, are one commit, and a lone step is one."""
+async def test_a_group_goes_in_one_statement(
+    durable: PostgresDurable, operator: psycopg.Connection[TupleRow]
+) -> None:
+    """[CKP-RECORD-CONCURRENT] Twenty branches of four passes, woken together, are one commit, and a
+    lone step is one.
+    """
     holders = [await claimed(durable, f"w{number}") for number in range(4)]
     operator.execute("CREATE EXTENSION IF NOT EXISTS pg_stat_statements")
     calls = b"""
@@ -358,7 +424,9 @@ async def test_a_group_goes_in_one_statement(durable: PostgresDurable, operator:
     before = operator.execute(calls).fetchone()
     async with asyncio.TaskGroup() as group:
         for number in range(20):
-            group.create_task(durable.checkpointer.record(holders[number % 4], f"k{number}", number))
+            group.create_task(
+                durable.checkpointer.record(holders[number % 4], f"k{number}", number)
+            )
     await durable.checkpointer.record(holders[0], "lone", 1)
     after = operator.execute(calls).fetchone()
     assert before is not None
@@ -369,11 +437,16 @@ async def test_a_group_goes_in_one_statement(durable: PostgresDurable, operator:
 async def test_workflows_that_end_together_are_one_commit(
     durable: PostgresDurable, operator: psycopg.Connection[TupleRow]
 ) -> None:
-    """Twenty that finish, or give a sign of life, at once share a commit: else a slow server would take so long for each of them
-    that all their claims lapse. One that lost its claim, and one that somebody holds, disturb no others."""
+    """Twenty that finish, or give a sign of life, at once share a commit: else a slow server would
+    take so long for each of them that all their claims lapse. One that lost its claim, and one that
+    somebody holds, disturb no others.
+    """
     for number in range(42):
         await durable.scheduler.make_due(f"w{number:02}")
-    first, second = await durable.begin(NOW, LONG, limit=20), await durable.begin(NOW, LONG, limit=22)
+    first, second = (
+        await durable.begin(NOW, LONG, limit=20),
+        await durable.begin(NOW, LONG, limit=22),
+    )
     assert await asyncio.gather(*(durable.renew(turn) for turn in first)) == list(first)
     renewed = b"SELECT count(DISTINCT xmin::text) FROM workflow_claim WHERE workflow < 'w20'"
     assert operator.execute(renewed).fetchone() == (1,)
@@ -384,7 +457,9 @@ async def test_workflows_that_end_together_are_one_commit(
     fenced, held, *others = second
     await durable.checkpointer.discard(fenced.holder.workflow)
     with operator.transaction():
-        operator.execute("SELECT FROM workflow_claim WHERE workflow = %s FOR UPDATE", (held.holder.workflow,))
+        operator.execute(
+            "SELECT FROM workflow_claim WHERE workflow = %s FOR UPDATE", (held.holder.workflow,)
+        )
         tasks = [asyncio.ensure_future(durable.finish(turn, "done")) for turn in second]
         assert all(recorded.first for recorded in await asyncio.gather(*tasks[2:]))
         with pytest.raises(Fenced):
@@ -394,9 +469,17 @@ async def test_workflows_that_end_together_are_one_commit(
     assert len(others) == 20
 
 
-async def test_large_outcomes_go_one_by_one(durable: PostgresDurable, operator: psycopg.Connection[TupleRow]) -> None:
-    """Fifty of them in one parameter could be more than the server takes, and then all would fail."""
+async def test_large_outcomes_go_one_by_one(
+    durable: PostgresDurable, operator: psycopg.Connection[TupleRow]
+) -> None:
+    """Fifty of them in one parameter could be more than the server takes, and then all would
+    fail.
+    """
     for number in range(3):
         await durable.scheduler.make_due(f"w{number}")
-    await asyncio.gather(*(durable.finish(turn, "x" * 1_000_000) for turn in await durable.begin(NOW, LONG, limit=3)))
-    assert operator.execute("SELECT count(DISTINCT xmin::text) FROM workflow_checkpoint").fetchone() == (3,)
+    await asyncio.gather(
+        *(durable.finish(turn, "x" * 1_000_000) for turn in await durable.begin(NOW, LONG, limit=3))
+    )
+    assert operator.execute(
+        "SELECT count(DISTINCT xmin::text) FROM workflow_checkpoint"
+    ).fetchone() == (3,)

@@ -30,8 +30,12 @@ async def connection(url: str, operator: psycopg.Connection[TupleRow]) -> AsyncI
         await given.rollback()
 
 
-async def test_joined_commits_with_the_application(durable: PostgresDurable, connection: Connection) -> None:
-    """[DUR-JOINED] The order and the start of its workflow are one commit; nothing is seen before it."""
+async def test_joined_commits_with_the_application(
+    durable: PostgresDurable, connection: Connection
+) -> None:
+    """[DUR-JOINED] The order and the start of its workflow are one commit; nothing is seen before
+    it.
+    """
     async with connection.transaction():
         await connection.execute("INSERT INTO shop_order VALUES (1)")
         client = durable.joined(connection)
@@ -45,7 +49,9 @@ async def test_joined_commits_with_the_application(durable: PostgresDurable, con
     assert dict(turn.records or {}) == {"input": {"n": 1}, inbox_key(1): "m"}
 
 
-async def test_joined_leaves_no_trace_after_a_rollback(durable: PostgresDurable, connection: Connection) -> None:
+async def test_joined_leaves_no_trace_after_a_rollback(
+    durable: PostgresDurable, connection: Connection
+) -> None:
     """[DUR-JOINED] Arrivals, messages and deletions are undone with the application's own work."""
     await durable.arrive("old", "input", 1)
     client = durable.joined(connection)
@@ -53,11 +59,17 @@ async def test_joined_leaves_no_trace_after_a_rollback(durable: PostgresDurable,
     await client.deliver("order/2", 1)
     assert await client.delete("old") == 1
     await connection.rollback()
-    assert [(listed.workflow, listed.state) for listed in await durable.workflows()] == [("old", "due")]
+    assert [(listed.workflow, listed.state) for listed in await durable.workflows()] == [
+        ("old", "due")
+    ]
 
 
-async def test_joined_needs_an_open_transaction(durable: PostgresDurable, connection: Connection) -> None:
-    """[DUR-JOINED] On a connection in autocommit it would be a commit of its own: refused; so is another isolation."""
+async def test_joined_needs_an_open_transaction(
+    durable: PostgresDurable, connection: Connection
+) -> None:
+    """[DUR-JOINED] On a connection in autocommit it would be a commit of its own: refused; so is
+    another isolation.
+    """
     await connection.set_autocommit(True)
     with pytest.raises(Misconfigured, match="transaction open"):
         await durable.joined(connection).arrive("w", "k", 1)
@@ -71,7 +83,9 @@ async def test_joined_needs_an_open_transaction(durable: PostgresDurable, connec
         joined(durable, object())
 
 
-async def test_joined_refuses_what_a_durable_refuses(durable: PostgresDurable, connection: Connection) -> None:
+async def test_joined_refuses_what_a_durable_refuses(
+    durable: PostgresDurable, connection: Connection
+) -> None:
     """[DUR-JOINED] Before anything is written, so that the transaction goes on."""
     client = durable.joined(connection)
     with pytest.raises(ReservedKey):
@@ -86,11 +100,15 @@ async def test_joined_refuses_what_a_durable_refuses(durable: PostgresDurable, c
 async def test_joined_thousands_of_workflows_take_no_lock_each(
     durable: PostgresDurable, connection: Connection, operator: psycopg.Connection[TupleRow]
 ) -> None:
-    """[DUR-JOINED] The server keeps locks in a memory that all share: what a transaction starts takes none of it."""
+    """[DUR-JOINED] The server keeps locks in a memory that all share: what a transaction starts
+    takes none of it.
+    """
     client = durable.joined(connection)
     for number in range(300):
         await client.arrive(f"w{number}", "k", 1)
-    assert operator.execute("SELECT count(*) FROM pg_locks WHERE locktype = 'advisory'").fetchone() == (0,)
+    assert operator.execute(
+        "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory'"
+    ).fetchone() == (0,)
     await connection.commit()
     begun = 0
     while turns := await durable.begin(NOW, LONG, limit=200):
@@ -99,7 +117,9 @@ async def test_joined_thousands_of_workflows_take_no_lock_each(
 
 
 async def test_joined_deletes_are_bounded(durable: PostgresDurable, connection: Connection) -> None:
-    """[DUR-JOINED] A deletion does take a lock until the commit: the 51st workflow is refused by name."""
+    """[DUR-JOINED] A deletion does take a lock until the commit: the 51st workflow is refused by
+    name.
+    """
     client = durable.joined(connection)
     for number in range(50):
         await client.delete(f"w{number}")
@@ -111,8 +131,9 @@ async def test_joined_deletes_are_bounded(durable: PostgresDurable, connection: 
 async def test_joined_what_is_held_until_the_commit(
     durable: PostgresDurable, other: PostgresDurable, connection: Connection
 ) -> None:
-    """[CKP-RECORD-CONCURRENT] [CKP-CLAIM-REFUSED] While the application holds one workflow: records of its pass wait, renewals do
-    not, claims of it are refused after a while, and records of other workflows through the same store return.
+    """[CKP-RECORD-CONCURRENT] [CKP-CLAIM-REFUSED] While the application holds one workflow: records
+    of its pass wait, renewals do not, claims of it are refused after a while, and records of other
+    workflows through the same store return.
     """
     await durable.arrive("held", "input", 1)
     await durable.arrive("free", "input", 1)
@@ -134,8 +155,12 @@ async def test_joined_what_is_held_until_the_commit(
 async def test_joined_a_fleet_records_beside_an_open_transaction_on_a_pool_of_one(
     durable: PostgresDurable, connection: Connection, url: str
 ) -> None:
-    """[CKP-RECORD-CONCURRENT] Also where there is one connection: a record that waits holds none."""
-    pool: AsyncConnectionPool[Connection] = AsyncConnectionPool(url, min_size=1, max_size=1, open=False)
+    """[CKP-RECORD-CONCURRENT] Also where there is one connection: a record that waits holds
+    none.
+    """
+    pool: AsyncConnectionPool[Connection] = AsyncConnectionPool(
+        url, min_size=1, max_size=1, open=False
+    )
     async with pool, PostgresDurable.on(pool) as small:
         holder = await small.checkpointer.claim("held", LONG, LONG)
         assert holder is not None
@@ -151,7 +176,10 @@ async def test_joined_a_fleet_records_beside_an_open_transaction_on_a_pool_of_on
 
 
 async def test_joined_nudge_wakes_takers_of_other_processes(
-    durable: PostgresDurable, other: PostgresDurable, connection: Connection, monkeypatch: pytest.MonkeyPatch
+    durable: PostgresDurable,
+    other: PostgresDurable,
+    connection: Connection,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """[DUR-JOINED] After the commit `nudge` has them look at once, here and elsewhere."""
     monkeypatch.setattr(_bell, "TOLD_POLL", 1000.0)

@@ -23,7 +23,8 @@ Pool = AsyncConnectionPool[AsyncConnection[TupleRow]]
 Operator = psycopg.Connection[TupleRow]
 LONG = timedelta(hours=1)
 KILL = (
-    "SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()"
+    "SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity WHERE datname = "
+    "current_database() AND pid <> pg_backend_pid()"
 )
 
 
@@ -72,7 +73,11 @@ async def test_a_record_that_is_larger_than_the_buffers(store: PostgresCheckpoin
 @pytest.mark.parametrize("cut", [True, False], ids=["cut", "silent"])
 @pytest.mark.parametrize("part", [b"durable_record", b"piano"], ids=["prepare", "execute"])
 async def test_a_record_whose_answer_is_lost(
-    store: PostgresCheckpointer, proxy: Proxy, monkeypatch: pytest.MonkeyPatch, part: bytes, cut: bool
+    store: PostgresCheckpointer,
+    proxy: Proxy,
+    monkeypatch: pytest.MonkeyPatch,
+    part: bytes,
+    cut: bool,
 ) -> None:
     """[ANY-ENDS] [ANY-REPEAT] The store repeats it on a new connection."""
     monkeypatch.setattr(_connection, "ANSWER", 1.0)
@@ -81,7 +86,9 @@ async def test_a_record_whose_answer_is_lost(
     assert fault.struck
 
 
-async def test_a_record_after_its_connection_was_killed(store: PostgresCheckpointer, operator: Operator) -> None:
+async def test_a_record_after_its_connection_was_killed(
+    store: PostgresCheckpointer, operator: Operator
+) -> None:
     """The event loop has had no turn in which to notice it."""
     await store.supply("w", "a", 1)
     operator.execute(KILL)
@@ -89,7 +96,9 @@ async def test_a_record_after_its_connection_was_killed(store: PostgresCheckpoin
     assert await store.load("w") == {"a": 1, "b": 2}
 
 
-async def test_a_record_after_all_statements_were_dropped(store: PostgresCheckpointer, proxy: Proxy) -> None:
+async def test_a_record_after_all_statements_were_dropped(
+    store: PostgresCheckpointer, proxy: Proxy
+) -> None:
     """Its statement is prepared again."""
     await store.supply("w", "a", 1)
     await store.connections.connect()  # it listens no more
@@ -97,7 +106,9 @@ async def test_a_record_after_all_statements_were_dropped(store: PostgresCheckpo
     assert await trips_of_a_record(store, proxy) == 1
 
 
-async def test_the_answer_to_a_cancelled_record_goes_to_nobody_else(store: PostgresCheckpointer) -> None:
+async def test_the_answer_to_a_cancelled_record_goes_to_nobody_else(
+    store: PostgresCheckpointer,
+) -> None:
     """Although it is the next thing to be read."""
     await store.supply("w", "a", 1)
     task = asyncio.create_task(store.supply("w", "a", 2))
@@ -109,12 +120,17 @@ async def test_the_answer_to_a_cancelled_record_goes_to_nobody_else(store: Postg
     assert await store.supply("w", "b", 3) == Recorded(3, True)
 
 
-async def test_a_commit_that_is_cancelled_does_not_land_later(store: PostgresCheckpointer, operator: Operator) -> None:
+async def test_a_commit_that_is_cancelled_does_not_land_later(
+    store: PostgresCheckpointer, operator: Operator
+) -> None:
     """[CKP-TRANSACT-ATOMIC] It waits for a lock when its caller leaves."""
     operator.execute("CREATE TABLE stock (free int UNIQUE DEFERRABLE INITIALLY DEFERRED)")
     holder = await store.claim("w", LONG, LONG)
     assert holder is not None
-    waiting = "SELECT 1 FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))"
+    waiting = (
+        "SELECT 1 FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY "
+        "(pg_blocking_pids(pid))"
+    )
 
     async def effect(cursor: AsyncCursor[TupleRow]) -> None:
         await cursor.execute("INSERT INTO stock VALUES (1)")
@@ -133,8 +149,12 @@ async def test_a_commit_that_is_cancelled_does_not_land_later(store: PostgresChe
 
 
 @pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
-def test_a_record_whose_connection_is_reset(server: PostgresServer, url: str, operator: Operator, loop: str) -> None:
-    """[ANY-ENDS] The server's process ends with the record unread, so its last words and a reset arrive together."""
+def test_a_record_whose_connection_is_reset(
+    server: PostgresServer, url: str, operator: Operator, loop: str
+) -> None:
+    """[ANY-ENDS] The server's process ends with the record unread, so its last words and a reset
+    arrive together.
+    """
 
     async def main() -> None:
         async with durable_postgres.open(url) as durable:
@@ -155,7 +175,9 @@ def test_a_record_whose_connection_is_reset(server: PostgresServer, url: str, op
     pytest.importorskip(loop).run(main())
 
 
-async def test_a_commit_says_why_the_server_hung_up(durable: PostgresDurable, operator: Operator) -> None:
+async def test_a_commit_says_why_the_server_hung_up(
+    durable: PostgresDurable, operator: Operator
+) -> None:
     """The error has the server's own class."""
     holder = await durable.checkpointer.claim("w", LONG, LONG)
     assert holder is not None
@@ -168,8 +190,12 @@ async def test_a_commit_says_why_the_server_hung_up(durable: PostgresDurable, op
 
 
 @pytest.mark.parametrize("turns", range(4))
-async def test_a_record_that_is_cancelled_while_it_prepares(store: PostgresCheckpointer, proxy: Proxy, turns: int) -> None:
-    """Later ones take one round trip, whether or not it had heard that its statement is prepared."""
+async def test_a_record_that_is_cancelled_while_it_prepares(
+    store: PostgresCheckpointer, proxy: Proxy, turns: int
+) -> None:
+    """Later ones take one round trip, whether or not it had heard that its statement is
+    prepared.
+    """
     task = asyncio.create_task(store.supply("w", "a", 1))
     await asyncio.sleep(0)
     hold_loop_until_answered(store)

@@ -1,4 +1,8 @@
-"""No call waits without a limit, and the error says for what; no pass loses its workflow to what others do. [ANY-ENDS]"""
+"""No call waits without a limit, and the error says for what; no pass loses its workflow to what
+others do.
+
+Clauses: [ANY-ENDS]
+"""
 
 import asyncio
 import multiprocessing
@@ -51,9 +55,16 @@ def every(durable: PostgresDurable) -> dict[str, Awaitable[object]]:
 
 @pytest.mark.usefixtures("brief")
 async def test_limits_a_frozen_server(own: servers.PostgresServer) -> None:
-    """[ANY-ENDS] Where the server stands still every call ends with an error; and works again when the server does."""
+    """[ANY-ENDS] Where the server stands still every call ends with an error; and works again when
+    the server does.
+    """
     pool: Pool = AsyncConnectionPool(
-        own.url, min_size=2, max_size=4, open=False, timeout=0.5, kwargs={"autocommit": True, "connect_timeout": 2}
+        own.url,
+        min_size=2,
+        max_size=4,
+        open=False,
+        timeout=0.5,
+        kwargs={"autocommit": True, "connect_timeout": 2},
     )
     async with pool, PostgresDurable.on(pool) as durable:
         await durable.arrive("w", "input", 1)
@@ -67,8 +78,12 @@ async def test_limits_a_frozen_server(own: servers.PostgresServer) -> None:
 
 
 @pytest.mark.usefixtures("brief")
-async def test_limits_connections_that_went_silent(server: servers.PostgresServer, url: str, make_pool: MakePool) -> None:
-    """[ANY-ENDS] A record and a sign of life go on by themselves on a new connection; other calls fail once."""
+async def test_limits_connections_that_went_silent(
+    server: servers.PostgresServer, url: str, make_pool: MakePool
+) -> None:
+    """[ANY-ENDS] A record and a sign of life go on by themselves on a new connection; other calls
+    fail once.
+    """
     with Proxy(server.url) as proxy:
         async with (
             make_pool(3, at=url.replace(f":{server.port}/", f":{proxy.port}/")) as pool,
@@ -77,7 +92,9 @@ async def test_limits_connections_that_went_silent(server: servers.PostgresServe
             await durable.arrive("w", "input", 1)
             (turn,) = await durable.begin(NOW, LONG)
             proxy.freeze()
-            waiting = asyncio.gather(durable.checkpointer.record(turn.holder, "k", 1), durable.renew(turn))
+            waiting = asyncio.gather(
+                durable.checkpointer.record(turn.holder, "k", 1), durable.renew(turn)
+            )
             await asyncio.sleep(0.1)
             proxy.cut()
             proxy.thaw()
@@ -95,16 +112,24 @@ async def test_limits_a_workflow_that_somebody_holds(durable: PostgresDurable, u
     async with await AsyncConnection.connect(url) as application:
         await durable.joined(application).arrive("w", "input", 1)
         for call in (durable.checkpointer.record(holder, "k", 1), durable.deliver("w", "m")):
-            with pytest.raises(psycopg.errors.LockNotAvailable, match=r"somebody else held the workflow .* of 'w'"):
+            with pytest.raises(
+                psycopg.errors.LockNotAvailable, match=r"somebody else held the workflow .* of 'w'"
+            ):
                 await call
         await application.commit()
     assert await durable.checkpointer.load("w") == {"input": 1}
 
 
 @pytest.mark.slow
-async def test_limits_after_an_outage_the_first_call_is_answered_at_once(own: servers.PostgresServer) -> None:
-    """[ANY-ENDS] A call that waits for the server is answered when it is there, whatever the pool does meanwhile."""
-    pool: Pool = AsyncConnectionPool(own.url, min_size=2, max_size=4, open=False, timeout=30, kwargs={"autocommit": True})
+async def test_limits_after_an_outage_the_first_call_is_answered_at_once(
+    own: servers.PostgresServer,
+) -> None:
+    """[ANY-ENDS] A call that waits for the server is answered when it is there, whatever the pool
+    does meanwhile.
+    """
+    pool: Pool = AsyncConnectionPool(
+        own.url, min_size=2, max_size=4, open=False, timeout=30, kwargs={"autocommit": True}
+    )
     async with pool, PostgresDurable.on(pool) as durable:
         await durable.arrive("w", "input", 1)
         own.stop()
@@ -117,7 +142,9 @@ async def test_limits_after_an_outage_the_first_call_is_answered_at_once(own: se
 
 
 async def test_limits_effects_that_hold_the_whole_pool(make_pool: MakePool) -> None:
-    """[CKP-RENEW-LIVE] Signs of life, records and everything else go on while effects have every connection."""
+    """[CKP-RENEW-LIVE] Signs of life, records and everything else go on while effects have every
+    connection.
+    """
     async with make_pool(1) as pool, PostgresDurable.on(pool) as durable:
         await durable.arrive("w", "input", 1)
         (turn,) = await durable.begin(NOW, LONG)
@@ -154,15 +181,23 @@ async def test_limits_a_client_that_does_not_read_holds_no_lock(
 async def test_claim_back_a_dead_worker_after_the_clock_was_set_back(
     durable: PostgresDurable, operator: psycopg.Connection[TupleRow], make_pool: MakePool
 ) -> None:
-    """[CKP-CLAIM-BACK] What a worker left that died before the server's clock went back by an hour is free after its lease."""
-    async with make_pool(2) as pool, PostgresDurable.on(pool, lease=timedelta(milliseconds=200)) as dead:
+    """[CKP-CLAIM-BACK] What a worker left that died before the server's clock went back by an hour
+    is free after its lease.
+    """
+    async with (
+        make_pool(2) as pool,
+        PostgresDurable.on(pool, lease=timedelta(milliseconds=200)) as dead,
+    ):
         await dead.arrive("w", "input", 1)
         assert await dead.begin(NOW, LONG)
         assert await dead.checkpointer.claim("v", LONG, timedelta(milliseconds=200))
     # To set the clock back is to move what is there into the future.
-    operator.execute("UPDATE workflow_claim SET seen = seen + interval '1 h', until = until + interval '1 h'")
     operator.execute(
-        "UPDATE workflow_queue SET seen = seen + interval '1 h', look = look + interval '1 h', due = due + interval '1 h'"
+        "UPDATE workflow_claim SET seen = seen + interval '1 h', until = until + interval '1 h'"
+    )
+    operator.execute(
+        "UPDATE workflow_queue SET seen = seen + interval '1 h', look = look + interval '1 h', "
+        "due = due + interval '1 h'"
     )
     assert await durable.checkpointer.claim("v", LONG, LONG) is None  # met for the first time
     async with asyncio.timeout(10):
@@ -173,7 +208,9 @@ async def test_claim_back_a_dead_worker_after_the_clock_was_set_back(
 
 
 async def test_home_another_thread_and_a_fork(durable: PostgresDurable) -> None:
-    """[ANY-HOME] From another event loop, thread or process every call is refused at once, and the store goes on here."""
+    """[ANY-HOME] From another event loop, thread or process every call is refused at once, and the
+    store goes on here.
+    """
     said: list[object] = []
 
     def elsewhere() -> None:
@@ -210,19 +247,25 @@ def every_name() -> tuple[str, ...]:
     return ("load", "supply", "claim", "arrive", "begin", "result", "workflows", "describe")
 
 
-async def test_limits_opening_without_an_answer(url: str, make_pool: MakePool, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_limits_opening_without_an_answer(
+    url: str, make_pool: MakePool, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """[ANY-ENDS] The connection goes silent while the store checks its schema."""
     monkeypatch.setattr(schema, "READING", 0.3)
     with Proxy(url) as proxy:
         proxy.lose_reply(b"has_table_privilege", cut=False)
         async with asyncio.timeout(20), make_pool(at=proxy.url) as pool:
-            with pytest.raises(psycopg.OperationalError, match=r"no answer .*the check of the schema"):
+            with pytest.raises(
+                psycopg.OperationalError, match=r"no answer .*the check of the schema"
+            ):
                 await PostgresDurable.on(pool).__aenter__()
 
 
 @pytest.mark.slow
 async def test_limits_opening_a_locked_schema(
-    durable: PostgresDurable, operator: psycopg.Connection[TupleRow], monkeypatch: pytest.MonkeyPatch
+    durable: PostgresDurable,
+    operator: psycopg.Connection[TupleRow],
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """[ANY-ENDS] The error names the open transaction."""
     monkeypatch.setattr(schema, "PATIENCE", 0.3)

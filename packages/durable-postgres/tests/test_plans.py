@@ -1,4 +1,5 @@
-"""What the server does for each statement, at scale: no statement reads a table, none reads more for being one of many.
+"""What the server does for each statement, at scale: no statement reads a table, none reads more
+for being one of many.
 
 [SCH-NEXT-DEEP]
 """
@@ -80,9 +81,13 @@ class Plans:
             top = plan["Plan"]
             assert isinstance(top, dict)
             pages = int(str(top["Shared Hit Blocks"])) + int(str(top["Shared Read Blocks"]))
-            assert self.pages is None or pages <= self.pages, f"{what}: {pages} pages for {plan['Query Text']}"
+            assert self.pages is None or pages <= self.pages, (
+                f"{what}: {pages} pages for {plan['Query Text']}"
+            )
         for node in self.nodes():
-            whole = node["Node Type"] == "Seq Scan" and str(node.get("Relation Name", "")).startswith("workflow_")
+            whole = node["Node Type"] == "Seq Scan" and str(
+                node.get("Relation Name", "")
+            ).startswith("workflow_")
             loops = max(1.0, float(str(node["Actual Loops"])))
             small = int(str(node["Shared Hit Blocks"])) <= 5 * loops  # a table that is nearly empty
             assert not whole or small, f"{what}: reads all of {node['Relation Name']}: {node}"
@@ -108,7 +113,11 @@ def filled(operator: psycopg.Connection[TupleRow], state: str, count: int) -> No
         at = {"sleeping": "now() + interval '1 day'", "taken": "now() + interval '1 hour'"}.get(
             state, "now() - interval '1 hour'"
         )
-        taken = "at, n, at - interval '1 hour', interval '1 hour'" if state == "taken" else "NULL::timestamptz, NULL, NULL, NULL"
+        taken = (
+            "at, n, at - interval '1 hour', interval '1 hour'"
+            if state == "taken"
+            else "NULL::timestamptz, NULL, NULL, NULL"
+        )
         reason = "'why'" if state == "failed" else "NULL"
         operator.execute(QUEUE.format(at=at, taken=taken, reason=reason, count=count).encode())
     for table in ("queue", "claim", "checkpoint"):
@@ -124,12 +133,19 @@ async def explained(url: str) -> AsyncGenerator[tuple[PostgresDurable, Plans]]:
     class Explaining(AsyncConnection[TupleRow]):
         """Also the store's own connection says what it did."""
 
-        def __init__(self, pgconn: PGconn, row_factory: AsyncRowFactory[TupleRow] = tuple_row) -> None:
+        def __init__(
+            self, pgconn: PGconn, row_factory: AsyncRowFactory[TupleRow] = tuple_row
+        ) -> None:
             super().__init__(pgconn, row_factory)
             self.add_notice_handler(plans.notice)
 
     pool: AsyncConnectionPool[AsyncConnection[TupleRow]] = AsyncConnectionPool(
-        url, connection_class=Explaining, min_size=1, max_size=1, open=False, kwargs={"autocommit": True, "options": options}
+        url,
+        connection_class=Explaining,
+        min_size=1,
+        max_size=1,
+        open=False,
+        kwargs={"autocommit": True, "options": options},
     )
     async with pool, PostgresDurable.on(pool, lease=timedelta(seconds=30)) as durable:
         yield durable, plans
@@ -140,7 +156,9 @@ async def effect(_: object) -> object:
 
 
 async def walked(durable: PostgresDurable, plans: Plans, me: str, there: bool) -> None:
-    """Every statement of the store, and its plans; `there` is whether the workflows that are there are given out before mine."""
+    """Every statement of the store, and its plans; `there` is whether the workflows that are there
+    are given out before mine.
+    """
     cp = durable.checkpointer
     await durable.arrive(me, "input", 1)
     plans.check("arrive")
@@ -167,7 +185,8 @@ async def walked_turn(durable: PostgresDurable, plans: Plans, turn: Turn) -> Non
     cp, sch, holder = durable.checkpointer, durable.scheduler, turn.holder
     await cp.transact(holder, "t", effect)
     await asyncio.gather(cp.load(holder.workflow), cp.load(holder.workflow))
-    await cp.connections.call(sql.RECORDED, (holder.workflow, "t", holder.token))  # as when somebody else was first
+    # as when somebody else was first
+    await cp.connections.call(sql.RECORDED, (holder.workflow, "t", holder.token))
     plans.check("transact")
     await cp.load(holder.workflow)
     await cp.history(holder.workflow)
@@ -242,16 +261,43 @@ async def walked_catalog(durable: PostgresDurable, plans: Plans) -> None:
 
 
 def unseen(plans: Plans) -> list[str]:
-    """The statements of the store that were not explained, but for those that read no table of its."""
-    beside = {"READ_COMMITTED", "COMMIT", "UTF8", "SESSION", "SETTINGS", "NOTIFY", "WHERE", "VERSION", "LACKING", "NOW"}
+    """The statements of the store that were not explained, but for those that read no table of
+    its.
+    """
+    beside = {
+        "READ_COMMITTED",
+        "COMMIT",
+        "UTF8",
+        "SESSION",
+        "SETTINGS",
+        "NOTIFY",
+        "WHERE",
+        "VERSION",
+        "LACKING",
+        "NOW",
+    }
     beside.add("FORMAT1")
-    beside |= {"COUNTS", "RECENT", "DUE", "ENDED", "WORKERS"}  # these count everything: see the how-to for their times
-    texts = {name: text for name, text in vars(sql).items() if name.isupper() and isinstance(text, str) and name not in beside}
-    begins = {name: re.split(r"%s|%\(", text.replace("{schema}", '"public".'))[0].strip() for name, text in texts.items()}
-    return [name for name, begin in begins.items() if not any(text.startswith(begin) for text in plans.texts)]
+    # these count everything: see the how-to for their times
+    beside |= {"COUNTS", "RECENT", "DUE", "ENDED", "WORKERS"}
+    texts = {
+        name: text
+        for name, text in vars(sql).items()
+        if name.isupper() and isinstance(text, str) and name not in beside
+    }
+    begins = {
+        name: re.split(r"%s|%\(", text.replace("{schema}", '"public".'))[0].strip()
+        for name, text in texts.items()
+    }
+    return [
+        name
+        for name, begin in begins.items()
+        if not any(text.startswith(begin) for text in plans.texts)
+    ]
 
 
-async def walked_twice(url: str, operator: psycopg.Connection[TupleRow], state: str, count: int) -> None:
+async def walked_twice(
+    url: str, operator: psycopg.Connection[TupleRow], state: str, count: int
+) -> None:
     """Once for the session to read the catalogs, and once more."""
     filled(operator, state, count)
     async with explained(url) as (durable, plans):
@@ -267,7 +313,9 @@ async def walked_twice(url: str, operator: psycopg.Connection[TupleRow], state: 
 async def test_next_deep_every_statement_at_10_000(
     url: str, durable: PostgresDurable, operator: psycopg.Connection[TupleRow], state: str
 ) -> None:
-    """[SCH-NEXT-DEEP] With 10 000 workflows in one state no statement reads a table, or more than a few pages."""
+    """[SCH-NEXT-DEEP] With 10 000 workflows in one state no statement reads a table, or more than a
+    few pages.
+    """
     await walked_twice(url, operator, state, 10_000)
 
 
@@ -284,12 +332,16 @@ async def test_next_deep_every_statement_at_a_million(
 async def test_next_deep_plans_made_when_little_had_finished(
     url: str, durable: PostgresDurable, operator: psycopg.Connection[TupleRow]
 ) -> None:
-    """[SCH-NEXT-DEEP] A session keeps its plans: those made while few workflows had finished do not read all that have since."""
+    """[SCH-NEXT-DEEP] A session keeps its plans: those made while few workflows had finished do not
+    read all that have since.
+    """
     filled(operator, "sleeping", 1_000)
     async with explained(url) as (store, plans):
         plans.pages = None
         await walked(store, plans, "mine", False)
-        many = RECORDS.replace("'w/' ||", "repeat('long', 100) ||").format(key="'outcome:'", count=8_000)
+        many = RECORDS.replace("'w/' ||", "repeat('long', 100) ||").format(
+            key="'outcome:'", count=8_000
+        )
         operator.execute(many.encode())
         plans.pages = 2 * PAGES
         await walked(store, plans, "mine too", False)
@@ -307,8 +359,14 @@ async def test_list_what_waits_is_found_without_what_has_finished(
     async with explained(url) as (store, plans):
         assert len(await store.workflows(state="waiting")) == 3
         plans.seen.clear()
-        assert [one.workflow for one in await store.workflows(state="waiting")] == ["mine/0", "mine/1", "mine/2"]
-        (found,) = (plan["Plan"] for plan in plans.seen if str(plan["Query Text"]).startswith("ids :="))
+        assert [one.workflow for one in await store.workflows(state="waiting")] == [
+            "mine/0",
+            "mine/1",
+            "mine/2",
+        ]
+        (found,) = (
+            plan["Plan"] for plan in plans.seen if str(plan["Query Text"]).startswith("ids :=")
+        )
         assert isinstance(found, dict)
         assert int(str(found["Shared Hit Blocks"])) <= PAGES / 10, "pages that tell which ones wait"
         assert (await store.counts())["waiting"] == 3
@@ -317,13 +375,17 @@ async def test_list_what_waits_is_found_without_what_has_finished(
 async def test_next_deep_the_due_instant_is_an_index_condition(
     url: str, durable: PostgresDurable, operator: psycopg.Connection[TupleRow]
 ) -> None:
-    """[SCH-NEXT-DEEP] A take finds what is due by the index alone: the instant is computed once, and no row is filtered away."""
+    """[SCH-NEXT-DEEP] A take finds what is due by the index alone: the instant is computed once,
+    and no row is filtered away.
+    """
     filled(operator, "due", 20_000)
     async with explained(url) as (store, plans):
         assert await store.begin(NOW, LONG)
         assert await store.scheduler.next_delivery(NOW)
     scans = [
-        node for node in plans.nodes() if node.get("Index Name") == "workflow_queue_due" and "due" in str(node.get("Index Cond"))
+        node
+        for node in plans.nodes()
+        if node.get("Index Name") == "workflow_queue_due" and "due" in str(node.get("Index Cond"))
     ]
     assert len(scans) >= 2
     for scan in scans:
@@ -341,9 +403,13 @@ async def test_heartbeats_touch_no_index(url: str, operator: psycopg.Connection[
     async with explained(url) as (durable, _):
 
         async def read() -> list[tuple[str, int, int]]:
-            for text in ("SELECT pg_stat_force_next_flush()", "SELECT 1"):  # by the session that renews
+            # by the session that renews
+            for text in ("SELECT pg_stat_force_next_flush()", "SELECT 1"):
                 await durable.checkpointer.connections.call(text, own=True)
-            return [(str(name), int(updates), int(hot)) for name, updates, hot in operator.execute(counts).fetchall()]
+            return [
+                (str(name), int(updates), int(hot))
+                for name, updates, hot in operator.execute(counts).fetchall()
+            ]
 
         for number in range(4):
             await durable.arrive(f"w{number}", "input", 1)
@@ -359,8 +425,12 @@ async def test_heartbeats_touch_no_index(url: str, operator: psycopg.Connection[
 
 
 @pytest.mark.usefixtures("durable")
-async def test_no_function_is_compiled_for_a_cost_that_nobody_pays(operator: psycopg.Connection[TupleRow]) -> None:
-    """Before version 18 Postgres adds 10^10 to the cost of a way that is turned off, and compiles what costs more than 10^5."""
+async def test_no_function_is_compiled_for_a_cost_that_nobody_pays(
+    operator: psycopg.Connection[TupleRow],
+) -> None:
+    """Before version 18 Postgres adds 10^10 to the cost of a way that is turned off, and compiles
+    what costs more than 10^5.
+    """
     asked = operator.execute("""
         SELECT proname FROM pg_proc WHERE pronamespace = 'public'::regnamespace
         AND array_to_string(proconfig, ' ') LIKE '%enable\\_%=off%' AND NOT 'jit=off' = ANY (proconfig)
@@ -370,8 +440,13 @@ async def test_no_function_is_compiled_for_a_cost_that_nobody_pays(operator: psy
 
 @pytest.mark.parametrize("others", [0, 5_000])
 @pytest.mark.parametrize("method", ["load", "history"])
-async def test_a_long_history_is_read_once(url: str, operator: psycopg.Connection[TupleRow], method: str, others: int) -> None:
-    """No part reads the records of later parts. Gaps, where somebody deleted records by hand, hide nothing."""
+async def test_a_long_history_is_read_once(
+    url: str, operator: psycopg.Connection[TupleRow], method: str, others: int
+) -> None:
+    """No part reads the records of later parts.
+
+    Gaps, where somebody deleted records by hand, hide nothing.
+    """
     async with explained(url) as (durable, plans):
         if others:
             filled(operator, "finished", others)
@@ -380,13 +455,24 @@ async def test_a_long_history_is_read_once(url: str, operator: psycopg.Connectio
             "SELECT 'w', n, '1', n + n / 1000, now() FROM generate_series(1, 10000) AS n"
         )
         assert len(await getattr(durable.checkpointer, method)("w")) == 10_000
-        scans = [node for node in plans.nodes() if node.get("Relation Name") == "workflow_checkpoint"]
-        read = sum(float(str(node.get(rows, 0))) for node in scans for rows in ("Actual Rows", "Rows Removed by Filter"))
+        scans = [
+            node for node in plans.nodes() if node.get("Relation Name") == "workflow_checkpoint"
+        ]
+        read = sum(
+            float(str(node.get(rows, 0)))
+            for node in scans
+            for rows in ("Actual Rows", "Rows Removed by Filter")
+        )
         assert 10_000 <= read < 10_010
 
 
-async def test_records_that_do_not_fit_in_the_answer_are_not_read(url: str, operator: psycopg.Connection[TupleRow]) -> None:
-    """[DUR-BEGIN-FRESH] Each of them alone would fit. To read them would take long, while other calls wait."""
+async def test_records_that_do_not_fit_in_the_answer_are_not_read(
+    url: str, operator: psycopg.Connection[TupleRow]
+) -> None:
+    """[DUR-BEGIN-FRESH] Each of them alone would fit.
+
+    To read them would take long, while other calls wait.
+    """
     async with explained(url) as (durable, plans):
         operator.execute(
             "INSERT INTO workflow_checkpoint (workflow, key, value, position, at) "

@@ -53,8 +53,12 @@ async def test_pool_case_111_fifty_workflows_at_once(make_pool: MakePool, size: 
         assert [task.result() for task in tasks] == [3] * 50
 
 
-async def test_pool_case_111_a_call_inside_an_effect(make_pool: MakePool, operator: psycopg.Connection[TupleRow]) -> None:
-    """Case 111: an effect that holds the only connection of the pool may call the store all the same."""
+async def test_pool_case_111_a_call_inside_an_effect(
+    make_pool: MakePool, operator: psycopg.Connection[TupleRow]
+) -> None:
+    """Case 111: an effect that holds the only connection of the pool may call the store all the
+    same.
+    """
     operator.execute("CREATE TABLE done (n int)")
     async with make_pool(1) as pool, PostgresDurable.on(pool) as durable:
         holder = await durable.checkpointer.claim("w", LONG, LONG)
@@ -71,22 +75,30 @@ async def test_pool_case_111_a_call_inside_an_effect(make_pool: MakePool, operat
     assert operator.execute("SELECT count(*) FROM done").fetchone() == (1,)
 
 
-async def test_pool_settings_hold_for_the_stores_own_connection(url: str, operator: psycopg.Connection[TupleRow]) -> None:
-    """What the pool's `configure` sets holds for records too, and again after their connection was lost."""
+async def test_pool_settings_hold_for_the_stores_own_connection(
+    url: str, operator: psycopg.Connection[TupleRow]
+) -> None:
+    """What the pool's `configure` sets holds for records too, and again after their connection was
+    lost.
+    """
 
     async def configure(connection: AsyncConnection[TupleRow]) -> None:
         await connection.set_autocommit(True)
-        await connection.execute("SET synchronous_commit = remote_apply; SET ROLE pg_database_owner")
+        await connection.execute(
+            "SET synchronous_commit = remote_apply; SET ROLE pg_database_owner"
+        )
 
     async def address() -> str:
         return url
 
-    operator.execute(f'GRANT CREATE ON DATABASE "{operator.info.dbname}" TO pg_database_owner'.encode())
+    operator.execute(
+        f'GRANT CREATE ON DATABASE "{operator.info.dbname}" TO pg_database_owner'.encode()
+    )
     pool: Pool = AsyncConnectionPool(address, min_size=1, open=False, configure=configure)
     async with pool, PostgresDurable.on(pool, schema="public", configure=configure) as durable:
         operator.execute(
-            "ALTER TABLE workflow_checkpoint ADD how text DEFAULT concat(current_setting('role'), ' ', "
-            "current_setting('synchronous_commit'))"
+            "ALTER TABLE workflow_checkpoint ADD how text DEFAULT concat(current_setting('role'), "
+            "' ', current_setting('synchronous_commit'))"
         )
         for key in "abc":
             await durable.checkpointer.supply("w", key, 1)
@@ -94,7 +106,10 @@ async def test_pool_settings_hold_for_the_stores_own_connection(url: str, operat
                 "SELECT pg_terminate_backend(pid) FROM pg_stat_activity"
                 " WHERE datname = current_database() AND pid <> pg_backend_pid()"
             )
-    assert operator.execute("SELECT how FROM workflow_checkpoint").fetchall() == [("pg_database_owner remote_apply",)] * 3
+    assert (
+        operator.execute("SELECT how FROM workflow_checkpoint").fetchall()
+        == [("pg_database_owner remote_apply",)] * 3
+    )
 
 
 async def test_pool_of_a_url_lends_one_connection_to_calls_in_turn(url: str) -> None:
@@ -113,11 +128,16 @@ async def test_pool_of_a_url_lends_one_connection_to_calls_in_turn(url: str) -> 
         async with asyncio.TaskGroup() as group:
             for key in "abcdef":
                 group.create_task(durable.checkpointer.transact(holder, key, meet))
-        assert len({await durable.checkpointer.transact(holder, key, process) for key in "uvwxyz"}) == 1
+        assert (
+            len({await durable.checkpointer.transact(holder, key, process) for key in "uvwxyz"})
+            == 1
+        )
 
 
 async def test_pool_connections_go_back_as_they_were(url: str) -> None:
-    """A pool that is not in autocommit, with dict rows, raw cursors and SERIALIZABLE, gets its connections back like that."""
+    """A pool that is not in autocommit, with dict rows, raw cursors and SERIALIZABLE, gets its
+    connections back like that.
+    """
 
     async def configure(connection: AsyncConnection[TupleRow]) -> None:
         await connection.set_isolation_level(psycopg.IsolationLevel.SERIALIZABLE)
@@ -167,7 +187,9 @@ async def test_pool_connections_that_died_are_replaced(
 
 
 async def test_pool_case_34_cancelled_calls_leave_it_clean(make_pool: MakePool) -> None:
-    """Case 34: 300 cancelled calls on a pool of one: each later answer belongs to its question, and the pool keeps its size."""
+    """Case 34: 300 cancelled calls on a pool of one: each later answer belongs to its question, and
+    the pool keeps its size.
+    """
     chance = random.Random(34)
     async with make_pool(1) as pool, PostgresDurable.on(pool) as durable:
         cp = durable.checkpointer
@@ -186,13 +208,16 @@ async def test_pool_case_34_cancelled_calls_leave_it_clean(make_pool: MakePool) 
         assert pool.get_stats()["pool_size"] == 1
 
 
-# psycopg drops the generator that leaves a pipeline, which then finds its connection closed, and nobody to tell.
+# psycopg drops the generator that leaves a pipeline, which then finds its connection closed, and
+# nobody to tell.
 @pytest.mark.filterwarnings("ignore:Exception ignored in. <generator object BasePipeline._exit_gen")
 @pytest.mark.parametrize("size", [1, 2])
 async def test_pool_effects_that_are_cancelled_twice(
     make_pool: MakePool, operator: psycopg.Connection[TupleRow], size: int
 ) -> None:
-    """[CKP-RECORD-DURABLE] A transact is cancelled, and again while it rolls back: what is acknowledged next is committed."""
+    """[CKP-RECORD-DURABLE] A transact is cancelled, and again while it rolls back: what is
+    acknowledged next is committed.
+    """
     chance = random.Random(2)
     async with make_pool(size) as pool, PostgresDurable.on(pool) as durable:
         holder = await durable.checkpointer.claim("w", LONG, LONG)
@@ -203,20 +228,26 @@ async def test_pool_effects_that_are_cancelled_twice(
             return "done"
 
         for number in range(100):
-            task = asyncio.ensure_future(durable.checkpointer.transact(holder, f"t{number}", effect))
+            task = asyncio.ensure_future(
+                durable.checkpointer.transact(holder, f"t{number}", effect)
+            )
             await asyncio.sleep(chance.random() * 0.004)
             for _ in range(3):
                 task.cancel()
                 await asyncio.sleep(chance.random() * 0.0005)
             await durable.checkpointer.record(holder, f"r{number}", number)
-            found = operator.execute("SELECT count(*) FROM workflow_checkpoint WHERE key = %s", (f"r{number}",)).fetchone()
+            found = operator.execute(
+                "SELECT count(*) FROM workflow_checkpoint WHERE key = %s", (f"r{number}",)
+            ).fetchone()
             assert found == (1,)
             await asyncio.wait((task,))
         assert pool.get_stats()["pool_size"] <= size
 
 
 async def test_pool_a_cancelled_begin_leaves_no_turn_behind(make_pool: MakePool) -> None:
-    """[DUR-BEGIN] What a cancelled caller did not hear is due again at once, its counts unchanged."""
+    """[DUR-BEGIN] What a cancelled caller did not hear is due again at once, its counts
+    unchanged.
+    """
     chance = random.Random(7)
     async with make_pool(2) as pool, PostgresDurable.on(pool) as durable:
         await durable.arrive("w", "input", 1)
@@ -232,7 +263,9 @@ async def test_pool_a_cancelled_begin_leaves_no_turn_behind(make_pool: MakePool)
 
 
 def test_pool_case_108_one_store_in_three_loops(url: str) -> None:
-    """Case 108: a store is used in one loop after the other, as often as its pool can be: each run has a pool of its own."""
+    """Case 108: a store is used in one loop after the other, as often as its pool can be: each run
+    has a pool of its own.
+    """
 
     async def use() -> object:
         pool: Pool = AsyncConnectionPool(url, min_size=1, max_size=2, open=False)
@@ -243,7 +276,9 @@ def test_pool_case_108_one_store_in_three_loops(url: str) -> None:
 
 
 def test_pool_case_113_a_loop_that_the_driver_cannot_use(url: str) -> None:
-    """Case 113: a Proactor loop, the default on Windows, is refused at once and with the way out."""
+    """Case 113: a Proactor loop, the default on Windows, is refused at once and with the way
+    out.
+    """
 
     class ProactorEventLoop(asyncio.SelectorEventLoop):
         """Named as the one on Windows is."""
@@ -267,12 +302,16 @@ async def test_pool_a_closed_one_says_so(make_pool: MakePool) -> None:
 
 
 async def test_pool_case_29_two_pools_are_refused(make_pool: MakePool) -> None:
-    """Case 29 [DUR-CO-COMMIT] Halves on two pools of one address, or in two schemas, are no store of one commit."""
+    """Case 29 [DUR-CO-COMMIT] Halves on two pools of one address, or in two schemas, are no store
+    of one commit.
+    """
     async with make_pool() as one, make_pool() as other:
         with pytest.raises(Misconfigured, match="share one pool"):
             PostgresDurable(PostgresCheckpointer(one), PostgresScheduler(other))
         with pytest.raises(Misconfigured, match="share one pool"):
-            PostgresDurable(PostgresCheckpointer(one, schema="a"), PostgresScheduler(one, schema="b"))
+            PostgresDurable(
+                PostgresCheckpointer(one, schema="a"), PostgresScheduler(one, schema="b")
+            )
     with pytest.raises(Misconfigured, match="AsyncConnectionPool"):
         PostgresCheckpointer("postgresql://")  # type: ignore[arg-type] # pyright: ignore[reportArgumentType]
 
@@ -290,8 +329,12 @@ async def test_pool_of_a_url_replaces_what_was_drained_or_is_too_old(url: str) -
         assert old.closed
 
 
-async def test_pool_only_configure_sets_up_the_stores_own_connection(url: str, operator: psycopg.Connection[TupleRow]) -> None:
-    """[CKP-RECORD-DURABLE] A setting with a name of the application's own holds there, and what a borrower left does not."""
+async def test_pool_only_configure_sets_up_the_stores_own_connection(
+    url: str, operator: psycopg.Connection[TupleRow]
+) -> None:
+    """[CKP-RECORD-DURABLE] A setting with a name of the application's own holds there, and what a
+    borrower left does not.
+    """
 
     async def configure(connection: AsyncConnection[TupleRow]) -> None:
         await connection.execute("SET app.tenant = acme; SET client_encoding = LATIN1")
@@ -303,24 +346,35 @@ async def test_pool_only_configure_sets_up_the_stores_own_connection(url: str, o
             await connection.execute("SET synchronous_commit = off")
         async with PostgresDurable.on(pool, configure=configure) as durable:
             operator.execute(
-                "ALTER TABLE workflow_checkpoint ADD how text DEFAULT concat(current_setting('app.tenant', true), ' ', "
+                "ALTER TABLE workflow_checkpoint ADD how text DEFAULT "
+                "concat(current_setting('app.tenant', true), ' ', "
                 "current_setting('synchronous_commit'))"
             )
             for key in "ab":
                 await durable.checkpointer.supply("w", key, "é")
-    assert operator.execute("SELECT value, how FROM workflow_checkpoint").fetchall() == [('"é"', "acme on")] * 2
+    assert (
+        operator.execute("SELECT value, how FROM workflow_checkpoint").fetchall()
+        == [('"é"', "acme on")] * 2
+    )
 
 
 async def test_describe_says_that_commits_which_do_not_wait_may_be_lost(url: str) -> None:
     """[DUR-DESCRIBE]"""
-    pool: Pool = AsyncConnectionPool(url, min_size=1, open=False, kwargs={"options": "-c synchronous_commit=off"})
+    pool: Pool = AsyncConnectionPool(
+        url, min_size=1, open=False, kwargs={"options": "-c synchronous_commit=off"}
+    )
     async with pool, PostgresDurable.on(pool) as durable:
         described = await durable.describe()
     assert (described.survives_kill, described.survives_power_cut) == ("no", "no")
 
 
-async def test_pool_that_takes_closed_connections_back(url: str, operator: psycopg.Connection[TupleRow]) -> None:
-    """SQLAlchemy needs a pool with `close_returns`. The store replaces a dead connection of it, as of any other pool."""
+async def test_pool_that_takes_closed_connections_back(
+    url: str, operator: psycopg.Connection[TupleRow]
+) -> None:
+    """SQLAlchemy needs a pool with `close_returns`.
+
+    The store replaces a dead connection of it, as of any other pool.
+    """
     pool: Pool = AsyncConnectionPool(url, min_size=1, open=False, close_returns=True)
     async with pool, PostgresDurable.on(pool) as durable:
         async with pool.connection() as connection:
@@ -329,9 +383,16 @@ async def test_pool_that_takes_closed_connections_back(url: str, operator: psyco
         assert await durable.checkpointer.load("w") == {}
 
 
-@pytest.mark.parametrize("setting", ["role = pg_database_owner", "synchronous_commit = remote_apply"])
-async def test_pool_whose_configure_the_store_was_not_given(url: str, make_pool: MakePool, setting: str) -> None:
-    """[CKP-RECORD-DURABLE] Records would be written without the setting. As an option of the connection it needs nothing."""
+@pytest.mark.parametrize(
+    "setting", ["role = pg_database_owner", "synchronous_commit = remote_apply"]
+)
+async def test_pool_whose_configure_the_store_was_not_given(
+    url: str, make_pool: MakePool, setting: str
+) -> None:
+    """[CKP-RECORD-DURABLE] Records would be written without the setting.
+
+    As an option of the connection it needs nothing.
+    """
 
     async def configure(connection: AsyncConnection[TupleRow]) -> None:
         await connection.execute(f"SET {setting}".encode())
@@ -342,11 +403,16 @@ async def test_pool_whose_configure_the_store_was_not_given(url: str, make_pool:
         with pytest.raises(Misconfigured, match=f"have {setting}, .* configure=configure"):
             await PostgresDurable.on(pool).__aenter__()
         with pytest.raises(Misconfigured, match=setting):
-            await PostgresDurable.on(pool, configure=lambda connection: connection.execute("SELECT")).__aenter__()
+            await PostgresDurable.on(
+                pool, configure=lambda connection: connection.execute("SELECT")
+            ).__aenter__()
         async with aclosing(PostgresCheckpointer(pool, schema="public")) as alone:
             with pytest.raises(Misconfigured, match=setting):
                 await alone.supply("w", "k", 1)
-    async with make_pool(options="-c " + setting.replace(" ", "")) as pool, PostgresDurable.on(pool) as durable:
+    async with (
+        make_pool(options="-c " + setting.replace(" ", "")) as pool,
+        PostgresDurable.on(pool) as durable,
+    ):
         assert (await durable.checkpointer.supply("w", "k", 1)).first
 
 
@@ -358,7 +424,10 @@ async def test_pool_that_prepares_nothing(url: str, operator: psycopg.Connection
 
     pool: Pool = AsyncConnectionPool(url, min_size=1, open=False, configure=configure)
     async with pool, PostgresDurable.on(pool) as durable:
-        operator.execute("CREATE FUNCTION prepared() RETURNS bigint RETURN (SELECT count(*) FROM pg_prepared_statements)")
+        operator.execute(
+            "CREATE FUNCTION prepared() RETURNS bigint RETURN (SELECT count(*) FROM "
+            "pg_prepared_statements)"
+        )
         operator.execute("ALTER TABLE workflow_checkpoint ADD prepared bigint DEFAULT prepared()")
         for key in "abcdefgh":
             await durable.checkpointer.supply("w", key, 1)
@@ -381,17 +450,29 @@ async def test_pool_without_the_role_of_the_stores_own_connection_is_refused(url
 async def test_pool_serves_who_waited_through_an_outage(
     server: servers.PostgresServer, url: str, operator: psycopg.Connection[TupleRow], owner: str
 ) -> None:
-    """The pool has given up meanwhile, and no other call makes it try again. The application's is set up as the docs say."""
+    """The pool has given up meanwhile, and no other call makes it try again.
+
+    The application's is set up as the docs say.
+    """
 
     async def effect(_: object) -> int:
         return 1
 
     def allow_connections(allowed: bool) -> None:
         with psycopg.connect(server.url, autocommit=True) as admin:
-            admin.execute(f'ALTER DATABASE "{operator.info.dbname}" ALLOW_CONNECTIONS {allowed}'.encode())
+            admin.execute(
+                f'ALTER DATABASE "{operator.info.dbname}" ALLOW_CONNECTIONS {allowed}'.encode()
+            )
 
-    pool: Pool = AsyncConnectionPool(url, min_size=1, open=False, reconnect_failed=AsyncConnectionPool.check)
-    async with pool, durable_postgres.open(url, connections=1) if owner == "store" else PostgresDurable.on(pool) as durable:
+    pool: Pool = AsyncConnectionPool(
+        url, min_size=1, open=False, reconnect_failed=AsyncConnectionPool.check
+    )
+    async with (
+        pool,
+        durable_postgres.open(url, connections=1)
+        if owner == "store"
+        else PostgresDurable.on(pool) as durable,
+    ):
         holder, used = await durable.checkpointer.claim("w", LONG, LONG), durable.checkpointer.pool
         assert holder is not None
         used.reconnect_timeout = 0.1

@@ -38,10 +38,21 @@ def no_hints(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture(params=["read committed", "repeatable read"])
 async def counted(
-    request: pytest.FixtureRequest, server: servers.PostgresServer, url: str, operator: psycopg.Connection[TupleRow], proxy: Proxy
+    request: pytest.FixtureRequest,
+    server: servers.PostgresServer,
+    url: str,
+    operator: psycopg.Connection[TupleRow],
+    proxy: Proxy,
 ) -> AsyncIterator[PostgresDurable]:
-    """A store behind a proxy that counts, under two defaults of the database; it has made each call a few times."""
-    operator.execute(f"ALTER DATABASE {operator.info.dbname} SET default_transaction_isolation = '{request.param}'".encode())
+    """A store behind a proxy that counts, under two defaults of the database; it has made each call
+    a few times.
+    """
+    operator.execute(
+        (
+            f"ALTER DATABASE {operator.info.dbname} SET default_transaction_isolation = "
+            f"'{request.param}'"
+        ).encode()
+    )
     at = url.replace(f":{server.port}/", f":{proxy.port}/")
     pool: AsyncConnectionPool[AsyncConnection[TupleRow]] = AsyncConnectionPool(
         at, min_size=1, max_size=2, open=False, kwargs={"autocommit": True}
@@ -56,7 +67,9 @@ async def effect(cursor: Cursor) -> object:
 
 
 async def test_round_trips_of_a_workflow(counted: PostgresDurable, proxy: Proxy) -> None:
-    """One for each step, one to begin, one to finish, three for a transact with one statement, at any isolation."""
+    """One for each step, one to begin, one to finish, three for a transact with one statement, at
+    any isolation.
+    """
     costs: dict[str, int] = {}
     for number in range(8):  # the driver prepares a statement at its sixth use
         before = proxy.round_trips
@@ -82,11 +95,19 @@ async def test_round_trips_of_a_workflow(counted: PostgresDurable, proxy: Proxy)
 
 
 async def test_loads_that_come_together_share_a_round_trip(url: str) -> None:
-    """[CKP-LOAD-ORDER] [CKP-LOAD-SKIP] Each gets its own records. Long and large histories are read by themselves."""
-    records = {f"w{count}": {f"k{count - number}": f'"{number}é' for number in range(count)} for count in (*range(20), 200)}
+    """[CKP-LOAD-ORDER] [CKP-LOAD-SKIP] Each gets its own records.
+
+    Long and large histories are read by themselves.
+    """
+    records = {
+        f"w{count}": {f"k{count - number}": f'"{number}é' for number in range(count)}
+        for count in (*range(20), 200)
+    }
     records["large"] = {"b": "", "a": "x" * 20_000, "c": "NULL"}
     with Proxy(url) as proxy:
-        pool: AsyncConnectionPool = AsyncConnectionPool(proxy.url, min_size=1, open=False, kwargs={"prepare_threshold": None})
+        pool: AsyncConnectionPool = AsyncConnectionPool(
+            proxy.url, min_size=1, open=False, kwargs={"prepare_threshold": None}
+        )
         async with pool, PostgresDurable.on(pool) as durable:
             store = durable.checkpointer
             for workflow, given in records.items():
@@ -94,6 +115,11 @@ async def test_loads_that_come_together_share_a_round_trip(url: str) -> None:
                     await store.supply(workflow, key, value)
             for skip in 0, 1:
                 before = proxy.round_trips
-                loaded = await asyncio.gather(*(store.load(workflow, skip=skip) for workflow in records))
-                assert [list(one.items()) for one in loaded] == [list(one.items())[skip:] for one in records.values()]
-                assert proxy.round_trips - before == 4  # the first, the group, and the two that it left out
+                loaded = await asyncio.gather(
+                    *(store.load(workflow, skip=skip) for workflow in records)
+                )
+                assert [list(one.items()) for one in loaded] == [
+                    list(one.items())[skip:] for one in records.values()
+                ]
+                # the first, the group, and the two that it left out
+                assert proxy.round_trips - before == 4

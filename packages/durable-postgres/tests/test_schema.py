@@ -55,8 +55,12 @@ async def used(durable: PostgresDurable) -> None:
 
 
 @pytest.mark.slow
-def test_prepare_case_124_processes_at_the_same_moment(url: str, operator: psycopg.Connection[TupleRow]) -> None:
-    """Case 124: ten processes set up the same empty schemas at once: all succeed, and each is there once."""
+def test_prepare_case_124_processes_at_the_same_moment(
+    url: str, operator: psycopg.Connection[TupleRow]
+) -> None:
+    """Case 124: ten processes set up the same empty schemas at once: all succeed, and each is there
+    once.
+    """
     schemas = [f"s{number}" for number in range(5)]
     command = [sys.executable, "-c", PREPARE, url, *schemas]
     processes = [subprocess.Popen(command, stdin=subprocess.PIPE, text=True) for _ in range(10)]
@@ -68,19 +72,27 @@ def test_prepare_case_124_processes_at_the_same_moment(url: str, operator: psyco
     for process in processes:
         process.communicate()
     for name in schemas:
-        versions = operator.execute(f"SELECT version FROM {name}.workflow_schema ORDER BY version".encode()).fetchall()
+        versions = operator.execute(
+            f"SELECT version FROM {name}.workflow_schema ORDER BY version".encode()
+        ).fetchall()
         assert [row[0] for row in versions] == [number for number, _, _ in migrations()]
 
 
-@pytest.mark.parametrize("name", ["plain", 'we\'ird "name" 100% {schema} @lock@', "Größe", "select"])
+@pytest.mark.parametrize(
+    "name", ["plain", 'we\'ird "name" 100% {schema} @lock@', "Größe", "select"]
+)
 async def test_prepare_in_a_schema_of_any_name(pool: Pool, name: str) -> None:
     """Whatever a schema may be called, its store works, and another search path does not matter."""
     async with PostgresDurable.on(pool, schema=name) as durable:
         await used(durable)
 
 
-async def test_prepare_follows_the_search_path(make_pool: MakePool, operator: psycopg.Connection[TupleRow]) -> None:
-    """Without a name the tables are where the search path says; a name that is given wins over it."""
+async def test_prepare_follows_the_search_path(
+    make_pool: MakePool, operator: psycopg.Connection[TupleRow]
+) -> None:
+    """Without a name the tables are where the search path says; a name that is given wins over
+    it.
+    """
     operator.execute("CREATE SCHEMA app")
     async with make_pool(2, options="-c search_path=app,public") as pool:
         async with PostgresDurable.on(pool) as durable:
@@ -89,7 +101,9 @@ async def test_prepare_follows_the_search_path(make_pool: MakePool, operator: ps
             await used(durable)
     assert operator.execute("SELECT count(*) FROM app.workflow_checkpoint").fetchone() == (3,)
     assert operator.execute("SELECT count(*) FROM named.workflow_checkpoint").fetchone() == (3,)
-    assert operator.execute("SELECT to_regclass('public.workflow_checkpoint')").fetchone() == (None,)
+    assert operator.execute("SELECT to_regclass('public.workflow_checkpoint')").fetchone() == (
+        None,
+    )
 
 
 async def test_prepare_without_a_schema_to_go_to(make_pool: MakePool) -> None:
@@ -99,10 +113,16 @@ async def test_prepare_without_a_schema_to_go_to(make_pool: MakePool) -> None:
             await opened(PostgresDurable.on(pool))
 
 
-async def test_printed_schema_is_what_prepare_makes(pool: Pool, operator: psycopg.Connection[TupleRow], url: str) -> None:
-    """`python -m durable_postgres schema NAME`, run by who may create, is a schema that a role without CREATE can use."""
+async def test_printed_schema_is_what_prepare_makes(
+    pool: Pool, operator: psycopg.Connection[TupleRow], url: str
+) -> None:
+    """`python -m durable_postgres schema NAME`, run by who may create, is a schema that a role
+    without CREATE can use.
+    """
     command = [sys.executable, "-m", "durable_postgres", "schema", "app"]
-    text = (await asyncio.to_thread(subprocess.run, command, check=True, capture_output=True, text=True)).stdout
+    text = (
+        await asyncio.to_thread(subprocess.run, command, check=True, capture_output=True, text=True)
+    ).stdout
     assert text.strip() == printed("app").strip()
     operator.execute(text.encode())
     operator.execute("CREATE ROLE worker LOGIN")
@@ -120,7 +140,8 @@ async def test_printed_schema_is_what_prepare_makes(pool: Pool, operator: psycop
             await durable.prepare()
             await used(durable)
             assert [listed.state for listed in await durable.workflows()] == ["finished"]
-            async with durable.checkpointer.pool.connection() as connection:  # the role itself may change nothing
+            # the role itself may change nothing
+            async with durable.checkpointer.pool.connection() as connection:
                 for table in ("workflow_checkpoint", "workflow_claim", "workflow_queue"):
                     with pytest.raises(psycopg.errors.InsufficientPrivilege):
                         await connection.execute(f"DELETE FROM app.{table}".encode())
@@ -134,7 +155,9 @@ class open_as:
     """A store that verifies only, as another role."""
 
     def __init__(self, url: str, role: str, schema: str) -> None:
-        self.pool: Pool = AsyncConnectionPool(url, min_size=1, max_size=2, open=False, kwargs={"user": role})
+        self.pool: Pool = AsyncConnectionPool(
+            url, min_size=1, max_size=2, open=False, kwargs={"user": role}
+        )
         self.durable = PostgresDurable.on(self.pool, schema=schema, create=False)
 
     async def __aenter__(self) -> PostgresDurable:
@@ -147,7 +170,9 @@ class open_as:
 
 
 async def test_verify_only_fails_closed(pool: Pool, operator: psycopg.Connection[TupleRow]) -> None:
-    """Without the schema, with an older, a newer or an incomplete one a store that only verifies says so, and creates nothing."""
+    """Without the schema, with an older, a newer or an incomplete one a store that only verifies
+    says so, and creates nothing.
+    """
     store = PostgresDurable.on(pool, schema="app", create=False)
     with pytest.raises(SchemaMismatch, match="no durable tables"):
         await opened(store)
@@ -158,7 +183,9 @@ async def test_verify_only_fails_closed(pool: Pool, operator: psycopg.Connection
     with pytest.raises(SchemaMismatch, match="workflow_begin_v1: it is missing"):
         await opened(store)
     operator.execute("DELETE FROM app.workflow_schema WHERE version > 1")
-    with pytest.raises(SchemaMismatch, match=f"version 1 of the schema, and this code needs {migrations()[-1][0]}"):
+    with pytest.raises(
+        SchemaMismatch, match=f"version 1 of the schema, and this code needs {migrations()[-1][0]}"
+    ):
         await opened(store)
     operator.execute("INSERT INTO app.workflow_schema VALUES (999, 999)")
     for one in (store, PostgresDurable.on(pool, schema="app")):
@@ -175,14 +202,21 @@ ALTER TABLE @schema@.workflow_checkpoint ADD COLUMN next text;
 def following(monkeypatch: pytest.MonkeyPatch, text: str) -> None:
     """The next release, with one migration more."""
     known = migrations()
-    monkeypatch.setattr(schema, "migrations", lambda: [*known, (known[-1][0] + 1, "next.sql", text)])
+    monkeypatch.setattr(
+        schema, "migrations", lambda: [*known, (known[-1][0] + 1, "next.sql", text)]
+    )
 
 
 @pytest.mark.parametrize("by_hand", [False, True])
 async def test_rolling_deploy(
-    make_pool: MakePool, operator: psycopg.Connection[TupleRow], monkeypatch: pytest.MonkeyPatch, by_hand: bool
+    make_pool: MakePool,
+    operator: psycopg.Connection[TupleRow],
+    monkeypatch: pytest.MonkeyPatch,
+    by_hand: bool,
 ) -> None:
-    """Once the next release has migrated, by itself or by hand, the old one goes on, and new processes of it start."""
+    """Once the next release has migrated, by itself or by hand, the old one goes on, and new
+    processes of it start.
+    """
     async with make_pool(2) as pool, PostgresDurable.on(pool) as old:
         await old.checkpointer.supply("v", "input", 1)
         with monkeypatch.context() as release:
@@ -198,10 +232,16 @@ async def test_rolling_deploy(
     assert operator.execute("SELECT workflow_next_v1()").fetchone() == (1,)
 
 
-async def test_rolling_deploy_over_a_change_that_breaks(pool: Pool, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A migration that the code before it cannot work with says so, and that code does not start any more."""
+async def test_rolling_deploy_over_a_change_that_breaks(
+    pool: Pool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A migration that the code before it cannot work with says so, and that code does not start
+    any more.
+    """
     with monkeypatch.context() as release:
-        following(release, "ALTER TABLE @schema@.workflow_schema ALTER COLUMN oldest SET DEFAULT 3;")
+        following(
+            release, "ALTER TABLE @schema@.workflow_schema ALTER COLUMN oldest SET DEFAULT 3;"
+        )
         await opened(PostgresDurable.on(pool))
     with pytest.raises(SchemaMismatch, match="this code knows 2: upgrade"):
         await opened(PostgresDurable.on(pool))
@@ -210,9 +250,13 @@ async def test_rolling_deploy_over_a_change_that_breaks(pool: Pool, monkeypatch:
 async def test_migrating_waits_for_nobody_long(
     pool: Pool, operator: psycopg.Connection[TupleRow], url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """While a transaction holds the tables a migration gives way again and again, and says in the end what is in its way."""
+    """While a transaction holds the tables a migration gives way again and again, and says in the
+    end what is in its way.
+    """
     async with PostgresDurable.on(pool) as old:
-        monkeypatch.setattr(schema, "_MIGRATION", getattr(schema, "_MIGRATION").replace("3s", "100ms"))  # noqa: B009
+        monkeypatch.setattr(
+            schema, "_MIGRATION", getattr(schema, "_MIGRATION").replace("3s", "100ms")
+        )  # noqa: B009
         monkeypatch.setattr(schema, "PATIENCE", 0.0)
         following(monkeypatch, NEXT)
         with psycopg.connect(url) as reader:
@@ -223,7 +267,9 @@ async def test_migrating_waits_for_nobody_long(
         await opened(PostgresDurable.on(pool))
 
 
-async def test_a_schema_that_was_renamed(pool: Pool, operator: psycopg.Connection[TupleRow]) -> None:
+async def test_a_schema_that_was_renamed(
+    pool: Pool, operator: psycopg.Connection[TupleRow]
+) -> None:
     """Its functions still look for the old name: the store says so when it is opened."""
     async with PostgresDurable.on(pool, schema="app"):
         operator.execute("ALTER SCHEMA app RENAME TO other")
@@ -239,11 +285,16 @@ async def test_tables_of_somebody_else(pool: Pool, operator: psycopg.Connection[
     assert operator.execute("SELECT to_regclass('workflow_schema')").fetchone() == (None,)
 
 
-async def test_a_wrong_address_is_told_and_no_password(url: str, caplog: pytest.LogCaptureFixture) -> None:
-    """The server's own words say what is wrong with an address; what cannot be read is not repeated."""
+async def test_a_wrong_address_is_told_and_no_password(
+    url: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    """The server's own words say what is wrong with an address; what cannot be read is not
+    repeated.
+    """
     with pytest.raises(psycopg.OperationalError, match="shpo"):
         async with durable_postgres.open(
-            url.replace("//", "//postgres:hunter2@", 1).rsplit("/", 1)[0].replace("@postgres@", "@") + "/shpo"
+            url.replace("//", "//postgres:hunter2@", 1).rsplit("/", 1)[0].replace("@postgres@", "@")
+            + "/shpo"
         ):
             pass
     with pytest.raises(Misconfigured) as refused:
@@ -253,15 +304,25 @@ async def test_a_wrong_address_is_told_and_no_password(url: str, caplog: pytest.
 
 
 @pytest.mark.parametrize("level", ["read committed", "repeatable read", "serializable"])
-async def test_three_isolation_levels(make_pool: MakePool, operator: psycopg.Connection[TupleRow], level: str) -> None:
+async def test_three_isolation_levels(
+    make_pool: MakePool, operator: psycopg.Connection[TupleRow], level: str
+) -> None:
     """Under each default of the database everything works; one statement stays one flight."""
-    operator.execute(f"ALTER DATABASE {operator.info.dbname} SET default_transaction_isolation = '{level}'".encode())
+    operator.execute(
+        (
+            f"ALTER DATABASE {operator.info.dbname} SET default_transaction_isolation = '{level}'"
+        ).encode()
+    )
     async with make_pool(2) as pool, PostgresDurable.on(pool) as durable:
         await used(durable)
 
 
-async def test_partitioned_by_hash_of_the_workflow(pool: Pool, operator: psycopg.Connection[TupleRow]) -> None:
-    """On tables that are partitioned by workflow everything works as on plain ones, forty workflows over eight partitions."""
+async def test_partitioned_by_hash_of_the_workflow(
+    pool: Pool, operator: psycopg.Connection[TupleRow]
+) -> None:
+    """On tables that are partitioned by workflow everything works as on plain ones, forty workflows
+    over eight partitions.
+    """
     operator.execute(printed("parts", partitions=8).encode())
     async with PostgresDurable.on(pool, schema="parts", create=False) as durable:
         await used(durable)
@@ -280,20 +341,29 @@ async def test_partitioned_by_hash_of_the_workflow(pool: Pool, operator: psycopg
         assert len(await durable.workflows(limit=100)) == 41
         assert await durable.sweep(await durable.scheduler.now()) == 41
     counts = operator.execute(
-        "SELECT relname, relispartition FROM pg_class WHERE relname LIKE 'workflow_queue_%' AND relkind = 'r'"
+        "SELECT relname, relispartition FROM pg_class WHERE relname LIKE 'workflow_queue_%' AND "
+        "relkind = 'r'"
     )
     assert len(counts.fetchall()) == 8
 
 
 async def test_open_a_url(url: str) -> None:
     """One line opens a store, in a queue and a schema of one's own."""
-    async with durable_postgres.open(url, schema="app", queue="mine", lease=timedelta(seconds=5)) as durable:
+    async with durable_postgres.open(
+        url, schema="app", queue="mine", lease=timedelta(seconds=5)
+    ) as durable:
         await used(durable)
         assert durable.scheduler.queue == "mine"
 
 
-async def test_prepare_at_once_on_connections_that_have_migrated_before(make_pool: MakePool) -> None:
-    """The one that waited must see the new schema, although its session remembers that there was none."""
+async def test_prepare_at_once_on_connections_that_have_migrated_before(
+    make_pool: MakePool,
+) -> None:
+    """The one that waited must see the new schema, although its session remembers that there was
+    none.
+    """
     async with make_pool(1) as one, make_pool(1) as other:
         for schema in "abc":
-            await asyncio.gather(*(opened(PostgresDurable.on(pool, schema=schema)) for pool in (one, other)))
+            await asyncio.gather(
+                *(opened(PostgresDurable.on(pool, schema=schema)) for pool in (one, other))
+            )

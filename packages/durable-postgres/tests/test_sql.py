@@ -1,4 +1,6 @@
-"""Every statement names its workflow, but for a list of few: that is what lets the tables be partitioned by it."""
+"""Every statement names its workflow, but for a list of few: that is what lets the tables be
+partitioned by it.
+"""
 
 import re
 
@@ -21,13 +23,19 @@ SCANNING = {
 
 def statements() -> dict[str, str]:
     """The constants of `sql`."""
-    return {name: value for name, value in vars(sql).items() if name.isupper() and isinstance(value, str)}
+    return {
+        name: value
+        for name, value in vars(sql).items()
+        if name.isupper() and isinstance(value, str)
+    }
 
 
 def functions() -> dict[str, str]:
     """The functions of the migrations, by name."""
     text = "".join(body for _, _, body in migrations())
-    return dict(re.findall(r"CREATE FUNCTION @schema@\.(\w+)(.*?)END \$durable\$;", text, re.DOTALL))
+    return dict(
+        re.findall(r"CREATE FUNCTION @schema@\.(\w+)(.*?)END \$durable\$;", text, re.DOTALL)
+    )
 
 
 def parts(body: str) -> list[str]:
@@ -53,7 +61,9 @@ def test_every_statement_names_its_workflow_or_is_listed() -> None:
 
 
 def test_the_list_of_scans_holds_nothing_else() -> None:
-    """Every name in `SCANS` is a statement, and those that call a function call one that looks for work."""
+    """Every name in `SCANS` is a statement, and those that call a function call one that looks for
+    work.
+    """
     texts = statements()
     assert texts.keys() >= sql.SCANS
     for name in sql.SCANS:
@@ -69,13 +79,17 @@ def test_every_statement_of_a_function_names_its_workflow() -> None:
         scans = [
             part
             for part in parts(body)
-            if not re.search(r"workflow = |\(workflow, |g\.id = |workflow_guard|name = name_|name_, w", part)
+            if not re.search(
+                r"workflow = |\(workflow, |g\.id = |workflow_guard|name = name_|name_, w", part
+            )
         ]
         assert len(scans) == SCANNING.get(name, 0), (name, scans)
 
 
 def test_every_function_that_writes_asks_for_the_isolation() -> None:
-    """A function whose snapshot could be older than its locks refuses, itself or in the first one that it calls."""
+    """A function whose snapshot could be older than its locks refuses, itself or in the first one
+    that it calls.
+    """
     relying = {
         "workflow_check_v1",
         "workflow_refuse_v1",
@@ -92,7 +106,9 @@ def test_every_function_that_writes_asks_for_the_isolation() -> None:
         ), name
 
 
-def test_every_table_and_column_is_explained(operator: psycopg.Connection[TupleRow], durable: PostgresDurable) -> None:
+def test_every_table_and_column_is_explained(
+    operator: psycopg.Connection[TupleRow], durable: PostgresDurable
+) -> None:
     """Who looks at the schema with `\\d+` finds out what it is for; plain columns are left out."""
     plain = {"workflow", "queue", "lease", "version", "id", "never", "trace", "failed"}
     unsaid = operator.execute(

@@ -1,4 +1,6 @@
-"""A hot standby that follows: it is read, never written, and once it takes over the same pool goes on there."""
+"""A hot standby that follows: it is read, never written, and once it takes over the same pool goes
+on there.
+"""
 
 import asyncio
 from collections.abc import AsyncGenerator
@@ -29,7 +31,13 @@ LOST = (psycopg.OperationalError, psycopg.InterfaceError, PoolTimeout)
 @asynccontextmanager
 async def opened(url: str) -> AsyncGenerator[PostgresDurable]:
     pool: AsyncConnectionPool[AsyncConnection[TupleRow]] = AsyncConnectionPool(
-        url, min_size=1, max_size=4, open=False, timeout=20, reconnect_timeout=60, kwargs={"autocommit": True}
+        url,
+        min_size=1,
+        max_size=4,
+        open=False,
+        timeout=20,
+        reconnect_timeout=60,
+        kwargs={"autocommit": True},
     )
     async with pool, PostgresDurable.on(pool, lease=timedelta(seconds=2)) as durable:
         yield durable
@@ -51,8 +59,9 @@ async def body(run: Run[SqlEffect]) -> str:
 
 @pytest.mark.slow
 async def test_a_standby_is_read_and_takes_over(tmp_path: Path) -> None:
-    """Reads are answered on the standby and every write fails with the server's word; after a failover that lost nothing (the
-    commits waited for the standby) a worker on the same pool ends its work, each effect once.
+    """Reads are answered on the standby and every write fails with the server's word; after a
+    failover that lost nothing (the commits waited for the standby) a worker on the same pool ends
+    its work, each effect once.
     """
     with servers.postgres() as primary:
         async with opened(primary.url) as durable:
@@ -70,7 +79,11 @@ async def read_only(url: str) -> None:
         assert list(await durable.checkpointer.history("w")) == ["input"]
         assert await durable.result("w") is None
         assert [listed.workflow for listed in await durable.workflows()] == ["w"]
-        for call in (durable.arrive("w", "k", 1), durable.begin(NOW, LONG), durable.checkpointer.claim("w", LONG, LONG)):
+        for call in (
+            durable.arrive("w", "k", 1),
+            durable.begin(NOW, LONG),
+            durable.checkpointer.claim("w", LONG, LONG),
+        ):
             with pytest.raises(psycopg.errors.ReadOnlySqlTransaction):
                 await call
 
@@ -99,15 +112,22 @@ async def fails_over(primary: servers.PostgresServer, standby: servers.PostgresS
                 await asyncio.sleep(0.05)
         working.cancel()
     assert ended == [Finished("done")] * 60
-    assert sorted(effects(standby)) == sorted(f"job/{number}" for number in range(60) for _ in range(3))
+    assert sorted(effects(standby)) == sorted(
+        f"job/{number}" for number in range(60) for _ in range(3)
+    )
 
 
 @pytest.mark.slow
 async def test_a_standby_takes_over_without_the_last_writes() -> None:
-    """[CKP-CLAIM-RISING] [CKP-RECORD-FENCED] [CKP-TRANSACT-ONCE] A claim and an effect are lost. The lost token is not given out
-    again, its worker is fenced, and the workflow goes on from what is left.
+    """[CKP-CLAIM-RISING] [CKP-RECORD-FENCED] [CKP-TRANSACT-ONCE] A claim and an effect are lost.
+    The lost token is not given out again, its worker is fenced, and the workflow goes on from what
+    is left.
     """
-    with servers.postgres() as primary, servers.postgres_standby(primary) as standby, Proxy(primary.url) as address:
+    with (
+        servers.postgres() as primary,
+        servers.postgres_standby(primary) as standby,
+        Proxy(primary.url) as address,
+    ):
         primary.query("CREATE TABLE mine (workflow text)")
         async with opened(address.url) as durable:
             store = durable.checkpointer

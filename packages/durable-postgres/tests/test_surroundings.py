@@ -33,8 +33,12 @@ def stocked(operator: Operator) -> int:
     return len(operator.execute("SELECT FROM stock").fetchall())
 
 
-async def test_transact_fenced_where_no_trigger_fires(durable: PostgresDurable, operator: Operator) -> None:
-    """[CKP-TRANSACT-FENCED] As after `pg_restore --disable-triggers`: an effect whose pass was superseded is undone."""
+async def test_transact_fenced_where_no_trigger_fires(
+    durable: PostgresDurable, operator: Operator
+) -> None:
+    """[CKP-TRANSACT-FENCED] As after `pg_restore --disable-triggers`: an effect whose pass was
+    superseded is undone.
+    """
     operator.execute("CREATE TABLE stock (free int)")
     operator.execute("ALTER TABLE workflow_guard DISABLE TRIGGER ALL")
     old = await claimed(durable, timedelta(milliseconds=1))
@@ -49,8 +53,12 @@ async def test_transact_fenced_where_no_trigger_fires(durable: PostgresDurable, 
 
 
 @pytest.mark.parametrize("setting", ["search_path TO tenant", "ROLE {}"])
-async def test_transact_an_effect_may_set_what_is_local(durable: PostgresDurable, operator: Operator, setting: str) -> None:
-    """The store's own statement at the end of the transaction finds its functions, and may call them."""
+async def test_transact_an_effect_may_set_what_is_local(
+    durable: PostgresDurable, operator: Operator, setting: str
+) -> None:
+    """The store's own statement at the end of the transaction finds its functions, and may call
+    them.
+    """
     role = f"tenant_{operator.info.dbname}"
     operator.execute("CREATE SCHEMA tenant")
     operator.execute(f"CREATE ROLE {role}".encode())
@@ -65,8 +73,12 @@ async def test_transact_an_effect_may_set_what_is_local(durable: PostgresDurable
         operator.execute(f"DROP ROLE {role}".encode())
 
 
-async def test_transact_own_a_task_that_is_left_behind_writes_nothing(durable: PostgresDurable, operator: Operator) -> None:
-    """[CKP-TRANSACT-OWN] The connection of an effect ends with it, also for a task that the effect has started."""
+async def test_transact_own_a_task_that_is_left_behind_writes_nothing(
+    durable: PostgresDurable, operator: Operator
+) -> None:
+    """[CKP-TRANSACT-OWN] The connection of an effect ends with it, also for a task that the effect
+    has started.
+    """
     operator.execute("CREATE TABLE stock (free int)")
     over, tasks = asyncio.Event(), list[asyncio.Task[None]]()
 
@@ -89,7 +101,9 @@ async def test_transact_own_a_task_that_is_left_behind_writes_nothing(durable: P
 async def test_load_shared_whatever_the_search_path_becomes(
     make_pool: Callable[..., AbstractAsyncContextManager[Pool]], durable: PostgresDurable
 ) -> None:
-    """[CKP-LOAD-SHARED] A store stays in the schema where it found its tables, whatever a connection of the pool is set to."""
+    """[CKP-LOAD-SHARED] A store stays in the schema where it found its tables, whatever a
+    connection of the pool is set to.
+    """
     async with make_pool(1) as pool:
         async with PostgresDurable.on(pool, schema="tenant"):
             pass  # a tenant who has such tables too
@@ -101,11 +115,15 @@ async def test_load_shared_whatever_the_search_path_becomes(
 
 
 async def test_claim_rising_needs_no_sequence(durable: PostgresDurable, operator: Operator) -> None:
-    """[CKP-CLAIM-RISING] A move by logical replication copies no sequences, so the store has none."""
+    """[CKP-CLAIM-RISING] A move by logical replication copies no sequences, so the store has
+    none.
+    """
     assert operator.execute("SELECT sequencename FROM pg_sequences").fetchall() == []
 
 
-async def test_begin_all_behind_messages_to_finished_workflows(durable: PostgresDurable, operator: Operator) -> None:
+async def test_begin_all_behind_messages_to_finished_workflows(
+    durable: PostgresDurable, operator: Operator
+) -> None:
     """[DUR-BEGIN-ALL] More of them than one look takes do not hide a workflow that can run."""
     operator.execute(
         "INSERT INTO workflow_checkpoint (workflow, key, value, position, at) "
@@ -128,7 +146,8 @@ async def test_record_beside_many_senders(durable: PostgresDurable, other: Postg
             await other.deliver("w", "hello")
 
     senders = [asyncio.create_task(send()) for _ in range(8)]
-    async with asyncio.timeout(20):  # one record took longer than five seconds where the pass only tried the lock
+    # one record took longer than five seconds where the pass only tried the lock
+    async with asyncio.timeout(20):
         for number in range(3):
             await durable.checkpointer.record(holder, f"k{number}", 1)
     for sender in senders:

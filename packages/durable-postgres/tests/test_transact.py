@@ -1,4 +1,8 @@
-"""Effects in the store's transaction: they cannot end it, and nothing of the store is held while they run. [CKP-TRANSACT-OWN]"""
+"""Effects in the store's transaction: they cannot end it, and nothing of the store is held while
+they run.
+
+Clauses: [CKP-TRANSACT-OWN]
+"""
 
 import asyncio
 import logging
@@ -60,9 +64,11 @@ ENDINGS = [
 async def test_transact_own_an_ending_is_undone(
     durable: PostgresDurable, operator: psycopg.Connection[TupleRow], ending: str, swallowed: bool
 ) -> None:
-    """[CKP-TRANSACT-OWN] However an effect ends its transaction, raised or swallowed: refused by name, and nothing is durable.
+    """[CKP-TRANSACT-OWN] However an effect ends its transaction, raised or swallowed: refused by
+    name, and nothing is durable.
 
-    (Not what a single string of several statements commits after its own ROLLBACK: the store never sees that.)
+    (Not what a single string of several statements commits after its own ROLLBACK: the store never
+    sees that.)
     """
     holder = await claimed(durable)
 
@@ -85,7 +91,9 @@ async def test_transact_own_an_ending_is_undone(
 async def test_transact_own_what_follows_a_rollback_is_undone_too(
     durable: PostgresDurable, operator: psycopg.Connection[TupleRow]
 ) -> None:
-    """[CKP-TRANSACT-OWN] After a ROLLBACK the effect's next statements are refused, even if it catches that."""
+    """[CKP-TRANSACT-OWN] After a ROLLBACK the effect's next statements are refused, even if it
+    catches that.
+    """
     holder = await claimed(durable)
 
     async def effect(cursor: Cursor) -> object:
@@ -104,7 +112,9 @@ async def test_transact_own_what_follows_a_rollback_is_undone_too(
 async def test_transact_own_the_connections_methods(
     durable: PostgresDurable, operator: psycopg.Connection[TupleRow], method: str
 ) -> None:
-    """[CKP-TRANSACT-OWN] `cursor.connection.commit()` and `rollback()` are refused like the statements."""
+    """[CKP-TRANSACT-OWN] `cursor.connection.commit()` and `rollback()` are refused like the
+    statements.
+    """
     holder = await claimed(durable)
 
     async def effect(cursor: Cursor) -> object:
@@ -120,7 +130,9 @@ async def test_transact_own_the_connections_methods(
 async def test_transact_own_a_swallowed_error_is_no_record(
     durable: PostgresDurable, operator: psycopg.Connection[TupleRow]
 ) -> None:
-    """[CKP-TRANSACT-OWN] An effect that goes on after an error of the database is refused; with a savepoint it may."""
+    """[CKP-TRANSACT-OWN] An effect that goes on after an error of the database is refused; with a
+    savepoint it may.
+    """
     holder = await claimed(durable)
 
     async def careless(cursor: Cursor) -> object:
@@ -150,7 +162,9 @@ async def test_transact_own_a_swallowed_error_is_no_record(
 async def test_transact_atomic_an_error_at_the_commit_is_the_applications(
     durable: PostgresDurable, operator: psycopg.Connection[TupleRow]
 ) -> None:
-    """[CKP-TRANSACT-ATOMIC] A deferred constraint of the application's own passes through as it is, and undoes both."""
+    """[CKP-TRANSACT-ATOMIC] A deferred constraint of the application's own passes through as it is,
+    and undoes both.
+    """
     operator.execute("CREATE TABLE part (sku text REFERENCES stock DEFERRABLE INITIALLY DEFERRED)")
     holder = await claimed(durable)
 
@@ -173,10 +187,14 @@ def meanwhile(call: Callable[[], Awaitable[object]]) -> Callable[[Cursor], Await
 
 
 async def test_transact_fenced_nothing_is_held_meanwhile(
-    durable: PostgresDurable, other: PostgresDurable, operator: psycopg.Connection[TupleRow], caplog: pytest.LogCaptureFixture
+    durable: PostgresDurable,
+    other: PostgresDurable,
+    operator: psycopg.Connection[TupleRow],
+    caplog: pytest.LogCaptureFixture,
 ) -> None:
-    """[CKP-TRANSACT-FENCED] [CKP-SUPPLY-FREE] While an effect runs, supplies, appends, renewals and records of the pass go on;
-    and a rival's claim takes the pass's right, without a word in the log.
+    """[CKP-TRANSACT-FENCED] [CKP-SUPPLY-FREE] While an effect runs, supplies, appends, renewals and
+    records of the pass go on; and a rival's claim takes the pass's right, without a word in the
+    log.
     """
     holder = await durable.checkpointer.claim("w", LONG, timedelta(milliseconds=1))
     assert holder is not None
@@ -195,7 +213,12 @@ async def test_transact_fenced_nothing_is_held_meanwhile(
     with caplog.at_level(logging.WARNING), pytest.raises(Fenced):
         await durable.checkpointer.transact(holder, "k", meanwhile(calls))
     assert stock(operator) == 0
-    assert list(await durable.checkpointer.load("w")) == ["s", "a", "inbox:00000000000000000001", "r"]
+    assert list(await durable.checkpointer.load("w")) == [
+        "s",
+        "a",
+        "inbox:00000000000000000001",
+        "r",
+    ]
     assert not caplog.records
 
 
@@ -205,7 +228,9 @@ async def test_transact_supplied_meanwhile_undoes_the_effect(
     """[CKP-TRANSACT-SUPPLIED] The supply was first: it comes back, and the effect is undone."""
     holder = await claimed(durable)
     assert (
-        await durable.checkpointer.transact(holder, "k", meanwhile(lambda: other.checkpointer.supply("w", "k", "theirs")))
+        await durable.checkpointer.transact(
+            holder, "k", meanwhile(lambda: other.checkpointer.supply("w", "k", "theirs"))
+        )
         == "theirs"
     )
     assert stock(operator) == 0
@@ -213,17 +238,28 @@ async def test_transact_supplied_meanwhile_undoes_the_effect(
 
 @pytest.mark.parametrize("level", ["read committed", "repeatable read", "serializable"])
 async def test_transact_case_27_opposite_orders(
-    durable: PostgresDurable, other: PostgresDurable, operator: psycopg.Connection[TupleRow], level: str
+    durable: PostgresDurable,
+    other: PostgresDurable,
+    operator: psycopg.Connection[TupleRow],
+    level: str,
 ) -> None:
-    """Case 27: effects that update the same rows in opposite order deadlock at times; each is applied once all the same."""
-    operator.execute(f"ALTER DATABASE {operator.info.dbname} SET default_transaction_isolation = '{level}'".encode())
+    """Case 27: effects that update the same rows in opposite order deadlock at times; each is
+    applied once all the same.
+    """
+    operator.execute(
+        (
+            f"ALTER DATABASE {operator.info.dbname} SET default_transaction_isolation = '{level}'"
+        ).encode()
+    )
 
     async def moves(store: PostgresDurable, workflow: str, rows: tuple[str, str]) -> int:
         holder, failures = await claimed(store, workflow), 0
         for number in range(25):
             while True:
                 try:
-                    await store.checkpointer.transact(holder, f"k{number}", lambda cursor: both(cursor, rows))
+                    await store.checkpointer.transact(
+                        holder, f"k{number}", lambda cursor: both(cursor, rows)
+                    )
                     break
                 except (psycopg.errors.DeadlockDetected, psycopg.errors.SerializationFailure):
                     failures += 1
@@ -233,7 +269,9 @@ async def test_transact_case_27_opposite_orders(
         group.create_task(moves(durable, "a", ("piano", "organ")))
         group.create_task(moves(other, "b", ("organ", "piano")))
     assert stock(operator, "piano") == stock(operator, "organ") == 50
-    assert len(await durable.checkpointer.load("a")) == len(await durable.checkpointer.load("b")) == 25
+    assert (
+        len(await durable.checkpointer.load("a")) == len(await durable.checkpointer.load("b")) == 25
+    )
 
 
 async def both(cursor: Cursor, rows: tuple[str, str]) -> object:
@@ -257,11 +295,15 @@ async def test_transact_takes_async_functions_only(durable: PostgresDurable) -> 
 
 
 async def test_transact_a_statement_that_effects_repeat_is_prepared_once(url: str) -> None:
-    """The application's statements on the same connection keep their names, also when a savepoint makes the driver drop all."""
+    """The application's statements on the same connection keep their names, also when a savepoint
+    makes the driver drop all.
+    """
 
     async def effect(cursor: Cursor) -> object:
         await cursor.execute(ADD)
-        return (await cursor.execute("SELECT FROM pg_prepared_statements WHERE statement = %s", (ADD,))).rowcount
+        return (
+            await cursor.execute("SELECT FROM pg_prepared_statements WHERE statement = %s", (ADD,))
+        ).rowcount
 
     async def undoing(cursor: Cursor) -> None:
         async with cursor.connection.transaction(force_rollback=True):
@@ -271,7 +313,10 @@ async def test_transact_a_statement_that_effects_repeat_is_prepared_once(url: st
     async with pool, PostgresDurable.on(pool) as durable:
         holder = await claimed(durable)
         for name in "ab":
-            prepared = [await durable.checkpointer.transact(holder, f"{name}{number}", effect) for number in range(8)]
+            prepared = [
+                await durable.checkpointer.transact(holder, f"{name}{number}", effect)
+                for number in range(8)
+            ]
             assert (prepared[0], prepared[-1]) == (0, 1)
             async with pool.connection() as connection:
                 assert await (await connection.execute("SELECT 7", prepare=True)).fetchone() == (7,)
@@ -283,7 +328,10 @@ async def test_transact_a_statement_that_effects_repeat_is_prepared_once(url: st
 async def test_transact_when_a_prepared_statement_is_stale(
     url: str, operator: psycopg.Connection[TupleRow], change: str, handling: str
 ) -> None:
-    """[CKP-TRANSACT-ONCE] The driver does not know of the change. The caller gets no error, and the effect is applied once."""
+    """[CKP-TRANSACT-ONCE] The driver does not know of the change.
+
+    The caller gets no error, and the effect is applied once.
+    """
 
     async def effect(cursor: Cursor) -> None:
         try:
@@ -305,7 +353,9 @@ async def test_transact_when_a_prepared_statement_is_stale(
 
 
 async def test_transact_own_an_effect_leaves_nothing_in_the_driver(url: str) -> None:
-    """[CKP-TRANSACT-OWN] The next borrower gets neither its handlers, nor its settings, nor its lock."""
+    """[CKP-TRANSACT-OWN] The next borrower gets neither its handlers, nor its settings, nor its
+    lock.
+    """
     heard, locks = list[object](), list[object]()
 
     async def effect(cursor: Cursor) -> None:
@@ -321,8 +371,12 @@ async def test_transact_own_an_effect_leaves_nothing_in_the_driver(url: str) -> 
             assert (heard, connection.prepare_threshold, connection.lock in locks) == ([], 5, False)
 
 
-async def test_transact_an_effect_may_miss_a_statement_of_its_own(url: str, operator: psycopg.Connection[TupleRow]) -> None:
-    """The error is the same as for a stale statement of the driver, but it is the effect's to handle."""
+async def test_transact_an_effect_may_miss_a_statement_of_its_own(
+    url: str, operator: psycopg.Connection[TupleRow]
+) -> None:
+    """The error is the same as for a stale statement of the driver, but it is the effect's to
+    handle.
+    """
 
     async def effect(cursor: Cursor) -> None:
         with suppress(psycopg.errors.InvalidSqlStatementName):
@@ -335,7 +389,9 @@ async def test_transact_an_effect_may_miss_a_statement_of_its_own(url: str, oper
     assert stock(operator) == 1
 
 
-async def test_transact_own_an_effect_that_committed_is_not_repeated(url: str, operator: psycopg.Connection[TupleRow]) -> None:
+async def test_transact_own_an_effect_that_committed_is_not_repeated(
+    url: str, operator: psycopg.Connection[TupleRow]
+) -> None:
     """[CKP-TRANSACT-OWN] A stale statement does not hide that the effect ended its transaction."""
 
     async def effect(cursor: Cursor) -> None:

@@ -33,7 +33,9 @@ def namespace() -> str:
 
 @pytest.fixture
 def address(request: pytest.FixtureRequest) -> Address:
-    """The server that all share, or the test's own where it uses `own_redis`: for what counts, empties or configures it."""
+    """The server that all share, or the test's own where it uses `own_redis`: for what counts,
+    empties or configures it.
+    """
     source = "own_redis" if "own_redis" in request.fixturenames else "shared_redis"
     given: Address = request.getfixturevalue(source)
     return given

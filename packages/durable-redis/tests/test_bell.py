@@ -33,7 +33,9 @@ async def make(own_redis: RedisServer, request: pytest.FixtureRequest) -> AsyncI
         await durable.aclose()
 
 
-async def _waiting(server: RedisServer, *stores: RedisDurable) -> list[asyncio.Task[Sequence[Turn]]]:
+async def _waiting(
+    server: RedisServer, *stores: RedisDurable
+) -> list[asyncio.Task[Sequence[Turn]]]:
     """Have stores wait for a workflow, each once the server has the wait of the one before."""
     tasks = list[asyncio.Task[Sequence[Turn]]]()
     for count, store in enumerate(stores, 1):
@@ -56,8 +58,13 @@ async def _sleepers(durable: RedisDurable, *seconds: float) -> list[tuple[Turn, 
     return [(turn, timedelta(seconds=one)) for turn, one in zip(turns, seconds, strict=True)]
 
 
-async def test_an_idle_taker_takes_up_what_another_died_with(own_redis: RedisServer, make: Make) -> None:
-    """Both wait when the workflow comes; one takes it and dies: the other has it after the lease. [SCH-NEXT-LAPSED]"""
+async def test_an_idle_taker_takes_up_what_another_died_with(
+    own_redis: RedisServer, make: Make
+) -> None:
+    """Both wait when the workflow comes; one takes it and dies: the other has it after the lease.
+
+    Clauses: [SCH-NEXT-LAPSED]
+    """
     waiting = await _waiting(own_redis, make(SECOND), make(SECOND))
     await make().arrive("w", "input", 1)
     async with asyncio.timeout(5):
@@ -65,8 +72,14 @@ async def test_an_idle_taker_takes_up_what_another_died_with(own_redis: RedisSer
             assert [turn.holder.workflow for turn in await turns] == ["w"]
 
 
-async def test_who_has_its_hands_full_tells_another_when_to_look(own_redis: RedisServer, make: Make) -> None:
-    """One taker knows two sleepers and takes the first; the other, ignorant so far, takes the second. [SCH-NEXT-WAIT]"""
+async def test_who_has_its_hands_full_tells_another_when_to_look(
+    own_redis: RedisServer, make: Make
+) -> None:
+    """One taker knows two sleepers and takes the first; the other, ignorant so far, takes the
+    second.
+
+    Clauses: [SCH-NEXT-WAIT]
+    """
     setting, knows, ignorant = make(), make(), make()
     sleepers = await _sleepers(setting, 0.4, 0.8)
     own_redis.call("DEL", setting._layout.bells()[0])
@@ -79,7 +92,11 @@ async def test_who_has_its_hands_full_tells_another_when_to_look(own_redis: Redi
 
 
 async def test_who_closes_tells_another_when_to_look(own_redis: RedisServer, make: Make) -> None:
-    """The taker that was told of a sleeper is closed; another that waits gives the sleeper its turn. [SCH-NEXT-WAIT]"""
+    """The taker that was told of a sleeper is closed; another that waits gives the sleeper its
+    turn.
+
+    Clauses: [SCH-NEXT-WAIT]
+    """
     setting, knows, ignorant = make(), make(), make()
     ((turn, seconds),) = await _sleepers(setting, 0.6)
     own_redis.call("DEL", setting._layout.bells()[0])

@@ -1,6 +1,8 @@
 # pyright: reportUnknownMemberType=false
 # redis-py leaves its **kwargs untyped.
-"""Cases of people who do this job, where they meet Redis; those that every store meets are in `conformance/cases`."""
+"""Cases of people who do this job, where they meet Redis; those that every store meets are in
+`conformance/cases`.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -23,8 +25,12 @@ KINDS = pytest.mark.parametrize("kind", [RedisScheduler, RedisStreamScheduler])
 
 
 @KINDS
-async def test_case_14_answered_too_late(client: Redis, namespace: str, kind: type[RedisScheduler]) -> None:
-    """Case 14: a lapsed delivery that somebody else has is not answered by its old receipt; what was answered is over."""
+async def test_case_14_answered_too_late(
+    client: Redis, namespace: str, kind: type[RedisScheduler]
+) -> None:
+    """Case 14: a lapsed delivery that somebody else has is not answered by its old receipt; what
+    was answered is over.
+    """
     hasty = RedisDurable(client, namespace=namespace, scheduler=kind, lease=MOMENT)
     async with hasty, RedisDurable(client, namespace=namespace, scheduler=kind) as durable:
         await hasty.arrive("w", "input", 1)
@@ -47,22 +53,33 @@ class Broken(JsonCodec):
 
 
 @pytest.mark.parametrize("call", ["load", "record", "supply", "arrive", "transact", "result"])
-async def test_case_50_a_decode_error_surfaces(durable: RedisDurable, client: Redis, namespace: str, call: str) -> None:
-    """Case 50: through every door it names workflow and key and chains the original, and never becomes a value."""
+async def test_case_50_a_decode_error_surfaces(
+    durable: RedisDurable, client: Redis, namespace: str, call: str
+) -> None:
+    """Case 50: through every door it names workflow and key and chains the original, and never
+    becomes a value.
+    """
     await durable.arrive("w", "input", 1)
     (turn,) = await durable.begin(NOW, HOUR)
     said = {"load": "'input'", "result": "the result"}.get(call, "'k'")
-    await (durable.finish(turn, 1) if call == "result" else durable.checkpointer.record(turn.holder, "k", 1))
+    await (
+        durable.finish(turn, 1)
+        if call == "result"
+        else durable.checkpointer.record(turn.holder, "k", 1)
+    )
     async with RedisDurable(client, namespace=namespace, codec=Broken()) as broken:
         made: dict[str, Callable[[], Awaitable[object]]] = {
             "load": lambda: broken.checkpointer.load("w"),
             "record": lambda: broken.checkpointer.record(turn.holder, "k", 2),
             "supply": lambda: broken.checkpointer.supply("w", "k", 2),
             "arrive": lambda: broken.arrive("w", "k", 2),
-            "transact": lambda: broken.checkpointer.transact(turn.holder, "k", LuaEffect("return '2'")),
+            "transact": lambda: broken.checkpointer.transact(
+                turn.holder, "k", LuaEffect("return '2'")
+            ),
             "result": lambda: broken.result("w"),
         }
-        refusal = NotParsed if call in ("load", "result") else NotEncodable  # nothing is written that cannot be read
+        # nothing is written that cannot be read
+        refusal = NotParsed if call in ("load", "result") else NotEncodable
         with pytest.raises(refusal, match=f"{said} of workflow 'w'") as refused:
             await made[call]()
     assert isinstance(refused.value.__cause__, LookupError)
@@ -72,7 +89,9 @@ async def test_case_50_a_decode_error_surfaces(durable: RedisDurable, client: Re
 async def test_case_90_a_backlog_of_one_workflow_is_one_delivery(
     client: Redis, namespace: str, kind: type[RedisScheduler]
 ) -> None:
-    """Case 90: a wakeup of three days ago, five more, and a delivery that lapsed, before anybody works: one delivery."""
+    """Case 90: a wakeup of three days ago, five more, and a delivery that lapsed, before
+    anybody works: one delivery.
+    """
     hasty = RedisDurable(client, namespace=namespace, scheduler=kind, lease=MOMENT)
     async with hasty, RedisDurable(client, namespace=namespace, scheduler=kind) as durable:
         await hasty.scheduler.make_due("w")
@@ -92,8 +111,12 @@ async def test_case_90_a_backlog_of_one_workflow_is_one_delivery(
 
 
 @KINDS
-async def test_case_92_a_new_life_sees_nothing_of_the_old_one(client: Redis, namespace: str, kind: type[RedisScheduler]) -> None:
-    """Case 92: deleted is gone, wholly and in one script: records, ids of senders, wakeups; tokens rise."""
+async def test_case_92_a_new_life_sees_nothing_of_the_old_one(
+    client: Redis, namespace: str, kind: type[RedisScheduler]
+) -> None:
+    """Case 92: deleted is gone, wholly and in one script: records, ids of senders, wakeups; tokens
+    rise.
+    """
     async with RedisDurable(client, namespace=namespace, scheduler=kind) as durable:
         await durable.arrive("w", "input", "old")
         await durable.deliver("w", "old", once="message")
@@ -108,8 +131,12 @@ async def test_case_92_a_new_life_sees_nothing_of_the_old_one(client: Redis, nam
         assert again.holder.token > turn.holder.token
 
 
-def test_case_108_a_second_event_loop_is_told_what_to_do(shared_redis: Address, namespace: str) -> None:
-    """Case 108: a store that has been used in one loop is refused at once in another, and closed in its own."""
+def test_case_108_a_second_event_loop_is_told_what_to_do(
+    shared_redis: Address, namespace: str
+) -> None:
+    """Case 108: a store that has been used in one loop is refused at once in another, and closed in
+    its own.
+    """
     durable = open(shared_redis.url, namespace=namespace)
     with asyncio.Runner() as home:
         home.run(durable.arrive("w", "input", 1))
@@ -122,8 +149,12 @@ def test_case_108_a_second_event_loop_is_told_what_to_do(shared_redis: Address, 
 
 @pytest.mark.parametrize("decode", [True, False])
 @pytest.mark.parametrize("protocol", [2, 3])
-async def test_case_123_however_the_client_answers(shared_redis: Address, namespace: str, decode: bool, protocol: int) -> None:
-    """Case 123: bytes or text, RESP2 or RESP3, another database: the same results, on the shared connection and call by call."""
+async def test_case_123_however_the_client_answers(
+    shared_redis: Address, namespace: str, decode: bool, protocol: int
+) -> None:
+    """Case 123: bytes or text, RESP2 or RESP3, another database: the same results, on the shared
+    connection and call by call.
+    """
     options = {"decode_responses": decode, "protocol": protocol, "db": 5}
     async with Redis.from_url(shared_redis.url.removesuffix("/0"), **options) as client:  # type: ignore[arg-type] # pyright: ignore
         async with RedisDurable(client, namespace=namespace) as durable:
@@ -137,8 +168,12 @@ async def test_case_123_however_the_client_answers(shared_redis: Address, namesp
 
 
 @pytest.mark.slow
-async def test_case_126_a_step_costs_the_same_however_long_the_history(own_redis: RedisServer) -> None:
-    """Case 126: the last of ten thousand steps run as many commands as the first; a pass that replays them loads once."""
+async def test_case_126_a_step_costs_the_same_however_long_the_history(
+    own_redis: RedisServer,
+) -> None:
+    """Case 126: the last of ten thousand steps run as many commands as the first; a pass that
+    replays them loads once.
+    """
     counts = list[int]()
 
     async def effect() -> str:
@@ -165,13 +200,21 @@ async def test_case_126_a_step_costs_the_same_however_long_the_history(own_redis
 
 def _commands(server: RedisServer) -> int:
     stats = server.info("commandstats")
-    names = [f"cmdstat_{name}" for name in ("evalsha", "time", "hget", "hmget", "hset", "rpush", "lrange")]
-    return sum(int(stats[name].split(",")[0].removeprefix("calls=")) for name in names if name in stats)
+    names = [
+        f"cmdstat_{name}"
+        for name in ("evalsha", "time", "hget", "hmget", "hset", "rpush", "lrange")
+    ]
+    return sum(
+        int(stats[name].split(",")[0].removeprefix("calls=")) for name in names if name in stats
+    )
 
 
 @pytest.mark.parametrize("way", ["record", "supply", "transact"])
 async def test_an_outcome_is_swept_however_it_was_written(durable: RedisDurable, way: str) -> None:
-    """The checkpointer's own methods take the reserved key, and what has one is finished. [CAT-SWEEP] [CKP-KEY-RESERVED]"""
+    """The checkpointer's own methods take the reserved key, and what has one is finished.
+
+    Clauses: [CAT-SWEEP] [CKP-KEY-RESERVED]
+    """
     store = durable.checkpointer
     holder = await store.claim("w", HOUR, HOUR)
     assert holder is not None

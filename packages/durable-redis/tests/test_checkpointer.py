@@ -34,8 +34,12 @@ async def _all(client: Redis, pattern: str) -> list[bytes]:
     return keys
 
 
-async def test_case_74_the_order_outlives_the_conversion_of_the_list(durable: RedisDurable, client: Redis) -> None:
-    """case 74: 600 records, and 3 of which one is longer than a listpack takes, come in the order in which they were written."""
+async def test_case_74_the_order_outlives_the_conversion_of_the_list(
+    durable: RedisDurable, client: Redis
+) -> None:
+    """case 74: 600 records, and 3 of which one is longer than a listpack takes, come in the order
+    in which they were written.
+    """
     names = [f"k{(number * 7919) % 600:03}" for number in range(600)]
     async with asyncio.TaskGroup() as group:
         for name in names[:1]:
@@ -59,8 +63,13 @@ async def test_an_inbox_that_is_full_says_so(durable: RedisDurable) -> None:
 
 
 @pytest.mark.parametrize("loss", ["del", "expire", "flush"])
-async def test_tokens_rise_when_the_claim_is_lost(durable: RedisDurable, client: Redis, loss: str) -> None:
-    """Eviction and expiry do not bring a token back, and the pass that lost its claim is fenced. [CKP-CLAIM-RISING]"""
+async def test_tokens_rise_when_the_claim_is_lost(
+    durable: RedisDurable, client: Redis, loss: str
+) -> None:
+    """Eviction and expiry do not bring a token back, and the pass that lost its claim is fenced.
+
+    Clauses: [CKP-CLAIM-RISING]
+    """
     holder = await _claimed(durable)
     if loss == "del":
         await client.delete(_keys(durable)[2])
@@ -74,7 +83,9 @@ async def test_tokens_rise_when_the_claim_is_lost(durable: RedisDurable, client:
     assert (await _claimed(durable)).token > holder.token
 
 
-async def test_tokens_are_not_behind_the_clock_and_keep_every_digit(durable: RedisDurable, client: Redis) -> None:
+async def test_tokens_are_not_behind_the_clock_and_keep_every_digit(
+    durable: RedisDurable, client: Redis
+) -> None:
     """max(last + 1, the clock): a last token above the clock counts up, one by one, past 2^53."""
     holder = await _claimed(durable)
     assert abs(holder.token / 1e6 - holder.at.timestamp()) < 1
@@ -88,7 +99,10 @@ async def test_tokens_are_not_behind_the_clock_and_keep_every_digit(durable: Red
 
 
 async def test_case_8_of_two_holders_one_writes(durable: RedisDurable, client: Redis) -> None:
-    """A store that a failover took back lets the last token write and no other, older or newer. [CKP-RECORD-FENCED]"""
+    """A store that a failover took back lets the last token write and no other, older or newer.
+
+    Clauses: [CKP-RECORD-FENCED]
+    """
     holder = await _claimed(durable)
     newer = Pass("w", holder.token + 2, holder.at)
     with pytest.raises(Fenced):
@@ -113,11 +127,16 @@ async def test_a_claim_ends_every_time_to_live(client: Redis, namespace: str) ->
 
 
 async def test_what_is_not_finished_never_expires(client: Redis, namespace: str) -> None:
-    """With a retention too, nothing that waits, runs or has failed has a time to live. [CAT-SWEEP]"""
+    """With a retention too, nothing that waits, runs or has failed has a time to live.
+
+    Clauses: [CAT-SWEEP]
+    """
     async with RedisDurable(client, namespace=namespace, retention=SECOND / 20) as durable:
         for workflow in ("waits", "runs", "failed", "finished"):
             await durable.arrive(workflow, "input", 1)
-        turns = {turn.holder.workflow: turn for turn in await durable.begin(timedelta(0), HOUR, limit=4)}
+        turns = {
+            turn.holder.workflow: turn for turn in await durable.begin(timedelta(0), HOUR, limit=4)
+        }
         await durable.pause(turns["waits"], None)
         await durable.fail(turns["failed"], "broken", None)
         await durable.finish(turns["finished"], "done")
@@ -140,10 +159,14 @@ async def test_what_expired_leaves_the_index(client: Redis, namespace: str) -> N
         await durable._forget(SECOND / 100)
         assert await durable.workflows() == []
         left = await _all(client, f"{{{namespace}}}*")
-        assert all(b":layout" in key or b":queues" in key or key.endswith((b":n", b":x")) for key in left), left
+        assert all(
+            b":layout" in key or b":queues" in key or key.endswith((b":n", b":x")) for key in left
+        ), left
 
 
-async def test_what_a_deleted_id_leaves_is_bounded(durable: RedisDurable, client: Redis, namespace: str) -> None:
+async def test_what_a_deleted_id_leaves_is_bounded(
+    durable: RedisDurable, client: Redis, namespace: str
+) -> None:
     """A fence that expires, and nothing else. [CKP-DISCARD-UNKNOWN]"""
     await durable.deliver("w", 1, once="id")
     await durable.deliver("w", 2)
@@ -155,8 +178,14 @@ async def test_what_a_deleted_id_leaves_is_bounded(durable: RedisDurable, client
     assert await client.exists(*_keys(durable, "unknown")) == 0
 
 
-async def test_places_leave_nothing_behind(durable: RedisDurable, client: Redis, namespace: str) -> None:
-    """A step that runs again removes its dead worker's place; a name with nothing but times goes with the last. [PLC-END]"""
+async def test_places_leave_nothing_behind(
+    durable: RedisDurable, client: Redis, namespace: str
+) -> None:
+    """A step that runs again removes its dead worker's place; a name with nothing but times goes
+    with the last.
+
+    Clauses: [PLC-END]
+    """
     dead, key = await _claimed(durable), f"{{{namespace}}}:e:name"
     await durable.checkpointer.enter(dead, "name", "s", most=9)
     await client.delete(_keys(durable)[2])
@@ -168,7 +197,8 @@ async def test_places_leave_nothing_behind(durable: RedisDurable, client: Redis,
     await durable.checkpointer.leave(next_pass, "name", "s")
     assert await client.exists(key) == 0
     await durable.checkpointer.enter(next_pass, "name", "s", most=9, keep=HOUR)
-    assert 0 < await client.pttl(key) <= (HOUR + SECOND) / SECOND * 1000  # the server rounds up to milliseconds
+    # the server rounds up to milliseconds
+    assert 0 < await client.pttl(key) <= (HOUR + SECOND) / SECOND * 1000
 
 
 async def test_a_bytes_codec_is_carried_as_it_is(client: Redis, namespace: str) -> None:
@@ -190,8 +220,13 @@ async def test_a_bytes_codec_is_carried_as_it_is(client: Redis, namespace: str) 
         await checkpointer.aclose()
 
 
-async def test_a_dead_claim_lapses_though_the_clock_was_set_back(durable: RedisDurable, client: Redis) -> None:
-    """What was written by a clock that was an hour ahead lasts for one window from the first look. [CKP-CLAIM-BACK]"""
+async def test_a_dead_claim_lapses_though_the_clock_was_set_back(
+    durable: RedisDurable, client: Redis
+) -> None:
+    """What was written by a clock that was an hour ahead lasts for one window from the first look.
+
+    Clauses: [CKP-CLAIM-BACK]
+    """
     window = SECOND / 5
     holder = await durable.checkpointer.claim("w", HOUR, window)
     assert holder is not None
@@ -203,7 +238,10 @@ async def test_a_dead_claim_lapses_though_the_clock_was_set_back(durable: RedisD
 
 
 async def test_a_queue_goes_on_though_the_clock_was_set_back(client: Redis, namespace: str) -> None:
-    """A lease ends within its length, and what was due is due; a sleeper waits for its time. [CKP-CLAIM-BACK]"""
+    """A lease ends within its length, and what was due is due; a sleeper waits for its time.
+
+    Clauses: [CKP-CLAIM-BACK]
+    """
     async with RedisDurable(client, namespace=namespace, lease=SECOND / 5) as durable:
         for workflow in ("dead", "due"):
             await durable.arrive(workflow, "input", 1)
@@ -224,7 +262,10 @@ async def test_a_queue_goes_on_though_the_clock_was_set_back(client: Redis, name
 
 
 async def test_a_late_message_begins_no_new_life(client: Redis, namespace: str) -> None:
-    """What comes for a finished workflow makes no wakeup, which could outlive its records. [DUR-BEGIN]"""
+    """What comes for a finished workflow makes no wakeup, which could outlive its records.
+
+    Clauses: [DUR-BEGIN]
+    """
     async with RedisDurable(client, namespace=namespace, retention=SECOND / 10) as durable:
         await durable.arrive("w", "input", 1)
         (turn,) = await durable.begin(timedelta(0), HOUR)
@@ -237,8 +278,13 @@ async def test_a_late_message_begins_no_new_life(client: Redis, namespace: str) 
 
 
 @pytest.mark.usefixtures("own_redis")
-async def test_a_reader_waits_without_asking(client: Redis, durable: RedisDurable, holder: Pass) -> None:
-    """The server is silent until there is an entry, and the next wait is on the same connection. [STR-READ]"""
+async def test_a_reader_waits_without_asking(
+    client: Redis, durable: RedisDurable, holder: Pass
+) -> None:
+    """The server is silent until there is an entry, and the next wait is on the same connection.
+
+    Clauses: [STR-READ]
+    """
     store, last = durable.checkpointer, 0
     for value in range(3):
         reading = asyncio.create_task(store.published("w", after=last, wait=HOUR))

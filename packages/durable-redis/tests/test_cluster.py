@@ -1,6 +1,8 @@
 # pyright: reportUnknownMemberType=false, reportUnknownLambdaType=false, reportPrivateUsage=false
 # redis-py leaves its **kwargs untyped.
-"""A real cluster: slots that move, masters that die, shards that are away, and partitions over all of them."""
+"""A real cluster: slots that move, masters that die, shards that are away, and partitions over all
+of them.
+"""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator
@@ -40,7 +42,12 @@ async def durable(own_redis_cluster: Cluster, namespace: str) -> AsyncIterator[R
 
 
 def _opened(cluster: Cluster, namespace: str, replicas: int = 0) -> RedisDurable:
-    return open(cluster.url.replace("redis://", "redis+cluster://"), namespace=namespace, partitions=6, replicas=replicas)
+    return open(
+        cluster.url.replace("redis://", "redis+cluster://"),
+        namespace=namespace,
+        partitions=6,
+        replicas=replicas,
+    )
 
 
 def _owner(durable: RedisDurable, cluster: Cluster, workflow: str) -> RedisServer:
@@ -57,14 +64,19 @@ def _names(count: int = 40) -> Iterator[str]:
 
 
 async def _finish_all(durable: RedisDurable, wanted: set[str]) -> dict[str, int]:
-    """Begin and finish until all are finished; gives how often each step ran, as Redis has counted it."""
+    """Begin and finish until all are finished; gives how often each step ran, as Redis has counted
+    it.
+    """
     done = set[str]()
     async with asyncio.timeout(60):
         while done != wanted:
             try:
                 for turn in await durable.begin(SECOND, HOUR, limit=4):
                     workflow = turn.holder.workflow
-                    count = LuaEffect("redis.call('INCR', KEYS[1]) return '1'", [durable.hash_key(workflow, workflow)])
+                    count = LuaEffect(
+                        "redis.call('INCR', KEYS[1]) return '1'",
+                        [durable.hash_key(workflow, workflow)],
+                    )
                     await durable.checkpointer.transact(turn.holder, "step", count)
                     await durable.finish(turn, workflow)
                     done.add(workflow)
@@ -77,11 +89,16 @@ async def _finish_all(durable: RedisDurable, wanted: set[str]) -> dict[str, int]
                     except AWAY:
                         continue
     client = durable._server.client
-    return {workflow: int(await client.get(durable.hash_key(workflow, workflow)) or 0) for workflow in wanted}
+    return {
+        workflow: int(await client.get(durable.hash_key(workflow, workflow)) or 0)
+        for workflow in wanted
+    }
 
 
 @pytest.mark.slow
-async def test_workflows_spread_over_the_masters(durable: RedisDurable, own_redis_cluster: Cluster) -> None:
+async def test_workflows_spread_over_the_masters(
+    durable: RedisDurable, own_redis_cluster: Cluster
+) -> None:
     """Forty workflows in six partitions use every master, and all are finished once. [DUR-BEGIN]"""
     wanted = set(_names())
     assert len({_owner(durable, own_redis_cluster, workflow).port for workflow in wanted}) >= 2
@@ -92,8 +109,14 @@ async def test_workflows_spread_over_the_masters(durable: RedisDurable, own_redi
 
 
 @pytest.mark.slow
-async def test_a_master_fails_over_while_workflows_run(durable: RedisDurable, own_redis_cluster: Cluster) -> None:
-    """Its workflows go on at its replica, which has no scripts; those of the others do not wait for it. [ANY-REPEAT]"""
+async def test_a_master_fails_over_while_workflows_run(
+    durable: RedisDurable, own_redis_cluster: Cluster
+) -> None:
+    """Its workflows go on at its replica, which has no scripts; those of the others do not wait for
+    it.
+
+    Clauses: [ANY-REPEAT]
+    """
     wanted = set(_names())
     for workflow in wanted:
         await durable.arrive(workflow, "input", 1)
@@ -102,21 +125,30 @@ async def test_a_master_fails_over_while_workflows_run(durable: RedisDurable, ow
     await asyncio.sleep(0.05)
     await asyncio.to_thread(victim.kill)
     counts = await working
-    # A write may be acknowledged and lost with its master: then the workflow was finished from the records that were left.
+    # A write may be acknowledged and lost with its master: then the workflow was finished from the
+    # records that were left.
     assert set(counts.values()) <= {0, 1}
 
 
 @pytest.mark.slow
-async def test_workflows_elsewhere_go_on_while_a_shard_is_away(durable: RedisDurable, own_redis_cluster: Cluster) -> None:
+async def test_workflows_elsewhere_go_on_while_a_shard_is_away(
+    durable: RedisDurable, own_redis_cluster: Cluster
+) -> None:
     """With a shard wholly away, without its replica, everything else finishes. [DUR-BEGIN]"""
     wanted = set(_names())
     for workflow in wanted:
         await durable.arrive(workflow, "input", 1)
     client = durable._server.client
     assert isinstance(client, RedisCluster)
-    await client.config_set("cluster-require-full-coverage", "no", target_nodes=RedisCluster.ALL_NODES)
+    await client.config_set(
+        "cluster-require-full-coverage", "no", target_nodes=RedisCluster.ALL_NODES
+    )
     victim = _owner(durable, own_redis_cluster, "w0")
-    elsewhere = {workflow for workflow in wanted if _owner(durable, own_redis_cluster, workflow) is not victim}
+    elsewhere = {
+        workflow
+        for workflow in wanted
+        if _owner(durable, own_redis_cluster, workflow) is not victim
+    }
     place = own_redis_cluster.masters.index(victim)
     for server in (own_redis_cluster.replicas[place], victim):
         await asyncio.to_thread(server.kill)
@@ -129,8 +161,13 @@ async def test_workflows_elsewhere_go_on_while_a_shard_is_away(durable: RedisDur
                 done.add(turn.holder.workflow)
 
 
-async def test_a_slot_moves_while_workflows_run(durable: RedisDurable, own_redis_cluster: Cluster) -> None:
-    """A half-migrated slot is tried again and never Fenced; every step is recorded once, in order. [CKP-RECORD-ONCE]"""
+async def test_a_slot_moves_while_workflows_run(
+    durable: RedisDurable, own_redis_cluster: Cluster
+) -> None:
+    """A half-migrated slot is tried again and never Fenced; every step is recorded once, in order.
+
+    Clauses: [CKP-RECORD-ONCE]
+    """
     await durable.arrive("w", "input", 1)
     source = _owner(durable, own_redis_cluster, "w")
     target = next(server for server in own_redis_cluster.masters if server is not source)
@@ -142,10 +179,15 @@ async def test_a_slot_moves_while_workflows_run(durable: RedisDurable, own_redis
             await asyncio.sleep(0.005)
 
     working = asyncio.create_task(record())
-    await asyncio.to_thread(_move, own_redis_cluster, source, target, key_slot(durable._layout.names("w")[0]))
+    await asyncio.to_thread(
+        _move, own_redis_cluster, source, target, key_slot(durable._layout.names("w")[0])
+    )
     async with asyncio.timeout(30):
         await working
-    assert list(await durable.checkpointer.load("w")) == ["input", *(f"k{number}" for number in range(60))]
+    assert list(await durable.checkpointer.load("w")) == [
+        "input",
+        *(f"k{number}" for number in range(60)),
+    ]
     assert (await durable.finish(turn, "done")).first
     assert _owner(durable, own_redis_cluster, "w") is target
 
@@ -156,7 +198,9 @@ def _move(cluster: Cluster, source: RedisServer, target: RedisServer, slot: int)
         pass
 
 
-def _moving(cluster: Cluster, source: RedisServer, target: RedisServer, slot: int) -> Iterator[None]:
+def _moving(
+    cluster: Cluster, source: RedisServer, target: RedisServer, slot: int
+) -> Iterator[None]:
     """Moves a slot, and yields before the first key and after each key."""
     ids = {server: _text(server.call("CLUSTER", "MYID")) for server in (source, target)}
     target.call("CLUSTER", "SETSLOT", slot, "IMPORTING", ids[source])
@@ -179,28 +223,43 @@ def _text(reply: object) -> str:
 
 @pytest.mark.slow
 async def test_partitions_must_be_given(own_redis_cluster: Cluster) -> None:
-    """On a cluster the number is a decision: 1 keeps everything on one node. Clients that read from replicas are refused."""
+    """On a cluster the number is a decision: 1 keeps everything on one node.
+
+    Clients that read from replicas are refused.
+    """
     async with RedisCluster.from_url(own_redis_cluster.url) as client:
         with pytest.raises(Misconfigured, match="partitions="):
             RedisDurable(client)
-    async with RedisCluster.from_url(own_redis_cluster.url, load_balancing_strategy=LoadBalancingStrategy.ROUND_ROBIN) as lagging:
+    async with RedisCluster.from_url(
+        own_redis_cluster.url, load_balancing_strategy=LoadBalancingStrategy.ROUND_ROBIN
+    ) as lagging:
         with pytest.raises(Misconfigured, match="replicas"):
             RedisCheckpointer(lagging, partitions=1)
 
 
 @pytest.mark.slow
-async def test_another_node_answers_for_one_that_is_down(own_redis_cluster: Cluster, namespace: str) -> None:
+async def test_another_node_answers_for_one_that_is_down(
+    own_redis_cluster: Cluster, namespace: str
+) -> None:
     """A URL that names several nodes opens the store though the first of them is away."""
     await asyncio.to_thread(own_redis_cluster.replicas[0].kill)
-    hosts = ",".join(f"127.0.0.1:{node.port}" for node in (own_redis_cluster.replicas[0], *own_redis_cluster.masters))
+    hosts = ",".join(
+        f"127.0.0.1:{node.port}"
+        for node in (own_redis_cluster.replicas[0], *own_redis_cluster.masters)
+    )
     async with open(f"redis+cluster://{hosts}", namespace=namespace, partitions=3) as durable:
         for workflow in _names(6):
             assert (await durable.arrive(workflow, "input", 1)).first
 
 
 @pytest.mark.slow
-async def test_a_split_pair_spreads_over_partitions(own_redis_cluster: Cluster, namespace: str) -> None:
-    """With a scheduler beside it, it is a SplitDurable that works on a cluster. [DUR-SPLIT-ORDER]"""
+async def test_a_split_pair_spreads_over_partitions(
+    own_redis_cluster: Cluster, namespace: str
+) -> None:
+    """With a scheduler beside it, it is a SplitDurable that works on a cluster.
+
+    Clauses: [DUR-SPLIT-ORDER]
+    """
     from durable_split import SplitDurable
 
     async with RedisCluster.from_url(own_redis_cluster.url) as client:
@@ -222,7 +281,11 @@ async def test_a_split_pair_spreads_over_partitions(own_redis_cluster: Cluster, 
 @pytest.fixture
 def patient_cluster() -> Iterator[Cluster]:
     """A cluster that never replaces a master by itself, however busy the machine is."""
-    with or_say_so(redis_cluster(config={"cluster-replica-no-failover": "yes", "cluster-require-full-coverage": "no"})) as made:
+    with or_say_so(
+        redis_cluster(
+            config={"cluster-replica-no-failover": "yes", "cluster-require-full-coverage": "no"}
+        )
+    ) as made:
         yield made
 
 
@@ -241,7 +304,9 @@ async def _claimed(durable: RedisDurable, workflow: str = "w") -> Pass:
 async def _count(durable: RedisDurable, holder: Pass, key: str) -> object:
     """Applies an effect, and returns how many effects the workflow has had."""
     source = "redis.call('INCR', KEYS[1]) return redis.call('GET', KEYS[1])"
-    return await durable.checkpointer.transact(holder, key, LuaEffect(source, [_counter(durable, holder.workflow)]))
+    return await durable.checkpointer.transact(
+        holder, key, LuaEffect(source, [_counter(durable, holder.workflow)])
+    )
 
 
 def _counter(durable: RedisDurable, workflow: str) -> str:
@@ -260,8 +325,13 @@ def _shard(durable: RedisDurable, cluster: Cluster) -> tuple[RedisServer, RedisS
 
 @pytest.mark.slow
 @pytest.mark.parametrize("replicas", [0, pytest.param(1, marks=pytest.mark.timing)])
-async def test_a_planned_failover_loses_nothing(patient_cluster: Cluster, namespace: str, replicas: int) -> None:
-    """A pass writes all the time. It keeps its claim, and each effect is applied once. [CKP-TRANSACT-ONCE]"""
+async def test_a_planned_failover_loses_nothing(
+    patient_cluster: Cluster, namespace: str, replicas: int
+) -> None:
+    """A pass writes all the time.
+
+    It keeps its claim, and each effect is applied once. [CKP-TRANSACT-ONCE]
+    """
     async with _opened(patient_cluster, namespace, replicas) as durable:
         holder, (master, replica) = await _claimed(durable), _shard(durable, patient_cluster)
         counts = [await _count(durable, holder, "before")]
@@ -277,7 +347,10 @@ async def test_a_planned_failover_loses_nothing(patient_cluster: Cluster, namesp
 async def test_with_replicas_a_killed_master_loses_nothing_that_was_acknowledged(
     patient_cluster: Cluster, namespace: str
 ) -> None:
-    """The write that the replica did not get is the one that raised an error. [CKP-RECORD-DURABLE]"""
+    """The write that the replica did not get is the one that raised an error.
+
+    Clauses: [CKP-RECORD-DURABLE]
+    """
     async with _opened(patient_cluster, namespace, replicas=1) as durable:
         holder, (master, replica) = await _claimed(durable), _shard(durable, patient_cluster)
         await _count(durable, holder, "acknowledged")
@@ -297,7 +370,9 @@ def _disconnect(replica: RedisServer) -> None:
 
 @pytest.mark.slow
 @pytest.mark.timing
-async def test_a_write_that_waits_for_a_replica_follows_a_failover(patient_cluster: Cluster, namespace: str) -> None:
+async def test_a_write_that_waits_for_a_replica_follows_a_failover(
+    patient_cluster: Cluster, namespace: str
+) -> None:
     """The old master ends the wait with an error, and the store asks the new one. [ANY-REPEAT]"""
     async with _opened(patient_cluster, namespace, replicas=1) as durable:
         holder, (master, replica) = await _claimed(durable), _shard(durable, patient_cluster)
@@ -306,25 +381,36 @@ async def test_a_write_that_waits_for_a_replica_follows_a_failover(patient_clust
         writing = asyncio.create_task(_count(durable, holder, "during"))
         await _until(lambda: master.info("clients")["blocked_clients"] == "1")
         replica.call("CLUSTER", "FAILOVER", "TAKEOVER")
-        with suppress(RedisTimeoutError):  # the old master may need more than a second to become its replica
+        # the old master may need more than a second to become its replica
+        with suppress(RedisTimeoutError):
             await writing
         assert await durable.checkpointer.load("w") == {"before": 1, "during": 2}
 
 
 @pytest.mark.slow
-async def test_every_node_forgets_its_scripts(durable: RedisDurable, own_redis_cluster: Cluster) -> None:
+async def test_every_node_forgets_its_scripts(
+    durable: RedisDurable, own_redis_cluster: Cluster
+) -> None:
     """The store sends them again to each node, and the caller sees no error."""
     holders = [await _claimed(durable, workflow) for workflow in _names()]
     for count in (1, 2):
         assert {await _count(durable, holder, f"k{count}") for holder in holders} == {count}
         for node in own_redis_cluster.nodes:
             node.call("SCRIPT", "FLUSH")
-    assert all("errorstat_NOSCRIPT" in _owner(durable, own_redis_cluster, one).info("errorstats") for one in _names())
+    assert all(
+        "errorstat_NOSCRIPT" in _owner(durable, own_redis_cluster, one).info("errorstats")
+        for one in _names()
+    )
 
 
 @pytest.mark.slow
-async def test_calls_wait_while_their_slot_is_half_moved(durable: RedisDurable, own_redis_cluster: Cluster) -> None:
-    """After each key that moves, a write and a read begin. None takes a key that has moved for a missing one. [ANY-REPEAT]"""
+async def test_calls_wait_while_their_slot_is_half_moved(
+    durable: RedisDurable, own_redis_cluster: Cluster
+) -> None:
+    """After each key that moves, a write and a read begin.
+
+    None takes a key that has moved for a missing one. [ANY-REPEAT]
+    """
     holder, (source, _) = await _claimed(durable), _shard(durable, own_redis_cluster)
     target = next(server for server in own_redis_cluster.masters if server is not source)
     await _count(durable, holder, "before")
@@ -334,17 +420,23 @@ async def test_calls_wait_while_their_slot_is_half_moved(durable: RedisDurable, 
             source.call("CONFIG", "RESETSTAT")
             writes.append(group.create_task(_count(durable, holder, f"k{len(writes)}")))
             reads.append(group.create_task(durable.checkpointer.load("w")))
-            await _until(lambda: source.info("errorstats").keys() & {"errorstat_TRYAGAIN", "errorstat_ASK"})
+            await _until(
+                lambda: source.info("errorstats").keys() & {"errorstat_TRYAGAIN", "errorstat_ASK"}
+            )
     assert {write.result() for write in writes} == set(range(2, len(writes) + 2))
     assert all(read.result()["before"] == 1 for read in reads)
 
 
 @pytest.mark.slow
-async def test_with_replicas_a_slot_that_moved_does_not_stop_the_others(patient_cluster: Cluster, namespace: str) -> None:
+async def test_with_replicas_a_slot_that_moved_does_not_stop_the_others(
+    patient_cluster: Cluster, namespace: str
+) -> None:
     """Two partitions share the connection to a node, and the one that used it first moves away."""
     async with _opened(patient_cluster, namespace, replicas=1) as durable:
         workflows = {_slot(durable, workflow): workflow for workflow in _names()}.values()
-        owners = {workflow: patient_cluster.owner(_counter(durable, workflow)) for workflow in workflows}
+        owners = {
+            workflow: patient_cluster.owner(_counter(durable, workflow)) for workflow in workflows
+        }
         source = max(patient_cluster.masters, key=list(owners.values()).count)
         target = next(server for server in patient_cluster.masters if server is not source)
         moves, stays, *_ = (workflow for workflow in workflows if owners[workflow] is source)
@@ -355,10 +447,19 @@ async def test_with_replicas_a_slot_that_moved_does_not_stop_the_others(patient_
 
 
 @pytest.mark.slow
-async def test_an_effect_cannot_use_an_undeclared_key_of_another_slot(durable: RedisDurable, own_redis_cluster: Cluster) -> None:
-    """It fails like any other effect, whether that slot is on the same node or on another. [CKP-TRANSACT-TORN]"""
+async def test_an_effect_cannot_use_an_undeclared_key_of_another_slot(
+    durable: RedisDurable, own_redis_cluster: Cluster
+) -> None:
+    """It fails like any other effect, whether that slot is on the same node or on another.
+
+    Clauses: [CKP-TRANSACT-TORN]
+    """
     holder, store = await _claimed(durable), durable.checkpointer
-    foreign = {own_redis_cluster.owner(key): key for key in _names() if key_slot(key.encode()) != _slot(durable, "w")}
+    foreign = {
+        own_redis_cluster.owner(key): key
+        for key in _names()
+        if key_slot(key.encode()) != _slot(durable, "w")
+    }
     assert len(foreign) == 3
     write, refusal = "redis.call('INCR', ARGV[1])", "same slot|non local key"
     for node, key in foreign.items():
@@ -366,5 +467,9 @@ async def test_an_effect_cannot_use_an_undeclared_key_of_another_slot(durable: R
             await store.transact(holder, key, LuaEffect(write, [], [key]))
         assert key not in await store.load("w")
         with pytest.raises(EffectTorn, match=refusal):
-            await store.transact(holder, key, LuaEffect(f"redis.call('INCR', KEYS[1]) {write}", [_counter(durable, "w")], [key]))
+            await store.transact(
+                holder,
+                key,
+                LuaEffect(f"redis.call('INCR', KEYS[1]) {write}", [_counter(durable, "w")], [key]),
+            )
         assert node.call("GET", key) is None

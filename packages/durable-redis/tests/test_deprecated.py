@@ -7,13 +7,21 @@ from redis.asyncio.cluster import RedisCluster
 
 import durable_redis
 from durable_core.errors import Misconfigured
-from durable_redis import LuaEffect, RedisCheckpointer, RedisDurable, RedisScheduler, RedisStreamScheduler
+from durable_redis import (
+    LuaEffect,
+    RedisCheckpointer,
+    RedisDurable,
+    RedisScheduler,
+    RedisStreamScheduler,
+)
 
 HOUR = timedelta(hours=1)
 LEDGER = "return cjson.encode(redis.call('HINCRBY', KEYS[1], ARGV[1], tonumber(ARGV[2])))"
 
 
-@pytest.mark.parametrize("server", ["shared_redis", pytest.param("shared_redis_cluster", marks=pytest.mark.slow)])
+@pytest.mark.parametrize(
+    "server", ["shared_redis", pytest.param("shared_redis_cluster", marks=pytest.mark.slow)]
+)
 async def test_each_workflow_has_keys_of_its_own_in_its_partition(request, server, namespace):
     url = request.getfixturevalue(server).url
     if server == "shared_redis_cluster":
@@ -22,8 +30,15 @@ async def test_each_workflow_has_keys_of_its_own_in_its_partition(request, serve
         checkpointer = durable.checkpointer
         for workflow in [*(f"order/{number}" for number in range(8)), "a}b{c", "{other}"]:
             holder = await checkpointer.claim(workflow, HOUR, HOUR)
-            effect = LuaEffect(source=LEDGER, keys=(f"{checkpointer.hash_key(workflow)}:ledger",), args=("piano", 1))
-            counts = [await checkpointer.transact(holder, key, effect) for key in ("reserved", "reserved", "another")]
+            effect = LuaEffect(
+                source=LEDGER,
+                keys=(f"{checkpointer.hash_key(workflow)}:ledger",),
+                args=("piano", 1),
+            )
+            counts = [
+                await checkpointer.transact(holder, key, effect)
+                for key in ("reserved", "reserved", "another")
+            ]
             assert counts == [1, 1, 2]
 
 
@@ -33,7 +48,11 @@ def test_hash_key_takes_the_workflow_first_where_the_name_is_a_keyword(client):
         assert durable.checkpointer.hash_key("w", name="stock") == durable.hash_key("stock", "w")
     with pytest.warns(DeprecationWarning, match=r"hash_key\(workflow\)"):
         assert alone.hash_key("w", name="ledger") == "{durable}/w:ledger"
-    assert alone.hash_key("stock", "w") == alone.hash_key(name="stock", workflow="w") == "{durable}/stock"
+    assert (
+        alone.hash_key("stock", "w")
+        == alone.hash_key(name="stock", workflow="w")
+        == "{durable}/stock"
+    )
 
 
 async def test_declared_is_accepted(client, address, namespace):
@@ -70,4 +89,9 @@ async def test_an_effect_is_refused_whose_key_has_the_arguments_in_the_old_order
             await checkpointer.transact(holder, "a", LuaEffect(LEDGER, [swapped], ["piano", 1]))
         assert not await client.exists(swapped)
         for key in (checkpointer.hash_key("ledger", "w"), checkpointer.hash_key("w", "w")):
-            assert await checkpointer.transact(holder, str(key), LuaEffect(LEDGER, [key], ["piano", 1])) == 1
+            assert (
+                await checkpointer.transact(
+                    holder, str(key), LuaEffect(LEDGER, [key], ["piano", 1])
+                )
+                == 1
+            )

@@ -1,6 +1,8 @@
 # pyright: reportUnknownMemberType=false, reportUnknownLambdaType=false, reportPrivateUsage=false
 # redis-py leaves its **kwargs untyped.
-"""Replies that are lost, servers that die, callers that go: every answer belongs to its question, and nothing happens twice."""
+"""Replies that are lost, servers that die, callers that go: every answer belongs to its question,
+and nothing happens twice.
+"""
 
 import asyncio
 import random
@@ -44,8 +46,12 @@ async def lossy(proxy: Proxy, namespace: str, **options: object) -> AsyncGenerat
 
 
 @pytest.mark.parametrize("retries", [0, 3])
-async def test_case_30_and_31_a_lost_reply_is_asked_for_again(proxy: Proxy, namespace: str, retries: int) -> None:
-    """case 30, case 31: claim, record, append, transact, discard, release, each reply lost once, whatever the client's policy."""
+async def test_case_30_and_31_a_lost_reply_is_asked_for_again(
+    proxy: Proxy, namespace: str, retries: int
+) -> None:
+    """case 30, case 31: claim, record, append, transact, discard, release, each reply lost once,
+    whatever the client's policy.
+    """
     async with lossy(proxy, namespace, retry=Retry(NoBackoff(), retries)) as durable:
         store = durable.checkpointer
         faults = [proxy.lose_reply(b"EVAL")]
@@ -76,19 +82,35 @@ async def test_a_reply_that_never_comes_is_asked_for_again(proxy: Proxy, namespa
 
 @pytest.mark.slow
 async def test_the_default_timeout_leaves_time_to_ask_again(proxy: Proxy, namespace: str) -> None:
-    """First a request is lost without a sign, then a reply. Each effect is applied once. [ANY-REPEAT]"""
+    """First a request is lost without a sign, then a reply.
+
+    Each effect is applied once. [ANY-REPEAT]
+    """
     async with open(proxy.url, namespace=namespace) as durable:
         holder = await durable.checkpointer.claim("w", HOUR, HOUR)
         assert holder is not None
         for count, lose in enumerate((proxy.lose_request, proxy.lose_reply), 1):
             fault = lose(b"EVAL", cut=False)
-            assert await durable.checkpointer.transact(holder, f"k{count}", LuaEffect(COUNT, [durable.hash_key("n")])) == count
+            assert (
+                await durable.checkpointer.transact(
+                    holder, f"k{count}", LuaEffect(COUNT, [durable.hash_key("n")])
+                )
+                == count
+            )
             assert fault.struck
 
 
-async def test_a_delete_that_is_repeated_leaves_the_next_life_alone(proxy: Proxy, namespace: str, shared_redis: Address) -> None:
-    """The first one has landed and its reply is lost; meanwhile the id begins again. [ANY-REPEAT]"""
-    async with lossy(proxy, namespace, socket_timeout=0.5) as durable, open(shared_redis.url, namespace=namespace) as other:
+async def test_a_delete_that_is_repeated_leaves_the_next_life_alone(
+    proxy: Proxy, namespace: str, shared_redis: Address
+) -> None:
+    """The first one has landed and its reply is lost; meanwhile the id begins again.
+
+    Clauses: [ANY-REPEAT]
+    """
+    async with (
+        lossy(proxy, namespace, socket_timeout=0.5) as durable,
+        open(shared_redis.url, namespace=namespace) as other,
+    ):
         await other.arrive("w", "input", "old")
         await durable.delete("another")  # so that the connection is there
         fault = proxy.lose_reply(b"EVALSHA", cut=False)
@@ -101,24 +123,40 @@ async def test_a_delete_that_is_repeated_leaves_the_next_life_alone(proxy: Proxy
         assert turn.records == {"input": "new"}
 
 
-async def test_calls_that_share_a_lost_connection_are_all_answered(proxy: Proxy, namespace: str) -> None:
-    """Forty calls at once, the connection cut among them: each gets its own answer, once. [CKP-RECORD-CONCURRENT]"""
+async def test_calls_that_share_a_lost_connection_are_all_answered(
+    proxy: Proxy, namespace: str
+) -> None:
+    """Forty calls at once, the connection cut among them: each gets its own answer, once.
+
+    Clauses: [CKP-RECORD-CONCURRENT]
+    """
     async with lossy(proxy, namespace) as durable:
         await durable.arrive("w", "input", 1)
         proxy.lose_reply(b"EVALSHA", nth=5)
         async with asyncio.TaskGroup() as group:
-            tasks = [group.create_task(durable.checkpointer.append("w", number)) for number in range(40)]
+            tasks = [
+                group.create_task(durable.checkpointer.append("w", number)) for number in range(40)
+            ]
         entries = {task.result().key: task.result().value for task in tasks}
         loaded = await durable.checkpointer.load("w")
         assert len(entries) == 40
-        assert {key: value for key, value in loaded.items() if key != "input"} == dict(sorted(entries.items()))
+        assert {key: value for key, value in loaded.items() if key != "input"} == dict(
+            sorted(entries.items())
+        )
 
 
 @pytest.mark.parametrize("size", [1, 2, 6])
-async def test_case_34_every_answer_belongs_to_its_question(shared_redis: Address, namespace: str, size: int) -> None:
-    """case 34: callers are cancelled at any moment; the next call gets its own answer, also where the pool has one connection."""
+async def test_case_34_every_answer_belongs_to_its_question(
+    shared_redis: Address, namespace: str, size: int
+) -> None:
+    """case 34: callers are cancelled at any moment; the next call gets its own answer, also where
+    the pool has one connection.
+    """
     pool = BlockingConnectionPool.from_url(shared_redis.url, max_connections=size, timeout=5)
-    async with Redis.from_pool(pool) as client, RedisDurable(client, namespace=namespace) as durable:
+    async with (
+        Redis.from_pool(pool) as client,
+        RedisDurable(client, namespace=namespace) as durable,
+    ):
         chance = random.Random(size)
         for workflow in ("a", "b"):
             await durable.checkpointer.supply(workflow, "name", workflow)
@@ -137,7 +175,9 @@ async def test_case_34_every_answer_belongs_to_its_question(shared_redis: Addres
             assert await durable.checkpointer.supply("b", "name", "other") == Recorded("b", False)
 
 
-async def test_the_store_takes_no_connection_of_the_pool(shared_redis: Address, namespace: str) -> None:
+async def test_the_store_takes_no_connection_of_the_pool(
+    shared_redis: Address, namespace: str
+) -> None:
     """An application that uses up its pool does not stop its workflows."""
     pool = ConnectionPool.from_url(shared_redis.url, max_connections=1)
     async with Redis.from_pool(pool) as client:
@@ -149,8 +189,12 @@ async def test_the_store_takes_no_connection_of_the_pool(shared_redis: Address, 
 
 
 @pytest.mark.slow
-async def test_case_122_a_server_that_restarts_is_found_again(own_redis: RedisServer, namespace: str) -> None:
-    """case 122: killed and started again, without its scripts: what was acknowledged is there, and the store goes on."""
+async def test_case_122_a_server_that_restarts_is_found_again(
+    own_redis: RedisServer, namespace: str
+) -> None:
+    """case 122: killed and started again, without its scripts: what was acknowledged is there, and
+    the store goes on.
+    """
     async with open(own_redis.url, namespace=namespace) as durable:
         await durable.arrive("w", "input", 1)
         (turn,) = await durable.begin(NOW, HOUR)
@@ -165,7 +209,9 @@ async def test_case_122_a_server_that_restarts_is_found_again(own_redis: RedisSe
         assert (await durable.finish(turn, "done")).first
 
 
-async def test_a_taker_that_waits_survives_a_restart(own_redis: RedisServer, namespace: str) -> None:
+async def test_a_taker_that_waits_survives_a_restart(
+    own_redis: RedisServer, namespace: str
+) -> None:
     """A begin that waits hears of what comes after its server was away. [SCH-NEXT-WAIT]"""
     async with open(own_redis.url, namespace=namespace) as durable:
 
@@ -186,13 +232,22 @@ async def test_a_taker_that_waits_survives_a_restart(own_redis: RedisServer, nam
             assert await waiting == "w"
 
 
-async def test_a_script_that_holds_the_server_up_is_no_fence(own_redis: RedisServer, namespace: str) -> None:
-    """While an effect hangs others are told BUSY or wait; nobody is Fenced, and after SCRIPT KILL nothing is recorded."""
-    async with open(own_redis.url, namespace=namespace) as durable, Redis.from_url(own_redis.url) as admin:
+async def test_a_script_that_holds_the_server_up_is_no_fence(
+    own_redis: RedisServer, namespace: str
+) -> None:
+    """While an effect hangs others are told BUSY or wait; nobody is Fenced, and after SCRIPT KILL
+    nothing is recorded.
+    """
+    async with (
+        open(own_redis.url, namespace=namespace) as durable,
+        Redis.from_url(own_redis.url) as admin,
+    ):
         await admin.config_set("busy-reply-threshold", "50")
         holder = await durable.checkpointer.claim("w", HOUR, HOUR)
         assert holder is not None
-        hung = asyncio.create_task(durable.checkpointer.transact(holder, "k", LuaEffect("while true do end")))
+        hung = asyncio.create_task(
+            durable.checkpointer.transact(holder, "k", LuaEffect("while true do end"))
+        )
         await asyncio.sleep(0.3)
         await admin.script_kill()
         with pytest.raises(ResponseError):
@@ -202,10 +257,16 @@ async def test_a_script_that_holds_the_server_up_is_no_fence(own_redis: RedisSer
 
 
 async def test_sentinels_name_the_next_primary(own_sentinel: Watched, namespace: str) -> None:
-    """When the primary is killed the store finds the promoted replica, which has no scripts. [ANY-REPEAT]"""
+    """When the primary is killed the store finds the promoted replica, which has no scripts.
+
+    Clauses: [ANY-REPEAT]
+    """
     hosts = ",".join(f"{host}:{port}" for host, port in own_sentinel.addresses)
-    async with open(f"redis+sentinel://{hosts}/{own_sentinel.name}?client_name=shop", namespace=namespace) as durable:
-        assert b"name=shop" in str(own_sentinel.primary.call("CLIENT", "LIST")).encode()  # what follows the `?` goes to redis-py
+    async with open(
+        f"redis+sentinel://{hosts}/{own_sentinel.name}?client_name=shop", namespace=namespace
+    ) as durable:
+        # what follows the `?` goes to redis-py
+        assert b"name=shop" in str(own_sentinel.primary.call("CLIENT", "LIST")).encode()
         holder = await durable.checkpointer.claim("w", HOUR, HOUR)
         assert holder is not None
         await durable.checkpointer.record(holder, "before", 1)
@@ -227,8 +288,12 @@ def _in_sync(watched: Watched) -> None:
         pass
 
 
-async def test_case_6_what_a_failover_drops_is_a_suffix(own_redis_replica: Replicated, namespace: str) -> None:
-    """case 6: a record is not replicated and the replica is promoted: a prefix is left, and tokens go on rising by the clock."""
+async def test_case_6_what_a_failover_drops_is_a_suffix(
+    own_redis_replica: Replicated, namespace: str
+) -> None:
+    """case 6: a record is not replicated and the replica is promoted: a prefix is left, and tokens
+    go on rising by the clock.
+    """
     async with open(own_redis_replica.primary.url, namespace=namespace) as old:
         holder = await old.checkpointer.claim("w", HOUR, timedelta(milliseconds=100))
         assert holder is not None
@@ -255,7 +320,8 @@ async def test_closing_ends_what_is_under_way(shared_redis: Address, namespace: 
         await asyncio.sleep(0.05)
         waiting.cancel()
         await asyncio.wait([waiting])
-        async with asyncio.timeout(4):  # a begin that waits has nothing to put back, and holds up nobody
+        # a begin that waits has nothing to put back, and holds up nobody
+        async with asyncio.timeout(4):
             await durable.aclose()
         with pytest.raises(Misconfigured, match="closed"):
             await durable.arrive("w", "input", 1)

@@ -1,6 +1,8 @@
 # pyright: reportUnknownMemberType=false, reportUnknownLambdaType=false, reportPrivateUsage=false
 # redis-py leaves its **kwargs untyped.
-"""The names of keys: no id leaves its slot, and an effect's keys are asked for theirs on a single node too."""
+"""The names of keys: no id leaves its slot, and an effect's keys are asked for theirs on a single
+node too.
+"""
 
 from datetime import timedelta
 
@@ -12,11 +14,19 @@ from redis.crc import key_slot
 
 from durable_core.contract import Pass
 from durable_core.errors import Misconfigured, SchemaMismatch
-from durable_redis import LuaEffect, RedisCheckpointer, RedisDurable, RedisScheduler, RedisStreamScheduler
+from durable_redis import (
+    LuaEffect,
+    RedisCheckpointer,
+    RedisDurable,
+    RedisScheduler,
+    RedisStreamScheduler,
+)
 from durable_redis.schema import Layout
 
 HOUR = timedelta(hours=1)
-ids = st.text(st.characters(exclude_categories=["Cs"], exclude_characters="\0"), min_size=1, max_size=30)
+ids = st.text(
+    st.characters(exclude_categories=["Cs"], exclude_characters="\0"), min_size=1, max_size=30
+)
 
 
 LAYOUTS = [Layout(Redis(), "n", partitions) for partitions in (1, 7)]
@@ -26,7 +36,15 @@ LAYOUTS = [Layout(Redis(), "n", partitions) for partitions in (1, 7)]
 def test_no_id_leaves_its_slot(workflow: str) -> None:
     """All keys of a workflow are in one slot, whatever braces its id has. [CKP-LOAD-ISOLATED]"""
     for layout in LAYOUTS:
-        assert len({key_slot(key) for key in (*layout.names(workflow), layout.hash_key("x", workflow).encode())}) == 1
+        assert (
+            len(
+                {
+                    key_slot(key)
+                    for key in (*layout.names(workflow), layout.hash_key("x", workflow).encode())
+                }
+            )
+            == 1
+        )
 
 
 @given(ids, ids)
@@ -46,7 +64,9 @@ def test_two_namespaces_have_two_names() -> None:
             assert bool(shared) is ((name, partitions) == (other, others))
 
 
-async def test_a_key_of_another_slot_is_refused_on_one_node(durable: RedisDurable, holder: Pass) -> None:
+async def test_a_key_of_another_slot_is_refused_on_one_node(
+    durable: RedisDurable, holder: Pass
+) -> None:
     """The error names the key and both slots; nothing ran."""
     effect = LuaEffect("return redis.call('INCR', KEYS[1]) and '1'", ["stock"])
     with pytest.raises(ValueError, match=rf"'stock' is in slot {key_slot(b'stock')}, .*hash_key"):
@@ -61,8 +81,12 @@ async def test_a_key_of_the_store_is_refused(durable: RedisDurable, holder: Pass
         await durable.checkpointer.transact(holder, "k", LuaEffect("return '1'", [records]))
 
 
-async def test_hash_key_is_shared_by_all_workflows_of_a_partition(durable: RedisDurable, client: Redis) -> None:
-    """With one partition two workflows count in one key; with several, hash_key takes a workflow."""
+async def test_hash_key_is_shared_by_all_workflows_of_a_partition(
+    durable: RedisDurable, client: Redis
+) -> None:
+    """With one partition two workflows count in one key; with several, hash_key takes a
+    workflow.
+    """
     for workflow in ("a", "b"):
         granted = await durable.checkpointer.claim(workflow, HOUR, HOUR)
         assert granted is not None
@@ -75,8 +99,12 @@ async def test_hash_key_is_shared_by_all_workflows_of_a_partition(durable: Redis
     assert several.hash_key("stock", "w").endswith("/stock")
 
 
-async def test_a_bare_checkpointer_shares_the_layout(durable: RedisDurable, client: Redis, namespace: str) -> None:
-    """What one half by itself records, a durable with the same settings has, and the other way round."""
+async def test_a_bare_checkpointer_shares_the_layout(
+    durable: RedisDurable, client: Redis, namespace: str
+) -> None:
+    """What one half by itself records, a durable with the same settings has, and the other way
+    round.
+    """
     checkpointer = RedisCheckpointer(client, namespace=namespace)
     await checkpointer.prepare()
     await checkpointer.supply("w", "input", 1)
@@ -86,9 +114,16 @@ async def test_a_bare_checkpointer_shares_the_layout(durable: RedisDurable, clie
 
 
 @pytest.mark.parametrize("stream", [True, False])
-async def test_a_stream_and_a_set_are_not_mixed_up(client: Redis, namespace: str, stream: bool) -> None:
-    """A queue keeps the kind of scheduler that it was made with; another queue may have the other. [SCH-QUEUE-NAMED]"""
-    kinds = (RedisStreamScheduler, RedisScheduler) if stream else (RedisScheduler, RedisStreamScheduler)
+async def test_a_stream_and_a_set_are_not_mixed_up(
+    client: Redis, namespace: str, stream: bool
+) -> None:
+    """A queue keeps the kind of scheduler that it was made with; another queue may have the other.
+
+    Clauses: [SCH-QUEUE-NAMED]
+    """
+    kinds = (
+        (RedisStreamScheduler, RedisScheduler) if stream else (RedisScheduler, RedisStreamScheduler)
+    )
     first, second = (RedisDurable(client, namespace=namespace, scheduler=kind) for kind in kinds)
     await first.prepare()
     with pytest.raises(Misconfigured, match="was made as a"):
@@ -99,13 +134,20 @@ async def test_a_stream_and_a_set_are_not_mixed_up(client: Redis, namespace: str
 @pytest.mark.usefixtures("durable")
 async def test_a_format_of_a_later_release_is_refused(client: Redis, namespace: str) -> None:
     """The version is written down with the layout."""
-    assert await client.getset(f"{{{namespace}}}:layout", "partitions 1, version 2") == b"partitions 1, version 1"
-    with pytest.raises(SchemaMismatch, match="knows version 2 of its format, and this one knows 1: upgrade it"):
+    assert (
+        await client.getset(f"{{{namespace}}}:layout", "partitions 1, version 2")
+        == b"partitions 1, version 1"
+    )
+    with pytest.raises(
+        SchemaMismatch, match="knows version 2 of its format, and this one knows 1: upgrade it"
+    ):
         async with RedisDurable(client, namespace=namespace):
             pass
 
 
-async def test_another_number_of_partitions_is_refused(durable: RedisDurable, client: Redis, namespace: str) -> None:
+async def test_another_number_of_partitions_is_refused(
+    durable: RedisDurable, client: Redis, namespace: str
+) -> None:
     """The layout is written down when the store, or one of its halves, is prepared."""
     with pytest.raises(Misconfigured, match="laid out with partitions 1"):
         await RedisDurable(client, namespace=namespace, partitions=2).prepare()

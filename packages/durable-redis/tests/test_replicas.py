@@ -1,6 +1,8 @@
 # pyright: reportUnknownMemberType=false, reportPrivateUsage=false
 # redis-py leaves its **kwargs untyped.
-"""What `replicas=` and `flushed=` acknowledge is there, whoever wrote it; and what need not last does not wait."""
+"""What `replicas=` and `flushed=` acknowledge is there, whoever wrote it; and what need not last
+does not wait.
+"""
 
 import asyncio
 from datetime import timedelta
@@ -19,7 +21,9 @@ NOW = timedelta(0)
 
 
 async def test_a_wait_for_replicas(own_redis_replica: Replicated, namespace: str) -> None:
-    """With `replicas` a write returns when the replica has it, and says so when it has not; so does another's repeat of it."""
+    """With `replicas` a write returns when the replica has it, and says so when it has not; so does
+    another's repeat of it.
+    """
     url = own_redis_replica.primary.url
     async with (
         open(url, namespace=namespace, replicas=1, lease=SECOND) as durable,
@@ -37,9 +41,16 @@ async def test_a_wait_for_replicas(own_redis_replica: Replicated, namespace: str
         assert (await durable.checkpointer.load("w"))["late"] == 1
 
 
-async def test_passes_go_on_without_the_replica(own_redis_replica: Replicated, namespace: str) -> None:
-    """Nobody is blamed for a replica that is away: turns are begun, renewed and handed back. [DUR-BEGIN]"""
-    async with open(own_redis_replica.primary.url, namespace=namespace, replicas=1, lease=SECOND) as durable:
+async def test_passes_go_on_without_the_replica(
+    own_redis_replica: Replicated, namespace: str
+) -> None:
+    """Nobody is blamed for a replica that is away: turns are begun, renewed and handed back.
+
+    Clauses: [DUR-BEGIN]
+    """
+    async with open(
+        own_redis_replica.primary.url, namespace=namespace, replicas=1, lease=SECOND
+    ) as durable:
         await durable.arrive("w", "input", 1)
         own_redis_replica.link.freeze()
         for _ in range(3):
@@ -50,7 +61,10 @@ async def test_passes_go_on_without_the_replica(own_redis_replica: Replicated, n
 
 
 async def test_a_wait_for_the_disk(own_redis: RedisServer, namespace: str) -> None:
-    """With `flushed` a write returns when it is on the disk, and fails where nothing goes there. [DUR-DESCRIBE]"""
+    """With `flushed` a write returns when it is on the disk, and fails where nothing goes there.
+
+    Clauses: [DUR-DESCRIBE]
+    """
     own_redis.call("CONFIG", "SET", "appendfsync", "everysec")
     async with open(own_redis.url, namespace=namespace, flushed=True) as durable:
         await durable.arrive("w", "input", 1)
@@ -65,13 +79,19 @@ async def test_a_wait_for_the_disk(own_redis: RedisServer, namespace: str) -> No
 @pytest.mark.slow
 async def test_what_another_wrote_has_to_be_on_the_disk_too(namespace: str) -> None:
     """A repeat writes nothing, and is not acknowledged before the first write is on the disk."""
-    with redis("redis", appendfsync="everysec", config={"no-appendfsync-on-rewrite": "yes"}) as server:
-        async with open(server.url, namespace=namespace) as plain, open(server.url, namespace=namespace, flushed=True) as flushed:
+    with redis(
+        "redis", appendfsync="everysec", config={"no-appendfsync-on-rewrite": "yes"}
+    ) as server:
+        async with (
+            open(server.url, namespace=namespace) as plain,
+            open(server.url, namespace=namespace, flushed=True) as flushed,
+        ):
             assert (await plain.describe()).survives_power_cut == "no"
             for number in range(100):
                 await plain.arrive(f"other/{number}", "input", 1)
             await asyncio.sleep(1.5)  # until that is on the disk
-            server.call("CONFIG", "SET", "rdb-key-save-delay", "100000")  # the snapshot takes ten seconds, and nothing is flushed
+            # the snapshot takes ten seconds, and nothing is flushed
+            server.call("CONFIG", "SET", "rdb-key-save-delay", "100000")
             server.call("BGSAVE")
             await plain.arrive("w", "input", 1)
             with pytest.raises(RedisTimeoutError, match="disk"):

@@ -29,7 +29,9 @@ def _stream_of(scheduler: RedisScheduler) -> bytes:
 
 
 @pytest.mark.usefixtures("own_redis")
-async def test_an_idle_taker_asks_twice_and_then_waits(durable: RedisDurable, client: Redis) -> None:
+async def test_an_idle_taker_asks_twice_and_then_waits(
+    durable: RedisDurable, client: Redis
+) -> None:
     """One look and one blocking read; nothing else while nothing happens. [SCH-NEXT-WAIT]"""
     await durable.begin(SECOND / 20, HOUR)  # the connections are there
     before = await _scripts(client)
@@ -39,12 +41,20 @@ async def test_an_idle_taker_asks_twice_and_then_waits(durable: RedisDurable, cl
 
 async def _scripts(client: Redis) -> int:
     stats = await client.info("commandstats")
-    return sum(stats[name]["calls"] for name in ("cmdstat_eval", "cmdstat_evalsha") if name in stats)
+    return sum(
+        stats[name]["calls"] for name in ("cmdstat_eval", "cmdstat_evalsha") if name in stats
+    )
 
 
 async def test_a_block_longer_than_the_socket_timeout_waits(client: Redis, namespace: str) -> None:
-    """The bell waits ten seconds on a client whose socket times out sooner, and hears what comes. [SCH-NEXT-WAIT]"""
-    async with Redis.from_url(_url(client), socket_timeout=0.2) as hasty, RedisDurable(hasty, namespace=namespace) as durable:
+    """The bell waits ten seconds on a client whose socket times out sooner, and hears what comes.
+
+    Clauses: [SCH-NEXT-WAIT]
+    """
+    async with (
+        Redis.from_url(_url(client), socket_timeout=0.2) as hasty,
+        RedisDurable(hasty, namespace=namespace) as durable,
+    ):
         waiting = asyncio.create_task(durable.begin(HOUR, HOUR))
         await asyncio.sleep(0.7)  # more than three times the timeout
         assert not waiting.done()
@@ -59,8 +69,13 @@ def _url(client: Redis) -> str:
     return f"redis://{options['host']}:{options['port']}/0"
 
 
-async def test_one_token_wakes_one_and_is_passed_on(durable: RedisDurable, client: Redis, namespace: str) -> None:
-    """Of many takers each of many workflows finds one, and the bell never has more than one token. [SCH-READY-EVENTUALLY]"""
+async def test_one_token_wakes_one_and_is_passed_on(
+    durable: RedisDurable, client: Redis, namespace: str
+) -> None:
+    """Of many takers each of many workflows finds one, and the bell never has more than one token.
+
+    Clauses: [SCH-READY-EVENTUALLY]
+    """
     async with RedisDurable(client, namespace=namespace) as other:
         takers = [asyncio.create_task(store.begin(HOUR, HOUR)) for store in (durable, other) * 4]
         await asyncio.sleep(0.05)
@@ -68,7 +83,9 @@ async def test_one_token_wakes_one_and_is_passed_on(durable: RedisDurable, clien
             await durable.arrive(f"w{number}", "input", 1)
         async with asyncio.timeout(5):
             turns = [turn for taker in takers for turn in await taker]
-        assert sorted(turn.holder.workflow for turn in turns) == [f"w{number}" for number in range(8)]
+        assert sorted(turn.holder.workflow for turn in turns) == [
+            f"w{number}" for number in range(8)
+        ]
         assert await client.llen(durable._layout.bells()[0]) <= 1
 
 
@@ -81,8 +98,14 @@ async def test_a_token_heard_by_nobody_is_given_back(durable: RedisDurable, clie
             await asyncio.sleep(0.005)
 
 
-async def test_a_cancelled_begin_gives_back_what_it_took(durable: RedisDurable, client: Redis) -> None:
-    """A turn that nobody heard of is handed back: the workflow runs again at once, with its counts unchanged. [DUR-BEGIN]"""
+async def test_a_cancelled_begin_gives_back_what_it_took(
+    durable: RedisDurable, client: Redis
+) -> None:
+    """A turn that nobody heard of is handed back: the workflow runs again at once, with its counts
+    unchanged.
+
+    Clauses: [DUR-BEGIN]
+    """
     await durable.arrive("w", "input", 1)
     for ticks in range(1, 6):
         task = asyncio.create_task(durable.begin(NOW, HOUR))
@@ -111,8 +134,13 @@ async def test_partitions_are_taken_from_in_turn(client: Redis, namespace: str) 
         assert {name for name in names if name not in seen}
 
 
-async def test_a_cancelled_workflow_leaves_no_entry(stream: RedisStreamScheduler, client: Redis) -> None:
-    """Cancelled while due, taken and asleep: the stream is empty, and so is the group. [SCH-CANCEL-ALL]"""
+async def test_a_cancelled_workflow_leaves_no_entry(
+    stream: RedisStreamScheduler, client: Redis
+) -> None:
+    """Cancelled while due, taken and asleep: the stream is empty, and so is the group.
+
+    Clauses: [SCH-CANCEL-ALL]
+    """
     await stream.make_due("due")
     await stream.make_due("taken")
     first = await stream.next_delivery(NOW)
@@ -128,7 +156,10 @@ async def test_a_cancelled_workflow_leaves_no_entry(stream: RedisStreamScheduler
 
 
 async def test_memory_comes_back(stream: RedisStreamScheduler, client: Redis) -> None:
-    """After many cycles beside one entry that is never answered, the stream holds that one. [SCH-NEXT-DEEP]"""
+    """After many cycles beside one entry that is never answered, the stream holds that one.
+
+    Clauses: [SCH-NEXT-DEEP]
+    """
     await stream.make_due("stuck")
     assert await stream.next_delivery(NOW) is not None
     for number in range(300):
@@ -140,7 +171,9 @@ async def test_memory_comes_back(stream: RedisStreamScheduler, client: Redis) ->
 
 
 @pytest.mark.parametrize("kind", [RedisScheduler, RedisStreamScheduler])
-async def test_a_scheduler_by_itself_leaves_nothing(client: Redis, namespace: str, kind: type[RedisScheduler]) -> None:
+async def test_a_scheduler_by_itself_leaves_nothing(
+    client: Redis, namespace: str, kind: type[RedisScheduler]
+) -> None:
     """Of workflows that were done nothing is left but the bell, a time and the empty stream."""
     scheduler = kind(client, namespace=namespace)
     for number in range(5):
@@ -164,8 +197,13 @@ async def test_a_dead_taker_is_followed_by_its_lease(stream: RedisStreamSchedule
     assert (again.workflow, again.attempt, again.lapses) == ("w", 2, 1)
 
 
-async def test_a_group_that_is_gone_is_made_anew(stream: RedisStreamScheduler, client: Redis) -> None:
-    """What was due is given out, what was taken is not given out twice, and can be answered. [SCH-READY-EVENTUALLY]"""
+async def test_a_group_that_is_gone_is_made_anew(
+    stream: RedisStreamScheduler, client: Redis
+) -> None:
+    """What was due is given out, what was taken is not given out twice, and can be answered.
+
+    Clauses: [SCH-READY-EVENTUALLY]
+    """
     for workflow in ("taken", "due"):
         await stream.make_due(workflow)
     taken = await stream.next_delivery(NOW)
@@ -180,7 +218,9 @@ async def test_a_group_that_is_gone_is_made_anew(stream: RedisStreamScheduler, c
     assert await client.xlen(_stream_of(stream)) == 0
 
 
-async def test_a_trimmed_stream_loses_no_workflow(stream: RedisStreamScheduler, client: Redis) -> None:
+async def test_a_trimmed_stream_loses_no_workflow(
+    stream: RedisStreamScheduler, client: Redis
+) -> None:
     """The stream shows the queue and decides nothing. [SCH-READY-EVENTUALLY]"""
     for workflow in ("a", "b", "c"):
         await stream.make_due(workflow)
@@ -194,7 +234,9 @@ async def test_a_trimmed_stream_loses_no_workflow(stream: RedisStreamScheduler, 
     assert found == {"a", "b", "c"}
 
 
-async def test_a_stream_shows_what_is_ready_and_what_is_taken(stream: RedisStreamScheduler, client: Redis) -> None:
+async def test_a_stream_shows_what_is_ready_and_what_is_taken(
+    stream: RedisStreamScheduler, client: Redis
+) -> None:
     """XLEN counts both, XPENDING what is taken; what sleeps is in neither."""
     for workflow in ("a", "b", "c"):
         await stream.make_due(workflow)
@@ -219,8 +261,13 @@ async def _cost_of_a_take(stream: RedisStreamScheduler, client: Redis) -> int:
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("own_redis")
-async def test_pending_entries_change_nothing_of_a_take(stream: RedisStreamScheduler, client: Redis) -> None:
-    """Pending entries are not looked through: as many commands at five thousand as at none. [SCH-NEXT-DEEP]"""
+async def test_pending_entries_change_nothing_of_a_take(
+    stream: RedisStreamScheduler, client: Redis
+) -> None:
+    """Pending entries are not looked through: as many commands at five thousand as at none.
+
+    Clauses: [SCH-NEXT-DEEP]
+    """
     costs = list[int]()
     for size in (0, 5_000):
         async with asyncio.TaskGroup() as group:
@@ -235,7 +282,8 @@ async def test_pending_entries_change_nothing_of_a_take(stream: RedisStreamSched
         patient = RedisStreamScheduler(client, namespace=stream._layout.namespace, lease=HOUR)
         for _ in range(size):
             assert await patient.next_delivery(NOW) is not None
-        costs.append(min([await _cost_of_a_take(stream, client) for _ in range(3)]))  # the first may load a script
+        # the first may load a script
+        costs.append(min([await _cost_of_a_take(stream, client) for _ in range(3)]))
         await patient.aclose()
     assert costs[1] <= costs[0] + 2
 
@@ -248,5 +296,9 @@ async def test_a_large_limit_keeps_no_partition_waiting(client: Redis, namespace
     """The most urgent workflow may be in any of them. [SCH-NEXT-OLDEST] [DUR-ARRIVE-AHEAD]"""
     async with RedisDurable(client, namespace=namespace, partitions=4) as durable:
         await asyncio.gather(*(durable.arrive(f"w{number}", "input", 1) for number in range(400)))
-        seen = [turn.holder.workflow for _ in range(4) for turn in await durable.begin(NOW, HOUR, limit=1_000)]
+        seen = [
+            turn.holder.workflow
+            for _ in range(4)
+            for turn in await durable.begin(NOW, HOUR, limit=1_000)
+        ]
         assert len({durable._layout.partition_of(name) for name in seen[:257]}) == 4

@@ -1,6 +1,8 @@
 # pyright: reportUnknownMemberType=false, reportUnknownLambdaType=false, reportPrivateUsage=false
 # redis-py leaves its **kwargs untyped.
-"""The scripts: what their headers say, and that a server that has forgotten them is no different."""
+"""The scripts: what their headers say, and that a server that has forgotten them is no
+different.
+"""
 
 import codecs
 import re
@@ -21,12 +23,16 @@ from durable_redis._scripts import script
 
 HOUR = timedelta(hours=1)
 LUA = files("durable_redis").joinpath("lua")
-NAMES = sorted(entry.name.removesuffix(".lua") for entry in LUA.iterdir() if entry.name.endswith(".lua"))
+NAMES = sorted(
+    entry.name.removesuffix(".lua") for entry in LUA.iterdir() if entry.name.endswith(".lua")
+)
 
 
 @pytest.mark.parametrize("name", NAMES)
 def test_every_script_says_what_it_takes_and_gives(name: str) -> None:
-    """A script begins with its flags, and says its operation, its KEYS, its ARGV and what it returns."""
+    """A script begins with its flags, and says its operation, its KEYS, its ARGV and what it
+    returns.
+    """
     lines = LUA.joinpath(f"{name}.lua").read_text().splitlines()
     assert re.fullmatch(r"#!lua( flags=(allow-oom|no-writes))?", lines[0])
     header = "\n".join(line for line in lines[1:] if line.startswith("-- "))
@@ -37,7 +43,9 @@ def test_every_script_says_what_it_takes_and_gives(name: str) -> None:
 
 @pytest.mark.parametrize("name", NAMES)
 def test_no_script_is_put_together_out_of_values(name: str) -> None:
-    """What differs between calls goes through KEYS and ARGV: a script has one text; the plain form lacks its first line only."""
+    """What differs between calls goes through KEYS and ARGV: a script has one text; the plain form
+    lacks its first line only.
+    """
     made = script(name)
     assert made is script(name)
     assert made.text.split(b"\n", 1)[1] == script(name, old=True).text
@@ -45,8 +53,14 @@ def test_no_script_is_put_together_out_of_values(name: str) -> None:
 
 
 @pytest.mark.parametrize("scheduler", [RedisScheduler, RedisStreamScheduler])
-async def test_keys_come_through_keys(own_redis: RedisServer, scheduler: type[RedisScheduler]) -> None:
-    """The server says what each script touches: what its call declared, but where it picks workflows itself. [DUR-BEGIN]"""
+async def test_keys_come_through_keys(
+    own_redis: RedisServer, scheduler: type[RedisScheduler]
+) -> None:
+    """The server says what each script touches: what its call declared, but where it picks
+    workflows itself.
+
+    Clauses: [DUR-BEGIN]
+    """
     with _Monitor(own_redis) as monitor:
         async with Redis.from_url(own_redis.url) as client:
             async with RedisDurable(client, namespace="ns", scheduler=scheduler) as durable:
@@ -76,7 +90,9 @@ class _Monitor:
         self._line.close()
 
     def touched(self) -> list[tuple[str, set[bytes], set[bytes]]]:
-        """Give for each script that ran its name, the keys that were declared, and those that it touched."""
+        """Give for each script that ran its name, the keys that were declared, and those that it
+        touched.
+        """
         scripts = {known: name for name in NAMES for known in script(name)[:2]}
         found = list[tuple[str, set[bytes], set[bytes]]]()
         for by_script, command in self._commands():
@@ -89,7 +105,9 @@ class _Monitor:
     def _commands(self) -> Iterator[tuple[bool, list[bytes]]]:
         self._server.call("ECHO", "the end")
         for line in self._lines:
-            words = [codecs.escape_decode(word)[0] for word in re.findall(rb'"((?:[^"\\]|\\.)*)"', line)]
+            words = [
+                codecs.escape_decode(word)[0] for word in re.findall(rb'"((?:[^"\\]|\\.)*)"', line)
+            ]
             if words == [b"ECHO", b"the end"]:
                 return
             yield b" lua] " in line, words
@@ -113,7 +131,9 @@ async def _through_every_operation(durable: RedisDurable) -> None:
     assert await durable.begin(now, HOUR) == []
     await durable.renew(turn)
     await checkpointer.record(turn.holder, "a", 1)
-    effect = LuaEffect("redis.call('INCR', KEYS[1]) redis.call('LPUSH', KEYS[1], 1)", [durable.hash_key("n")])
+    effect = LuaEffect(
+        "redis.call('INCR', KEYS[1]) redis.call('LPUSH', KEYS[1], 1)", [durable.hash_key("n")]
+    )
     with pytest.raises(EffectTorn):
         await checkpointer.transact(turn.holder, "b", effect)
     await checkpointer.mend("w", "b", 2)
@@ -136,10 +156,16 @@ async def _through_every_operation(durable: RedisDurable) -> None:
 
 
 async def _through_the_second_part(durable: RedisDurable) -> None:
-    """Begin again with a message that stays, publish, take places until there are none, and look at all of it."""
+    """Begin again with a message that stays, publish, take places until there are none, and look at
+    all of it.
+    """
     checkpointer, now = durable.checkpointer, timedelta(0)
     await durable.deliver("again", "unread")
-    (turn,) = [one for one in await durable.begin(now, HOUR, limit=9, worker="me") if one.holder.workflow == "again"]
+    (turn,) = [
+        one
+        for one in await durable.begin(now, HOUR, limit=9, worker="me")
+        if one.holder.workflow == "again"
+    ]
     await checkpointer.publish(turn.holder, "s", [1])
     assert await checkpointer.enter(turn.holder, "name", "s", most=1) is None
     assert await checkpointer.enter(turn.holder, "name", "t", most=1) is not None
@@ -182,8 +208,12 @@ async def _through_the_others(durable: RedisDurable) -> None:
 
 
 @pytest.mark.usefixtures("own_redis")
-async def test_case_122_scripts_that_the_server_has_forgotten_change_nothing(durable: RedisDurable, client: Redis) -> None:
-    """case 122: SCRIPT FLUSH between every call; every operation works, and an effect is applied once."""
+async def test_case_122_scripts_that_the_server_has_forgotten_change_nothing(
+    durable: RedisDurable, client: Redis
+) -> None:
+    """case 122: SCRIPT FLUSH between every call; every operation works, and an effect is applied
+    once.
+    """
 
     async def flush() -> None:
         await client.script_flush()
@@ -210,6 +240,8 @@ async def test_case_122_many_sources_are_one_script(durable: RedisDurable, clien
     holder = await durable.checkpointer.claim("w", HOUR, HOUR)
     assert holder is not None
     for number in range(200):
-        given = await durable.checkpointer.transact(holder, f"k{number}", LuaEffect(f"return '{number}'"))
+        given = await durable.checkpointer.transact(
+            holder, f"k{number}", LuaEffect(f"return '{number}'")
+        )
         assert given == number
     assert (await client.info("memory"))["number_of_cached_scripts"] <= 4

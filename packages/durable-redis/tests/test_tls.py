@@ -35,7 +35,9 @@ async def encrypted(shared_redis: Address, tmp_path: Path) -> AsyncIterator[str]
 
     async def served(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         inner, outer = await asyncio.open_connection("127.0.0.1", shared_redis.port)
-        carrying.update({asyncio.create_task(carry(reader, outer)), asyncio.create_task(carry(inner, writer))})
+        carrying.update(
+            {asyncio.create_task(carry(reader, outer)), asyncio.create_task(carry(inner, writer))}
+        )
 
     async with await asyncio.start_server(served, "localhost", 0, ssl=context) as server:
         port = server.sockets[0].getsockname()[1]
@@ -46,7 +48,11 @@ async def encrypted(shared_redis: Address, tmp_path: Path) -> AsyncIterator[str]
 
 
 async def test_a_workflow_through_tls(encrypted: str, namespace: str) -> None:
-    """Each connection is encrypted: the one that calls share, the one that waits, and those of the pool. [DUR-BEGIN]"""
+    """Each connection is encrypted: the one that calls share, the one that waits, and those of the
+    pool.
+
+    Clauses: [DUR-BEGIN]
+    """
     async with durable_redis.open(encrypted, namespace=namespace) as durable:
         waiting = asyncio.create_task(durable.begin(HOUR, HOUR))
         await durable.arrive("w", "input", "x" * 1_000_000)

@@ -19,7 +19,9 @@ COUNT = "redis.call('HINCRBY', KEYS[1], 'n', ARGV[1]) return redis.call('HGET', 
 
 
 @pytest.mark.parametrize("start", [99_999_999_999_999, 100_000_000_000_000, 2**53 + 1, 2**62])
-async def test_case_71_a_number_that_is_read_back_keeps_every_digit(durable: RedisDurable, holder: Pass, start: int) -> None:
+async def test_case_71_a_number_that_is_read_back_keeps_every_digit(
+    durable: RedisDurable, holder: Pass, start: int
+) -> None:
     """case 71: with the documented form integers come back exact, however large."""
     effect = LuaEffect(COUNT, [durable.hash_key("ledger")], [start])
     assert await durable.checkpointer.transact(holder, "k", effect) == start
@@ -45,8 +47,12 @@ async def test_case_71_a_number_that_is_read_back_keeps_every_digit(durable: Red
         "return '[1] 2'",
     ],
 )
-async def test_case_71_what_is_no_encoding_is_refused(durable: RedisDurable, holder: Pass, source: str) -> None:
-    """case 71: numbers, tables and what is not JSON are refused; torn where the effect had written, else nothing is left."""
+async def test_case_71_what_is_no_encoding_is_refused(
+    durable: RedisDurable, holder: Pass, source: str
+) -> None:
+    """case 71: numbers, tables and what is not JSON are refused; torn where the effect had written,
+    else nothing is left.
+    """
     effect = LuaEffect(source, [durable.hash_key("n")])
     wrote = "HINCRBY" in source
     with pytest.raises(EffectTorn if wrote else NotEncodable):
@@ -55,13 +61,29 @@ async def test_case_71_what_is_no_encoding_is_refused(durable: RedisDurable, hol
 
 
 @pytest.mark.parametrize(
-    "text", ["1", "-0.5e+3", "null", "true", '"\\u00e9\\"x"', "[]", "{}", '{"a":[1,{"b":"c: d, [e]"}]}', " [ 1 , 2 ] ", '"é😀"']
+    "text",
+    [
+        "1",
+        "-0.5e+3",
+        "null",
+        "true",
+        '"\\u00e9\\"x"',
+        "[]",
+        "{}",
+        '{"a":[1,{"b":"c: d, [e]"}]}',
+        " [ 1 , 2 ] ",
+        '"é😀"',
+    ],
 )
-async def test_every_json_text_is_taken_as_it_is(durable: RedisDurable, holder: Pass, text: str) -> None:
+async def test_every_json_text_is_taken_as_it_is(
+    durable: RedisDurable, holder: Pass, text: str
+) -> None:
     """What the effect returned is what load decodes, byte by byte. [CKP-LOAD-CODEC]"""
     import json
 
-    given = await durable.checkpointer.transact(holder, "k", LuaEffect("return ARGV[1]", [], [text]))
+    given = await durable.checkpointer.transact(
+        holder, "k", LuaEffect("return ARGV[1]", [], [text])
+    )
     assert given == json.loads(text)
     assert await durable.checkpointer.load("w") == {"k": given}
 
@@ -69,7 +91,9 @@ async def test_every_json_text_is_taken_as_it_is(durable: RedisDurable, holder: 
 async def test_nothing_stands_for_none(durable: RedisDurable, holder: Pass) -> None:
     """An effect that returns nothing records None."""
     assert (
-        await durable.checkpointer.transact(holder, "k", LuaEffect("redis.call('SET', KEYS[1], 1)", [durable.hash_key("x")]))
+        await durable.checkpointer.transact(
+            holder, "k", LuaEffect("redis.call('SET', KEYS[1], 1)", [durable.hash_key("x")])
+        )
         is None
     )
     assert await durable.checkpointer.load("w") == {"k": None}
@@ -97,7 +121,10 @@ async def test_nothing_stands_for_none(durable: RedisDurable, holder: Pass) -> N
 async def test_an_effect_reaches_no_further_than_its_keys(
     durable: RedisDurable, holder: Pass, client: Redis, source: str
 ) -> None:
-    """Ways out that were found: other databases, the log, the real `redis`, the text around it. [CKP-TRANSACT-OWN]"""
+    """Ways out that were found: other databases, the log, the real `redis`, the text around it.
+
+    Clauses: [CKP-TRANSACT-OWN]
+    """
     with pytest.raises(ResponseError):
         await durable.checkpointer.transact(holder, "k", LuaEffect(source))
     assert await durable.checkpointer.load("w") == {}
@@ -105,8 +132,14 @@ async def test_an_effect_reaches_no_further_than_its_keys(
     assert await durable.checkpointer.load("w") == {"after": 1}
 
 
-async def test_case_24_an_effect_that_fails_half_way_is_torn(durable: RedisDurable, holder: Pass, client: Redis) -> None:
-    """case 24: the mark takes key, place and time; nothing repeats the effect, and what it wrote stays. [CKP-TRANSACT-TORN]"""
+async def test_case_24_an_effect_that_fails_half_way_is_torn(
+    durable: RedisDurable, holder: Pass, client: Redis
+) -> None:
+    """case 24: the mark takes key, place and time; nothing repeats the effect, and what it wrote
+    stays.
+
+    Clauses: [CKP-TRANSACT-TORN]
+    """
     await durable.checkpointer.record(holder, "a", 1)
     source = "redis.call('INCR', KEYS[1]) redis.call('LPUSH', KEYS[1], 'x') return '1'"
     effect = LuaEffect(source, [durable.hash_key("n")])
@@ -125,9 +158,16 @@ async def test_case_24_an_effect_that_fails_half_way_is_torn(durable: RedisDurab
     assert await durable.checkpointer.load("w") == {"a": 1, "k": "found", "b": 2}
 
 
-async def test_what_python_cannot_read_is_refused_or_mended(durable: RedisDurable, holder: Pass, client: Redis) -> None:
-    """A number of 5 000 digits is torn, and so can be mended; so can what another codec has left. [CKP-TRANSACT-TORN]"""
-    effect = LuaEffect("redis.call('INCR', KEYS[1]) return string.rep('9', 5000)", [durable.hash_key("n")])
+async def test_what_python_cannot_read_is_refused_or_mended(
+    durable: RedisDurable, holder: Pass, client: Redis
+) -> None:
+    """A number of 5 000 digits is torn, and so can be mended; so can what another codec has left.
+
+    Clauses: [CKP-TRANSACT-TORN]
+    """
+    effect = LuaEffect(
+        "redis.call('INCR', KEYS[1]) return string.rep('9', 5000)", [durable.hash_key("n")]
+    )
     with pytest.raises(EffectTorn):
         await durable.checkpointer.transact(holder, "a", effect)
     await durable.checkpointer.record(holder, "b", 1)
@@ -135,7 +175,9 @@ async def test_what_python_cannot_read_is_refused_or_mended(durable: RedisDurabl
     await client.hset(durable._layout.names("w")[0].decode(), "c", "2")
     with pytest.raises(NotParsed, match="'c' of workflow 'w'"):
         await durable.checkpointer.load("w")
-    assert [await durable.checkpointer.mend("w", key, "found") for key in ("a", "a", "b", "c", "d")] == [
+    assert [
+        await durable.checkpointer.mend("w", key, "found") for key in ("a", "a", "b", "c", "d")
+    ] == [
         True,
         True,
         False,
@@ -145,31 +187,46 @@ async def test_what_python_cannot_read_is_refused_or_mended(durable: RedisDurabl
     assert await durable.checkpointer.load("w") == {"a": "found", "b": 1, "c": "found"}
 
 
-async def test_case_24_an_error_before_the_first_write_leaves_nothing(durable: RedisDurable, holder: Pass) -> None:
-    """case 24: a refused command and a check that failed leave the key free, and the next call runs the effect."""
+async def test_case_24_an_error_before_the_first_write_leaves_nothing(
+    durable: RedisDurable, holder: Pass
+) -> None:
+    """case 24: a refused command and a check that failed leave the key free, and the next call runs
+    the effect.
+    """
     key = durable.hash_key("n")
-    for source in ("redis.call('LPUSH', KEYS[1]) return '1'", "if redis.call('EXISTS', KEYS[1]) == 0 then error('no stock') end"):
+    for source in (
+        "redis.call('LPUSH', KEYS[1]) return '1'",
+        "if redis.call('EXISTS', KEYS[1]) == 0 then error('no stock') end",
+    ):
         with pytest.raises(ResponseError):
             await durable.checkpointer.transact(holder, "k", LuaEffect(source, [key]))
     assert await durable.checkpointer.transact(holder, "k", LuaEffect("return '1'")) == 1
 
 
-async def test_case_24_a_stale_token_runs_nothing(durable: RedisDurable, holder: Pass, client: Redis) -> None:
+async def test_case_24_a_stale_token_runs_nothing(
+    durable: RedisDurable, holder: Pass, client: Redis
+) -> None:
     """case 24: the fence is asked before the effect. [CKP-TRANSACT-FENCED]"""
     await durable.checkpointer.release(holder)
     assert await durable.checkpointer.claim("w", HOUR, HOUR) is not None
     with pytest.raises(Fenced):
-        await durable.checkpointer.transact(holder, "k", LuaEffect(COUNT, [durable.hash_key("n")], [1]))
+        await durable.checkpointer.transact(
+            holder, "k", LuaEffect(COUNT, [durable.hash_key("n")], [1])
+        )
     assert await client.exists(durable.hash_key("n")) == 0
 
 
 async def test_an_error_that_was_handled_is_no_failure(durable: RedisDurable, holder: Pass) -> None:
-    """A failed command leaves no trace in Redis, so an effect may go on after `pcall`; one that it returns is a failure."""
+    """A failed command leaves no trace in Redis, so an effect may go on after `pcall`; one that it
+    returns is a failure.
+    """
     key = durable.hash_key("n")
     handled = "redis.call('SET', KEYS[1], 'x') redis.pcall('INCR', KEYS[1]) return '\"handled\"'"
     assert await durable.checkpointer.transact(holder, "a", LuaEffect(handled, [key])) == "handled"
     with pytest.raises(ResponseError):
-        await durable.checkpointer.transact(holder, "b", LuaEffect("return redis.pcall('INCR', KEYS[1])", [key]))
+        await durable.checkpointer.transact(
+            holder, "b", LuaEffect("return redis.pcall('INCR', KEYS[1])", [key])
+        )
     assert list(await durable.checkpointer.load("w")) == ["a"]
 
 
@@ -188,7 +245,8 @@ async def test_an_effect_that_needs_a_third_of_a_second_is_a_sign_of_life_when_i
     durable: RedisDurable, client: Redis
 ) -> None:
     """The clock is read again after the effect. [CKP-TRANSACT-LIVE]"""
-    await client.config_set("busy-reply-threshold", "50")  # TIME stands still in a script until the server counts it as slow
+    # TIME stands still in a script until the server counts it as slow
+    await client.config_set("busy-reply-threshold", "50")
     window = timedelta(milliseconds=400)
     granted = await durable.checkpointer.claim("w", HOUR, window)
     assert granted is not None
@@ -203,16 +261,25 @@ def _claim(durable: RedisDurable) -> str:
     return durable._layout.names("w")[2].decode()
 
 
-async def test_case_118_at_the_memory_limit_nothing_is_half_written(own_redis: RedisServer, namespace: str) -> None:
-    """case 118: a script is refused before it starts; finish still works; when memory is there again so does the rest."""
-    async with Redis.from_url(own_redis.url) as client, RedisDurable(client, namespace=namespace) as durable:
+async def test_case_118_at_the_memory_limit_nothing_is_half_written(
+    own_redis: RedisServer, namespace: str
+) -> None:
+    """case 118: a script is refused before it starts; finish still works; when memory is there
+    again so does the rest.
+    """
+    async with (
+        Redis.from_url(own_redis.url) as client,
+        RedisDurable(client, namespace=namespace) as durable,
+    ):
         await durable.arrive("w", "input", 1)
         (turn,) = await durable.begin(timedelta(0), HOUR)
         await client.config_set("maxmemory", "1")
         with pytest.raises(OutOfMemoryError):
             await durable.checkpointer.record(turn.holder, "k", 1)
         with pytest.raises(OutOfMemoryError):
-            await durable.checkpointer.transact(turn.holder, "e", LuaEffect(COUNT, [durable.hash_key("n")], [1]))
+            await durable.checkpointer.transact(
+                turn.holder, "e", LuaEffect(COUNT, [durable.hash_key("n")], [1])
+            )
         assert list(await durable.checkpointer.load("w")) == ["input"]
         assert await durable.renew(turn) is not None
         await durable.fail(turn, "reason", HOUR)
@@ -226,11 +293,18 @@ async def test_case_118_at_the_memory_limit_nothing_is_half_written(own_redis: R
         assert (await durable.arrive("w", "input", 2)).first
 
 
-async def test_at_the_memory_limit_a_turn_can_pause_or_be_handed_back(own_redis: RedisServer, durable: RedisDurable) -> None:
-    """Otherwise its claim would lapse, which counts as a crash of the workflow. [DUR-PAUSE] [DUR-HAND-BACK]"""
+async def test_at_the_memory_limit_a_turn_can_pause_or_be_handed_back(
+    own_redis: RedisServer, durable: RedisDurable
+) -> None:
+    """Otherwise its claim would lapse, which counts as a crash of the workflow.
+
+    Clauses: [DUR-PAUSE] [DUR-HAND-BACK]
+    """
     for workflow in "abc":
         await durable.arrive(workflow, "input", 1)
-    turns = {turn.holder.workflow: turn for turn in await durable.begin(timedelta(0), HOUR, limit=3)}
+    turns = {
+        turn.holder.workflow: turn for turn in await durable.begin(timedelta(0), HOUR, limit=3)
+    }
     own_redis.call("CONFIG", "SET", "maxmemory", "1")
     await durable.pause(turns["a"], None)
     await durable.pause(turns["b"], turns["b"].holder.at + HOUR)
@@ -239,8 +313,12 @@ async def test_at_the_memory_limit_a_turn_can_pause_or_be_handed_back(own_redis:
     assert [listed.state for listed in await durable.workflows()] == ["waiting", "sleeping", "due"]
 
 
-async def test_case_118_a_server_that_evicts_is_refused(own_redis: RedisServer, namespace: str) -> None:
-    """case 118: any policy but noeviction is refused in words, unless told otherwise; volatile ones only with a retention."""
+async def test_case_118_a_server_that_evicts_is_refused(
+    own_redis: RedisServer, namespace: str
+) -> None:
+    """case 118: any policy but noeviction is refused in words, unless told otherwise; volatile ones
+    only with a retention.
+    """
     async with Redis.from_url(own_redis.url) as client:
         for policy, retention, refused in (
             ("allkeys-lru", None, True),
@@ -251,9 +329,12 @@ async def test_case_118_a_server_that_evicts_is_refused(own_redis: RedisServer, 
             if refused:
                 with pytest.raises(Misconfigured, match=policy):
                     await RedisDurable(client, namespace=namespace, retention=retention).prepare()
-            await RedisDurable(client, namespace=namespace, retention=retention, evictions=refused).prepare()
+            await RedisDurable(
+                client, namespace=namespace, retention=retention, evictions=refused
+            ).prepare()
         own_redis.call("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
-        own_redis.call("ACL", "SETUSER", "app", "on", ">secret", "~*", "&*", "+@all", "-config")  # as managed services do
+        # as managed services do
+        own_redis.call("ACL", "SETUSER", "app", "on", ">secret", "~*", "&*", "+@all", "-config")
         with pytest.raises(Misconfigured, match="allkeys-lru"):
             async with open(own_redis.url.replace("//", "//app:secret@")):
                 pass

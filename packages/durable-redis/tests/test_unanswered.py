@@ -1,6 +1,10 @@
 # pyright: reportUnknownMemberType=false, reportPrivateUsage=false
 # redis-py leaves its **kwargs untyped.
-"""Every call ends, with an answer or with an error, whatever the connection, the client or the server does. [ANY-ENDS]"""
+"""Every call ends, with an answer or with an error, whatever the connection, the client or the
+server does.
+
+Clauses: [ANY-ENDS]
+"""
 
 import asyncio
 import logging
@@ -26,7 +30,9 @@ NOW = timedelta(0)
 
 
 @pytest.fixture
-async def impatient(own_redis: RedisServer, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[RedisDurable]:
+async def impatient(
+    own_redis: RedisServer, monkeypatch: pytest.MonkeyPatch
+) -> AsyncIterator[RedisDurable]:
     """A store that gives up after a second, and not after ten."""
     monkeypatch.setattr(_server, "PATIENCE", 0.5)
     async with open(own_redis.url + "?socket_timeout=0.3", lease=timedelta(seconds=30)) as durable:
@@ -60,15 +66,27 @@ async def test_a_connection_that_the_server_closed_says_so_at_once(
                 await connection.send(packed("PING"))
 
 
-async def test_every_call_ends_while_the_server_is_frozen(own_redis: RedisServer, impatient: RedisDurable) -> None:
+async def test_every_call_ends_while_the_server_is_frozen(
+    own_redis: RedisServer, impatient: RedisDurable
+) -> None:
     """Each raises within the documented time, and the same store goes on when the server does."""
     await impatient.arrive("w", "input", 1)
     (turn,) = await impatient.begin(NOW, HOUR)
     store, scheduler = impatient.checkpointer, impatient.scheduler
     with own_redis.paused():
         calls = (
-            *(store.load("w"), store.record(turn.holder, "k", 1), store.claim("v", HOUR, HOUR), store.renew(turn.holder, HOUR)),
-            *(impatient.begin(HOUR, HOUR), impatient.renew(turn), impatient.deliver("w", 1), impatient.result("w")),
+            *(
+                store.load("w"),
+                store.record(turn.holder, "k", 1),
+                store.claim("v", HOUR, HOUR),
+                store.renew(turn.holder, HOUR),
+            ),
+            *(
+                impatient.begin(HOUR, HOUR),
+                impatient.renew(turn),
+                impatient.deliver("w", 1),
+                impatient.result("w"),
+            ),
             *(
                 scheduler.next_delivery(HOUR),
                 scheduler.now(),
@@ -82,10 +100,15 @@ async def test_every_call_ends_while_the_server_is_frozen(own_redis: RedisServer
     assert (await store.record(turn.holder, "after", 1)).first
 
 
-async def test_a_write_that_waits_for_replicas_ends_when_the_store_is_closed(shared_redis: Address, namespace: str) -> None:
+async def test_a_write_that_waits_for_replicas_ends_when_the_store_is_closed(
+    shared_redis: Address, namespace: str
+) -> None:
     """Whoever is left gets an error."""
     durable = open(shared_redis.url, namespace=namespace, replicas=1)  # there is none
-    calls = [asyncio.create_task(durable.checkpointer.supply("w", f"k{number}", 1)) for number in range(3)]
+    calls = [
+        asyncio.create_task(durable.checkpointer.supply("w", f"k{number}", 1))
+        for number in range(3)
+    ]
     await asyncio.sleep(0.2)
     await durable.aclose()
     for call in calls:
@@ -94,7 +117,9 @@ async def test_a_write_that_waits_for_replicas_ends_when_the_store_is_closed(sha
                 await call
 
 
-async def test_a_store_can_be_closed_while_it_connects(shared_redis: Address, namespace: str) -> None:
+async def test_a_store_can_be_closed_while_it_connects(
+    shared_redis: Address, namespace: str
+) -> None:
     """Closing ends after each turn of the event loop, also where redis-py loses a cancellation."""
     for turns in range(1, 40):
         durable = open(shared_redis.url + "?socket_timeout=5", namespace=namespace)
@@ -113,7 +138,9 @@ async def test_silence_after_the_reply_and_before_the_confirmation(
     """The reply to a write is there, the one to WAIT is lost: an error."""
     monkeypatch.setattr(_server, "PATIENCE", 0.2)
     with Proxy(own_redis.url) as proxy:
-        async with open(proxy.url + "?socket_timeout=0.3", replicas=1, lease=timedelta(seconds=2)) as durable:
+        async with open(
+            proxy.url + "?socket_timeout=0.3", replicas=1, lease=timedelta(seconds=2)
+        ) as durable:
             call = asyncio.create_task(durable.checkpointer.supply("w", "k", 1))
             await asyncio.sleep(0.2)
             proxy.freeze()
@@ -136,17 +163,25 @@ class Tokens(CredentialProvider):
         return self.get_credentials()
 
 
-async def test_no_credentials_for_a_moment(own_redis: RedisServer, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A client that cannot connect for a reason of its own is asked again, and then its error is told without its text."""
+async def test_no_credentials_for_a_moment(
+    own_redis: RedisServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A client that cannot connect for a reason of its own is asked again, and then its error is
+    told without its text.
+    """
     monkeypatch.setattr(_server, "PATIENCE", 0.5)
     own_redis.call("CONFIG", "SET", "requirepass", "secret")
     address, tokens = urlsplit(own_redis.url), Tokens()
-    async with Redis(host=address.hostname or "", port=address.port or 0, credential_provider=tokens) as client:
+    async with Redis(
+        host=address.hostname or "", port=address.port or 0, credential_provider=tokens
+    ) as client:
         async with RedisDurable(client) as durable:
             await durable.arrive("w", "input", 1)
             tokens.away = True
             await durable._server._connections["", "short"].aclose()
-            with pytest.raises(RedisConnectionError, match="the client cannot connect: RuntimeError") as refused:
+            with pytest.raises(
+                RedisConnectionError, match="the client cannot connect: RuntimeError"
+            ) as refused:
                 await durable.arrive("w", "k", 1)
             assert "secret" not in f"{refused.value!r} {durable!r} {durable._server!r}"
             call = asyncio.create_task(durable.arrive("w", "k", 1))
@@ -156,7 +191,9 @@ async def test_no_credentials_for_a_moment(own_redis: RedisServer, monkeypatch: 
 
 
 async def test_signs_of_life_share_a_connection(own_redis: RedisServer) -> None:
-    """However many turns renew at once, the store has one connection for short calls, one for long ones and one that waits."""
+    """However many turns renew at once, the store has one connection for short calls, one for long
+    ones and one that waits.
+    """
     async with open(own_redis.url) as durable:
         async with asyncio.TaskGroup() as group:
             for number in range(200):
@@ -174,8 +211,14 @@ async def test_a_partition_that_gives_errors_is_in_the_log(
 ) -> None:
     """The workflows of the others run, and somebody is told why these do not."""
     async with RedisDurable(client, namespace=namespace, partitions=2) as durable:
-        names = {place: next(f"w{n}" for n in range(99) if durable._layout.partition_of(f"w{n}") == place) for place in (0, 1)}
-        await client.set(durable._layout.names(names[0])[8], "broken")  # a right that is missing does the same
+        names = {
+            place: next(
+                f"w{n}" for n in range(99) if durable._layout.partition_of(f"w{n}") == place
+            )
+            for place in (0, 1)
+        }
+        # a right that is missing does the same
+        await client.set(durable._layout.names(names[0])[8], "broken")
         await durable.arrive(names[1], "input", 1)
         with caplog.at_level(logging.WARNING):
             assert [turn.holder.workflow for turn in await durable.begin(HOUR, HOUR)] == [names[1]]

@@ -1,4 +1,6 @@
-"""Workers on Redis, killed again and again, and their server with them: every order reserves once, and the books balance."""
+"""Workers on Redis, killed again and again, and their server with them: every order reserves once,
+and the books balance.
+"""
 
 # pyright: reportUnknownMemberType=false
 # redis-py leaves its **kwargs untyped.
@@ -24,12 +26,16 @@ CHILD = Path(__file__).with_name("worker_child.py")
 
 
 async def test_the_books_balance_under_kills_of_workers_and_of_the_server(namespace: str) -> None:
-    """Thirty orders, twenty pianos, two workers of which each is killed, one SIGKILL of the server (AOF, everysec)."""
+    """Thirty orders, twenty pianos, two workers of which each is killed, one SIGKILL of the server
+    (AOF, everysec).
+    """
     orders = [f"order/{number}" for number in range(30)]
     with redis("redis", appendfsync="everysec") as server:
 
         def worker() -> subprocess.Popen[bytes]:
-            return subprocess.Popen([sys.executable, str(CHILD), server.url, namespace], stderr=subprocess.DEVNULL)
+            return subprocess.Popen(
+                [sys.executable, str(CHILD), server.url, namespace], stderr=subprocess.DEVNULL
+            )
 
         workers = [worker(), worker()]
         try:
@@ -38,7 +44,8 @@ async def test_the_books_balance_under_kills_of_workers_and_of_the_server(namesp
                 for workflow in orders:
                     await start(durable, workflow, 1)
                 for victim in range(2):
-                    await result(durable, orders[5 + 10 * victim], wait=timedelta(seconds=60))  # the next ones are under way
+                    # the next ones are under way
+                    await result(durable, orders[5 + 10 * victim], wait=timedelta(seconds=60))
                     workers[victim].kill()
                     workers[victim].wait()
                     if victim:
@@ -68,7 +75,9 @@ async def _result(durable: durable_redis.RedisDurable, workflow: str) -> object:
 
 @pytest.mark.slow
 async def test_a_server_that_is_away_doubles_no_effect(namespace: str) -> None:
-    """Twenty effects end while the server is down for four seconds: each result is recorded when it is back."""
+    """Twenty effects end while the server is down for four seconds: each result is recorded when it
+    is back.
+    """
     calls, all_began = Counter[str](), asyncio.Event()
 
     async def charge(workflow: str) -> int:

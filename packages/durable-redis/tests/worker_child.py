@@ -1,4 +1,6 @@
-"""A worker process for `test_worker.py`: orders that reserve stock, and are told to it by URL and namespace."""
+"""A worker process for `test_worker.py`: orders that reserve stock, and are told to it by URL and
+namespace.
+"""
 
 import asyncio
 import sys

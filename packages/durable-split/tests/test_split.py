@@ -8,7 +8,13 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from durable_conformance.clock import ManualClock
-from durable_conformance.memory import Memory, MemoryCheckpointer, MemoryDurable, MemoryEffect, MemoryScheduler
+from durable_conformance.memory import (
+    Memory,
+    MemoryCheckpointer,
+    MemoryDurable,
+    MemoryEffect,
+    MemoryScheduler,
+)
 from durable_core import Retry, Run, Worker
 from durable_core.codec import JsonCodec
 from durable_core.contract import Entry, Failed, Finished, Recorded, Turn
@@ -26,13 +32,19 @@ YEAR = timedelta(days=365)
 class Split:
     """The pair, and the clocks of its halves; the scheduler's is an hour behind."""
 
-    ours: ManualClock = field(default_factory=lambda: ManualClock(datetime(2024, 5, 1, 13, tzinfo=UTC)))
-    theirs: ManualClock = field(default_factory=lambda: ManualClock(datetime(2024, 5, 1, 12, tzinfo=UTC)))
+    ours: ManualClock = field(
+        default_factory=lambda: ManualClock(datetime(2024, 5, 1, 13, tzinfo=UTC))
+    )
+    theirs: ManualClock = field(
+        default_factory=lambda: ManualClock(datetime(2024, 5, 1, 12, tzinfo=UTC))
+    )
 
     def __post_init__(self) -> None:
         self.checkpointer = MemoryCheckpointer(Memory(self.ours))
         self.scheduler = MemoryScheduler(Memory(self.theirs), lease=LEASE)
-        self.durable: SplitDurable[MemoryEffect] = SplitDurable(self.checkpointer, self.scheduler, monotonic=self.ours.monotonic)
+        self.durable: SplitDurable[MemoryEffect] = SplitDurable(
+            self.checkpointer, self.scheduler, monotonic=self.ours.monotonic
+        )
 
     def advance(self, duration: timedelta) -> None:
         """Let time pass in both stores."""
@@ -76,7 +88,11 @@ async def test_a_workflow_from_start_to_end(split: Split) -> None:
     assert turn.records == {"input": [1, 2]}
     await split.durable.pause(turn, None)
     entry = await split.durable.deliver("w", "hello", once="id")
-    assert await split.durable.deliver("w", "again", once="id") == entry == Entry("inbox:00000000000000000001", "hello")
+    assert (
+        await split.durable.deliver("w", "again", once="id")
+        == entry
+        == Entry("inbox:00000000000000000001", "hello")
+    )
     turn = await split.begun()
     assert await split.durable.result("w") is None
     assert await split.durable.finish(turn, None) == Recorded(None, True)
@@ -93,7 +109,9 @@ async def test_finished_workflow_is_answered_without_a_turn(split: Split) -> Non
     assert [turn.holder.workflow for turn in await split.durable.begin(ZERO, BUDGET)] == ["v"]
     assert await split.checkpointer.claim("w", LEASE, LEASE) is not None
     split.advance(YEAR)
-    assert [turn.holder.workflow for turn in await split.durable.begin(ZERO, BUDGET, limit=5)] == ["v"]
+    assert [turn.holder.workflow for turn in await split.durable.begin(ZERO, BUDGET, limit=5)] == [
+        "v"
+    ]
     assert await split.checkpointer.claim("w", BUDGET, LEASE) is not None
 
 
@@ -101,8 +119,13 @@ async def test_begin_takes_a_batch(split: Split) -> None:
     """[DUR-BEGIN]"""
     for workflow in "abc":
         await split.durable.arrive(workflow, "input", 1)
-    assert [turn.holder.workflow for turn in await split.durable.begin(YEAR, BUDGET, limit=2)] == ["a", "b"]
-    assert [turn.holder.workflow for turn in await split.durable.begin(YEAR, BUDGET, limit=2)] == ["c"]
+    assert [turn.holder.workflow for turn in await split.durable.begin(YEAR, BUDGET, limit=2)] == [
+        "a",
+        "b",
+    ]
+    assert [turn.holder.workflow for turn in await split.durable.begin(YEAR, BUDGET, limit=2)] == [
+        "c"
+    ]
 
 
 async def test_contended_comes_back_within_a_lease_with_its_counts(split: Split) -> None:
@@ -118,7 +141,10 @@ async def test_contended_comes_back_within_a_lease_with_its_counts(split: Split)
 
 
 async def test_due_instants_go_over_as_durations(split: Split) -> None:
-    """An hour between the clocks delays nothing and brings nothing forward. [ANY-CLOCK] [DUR-PAUSE]"""
+    """An hour between the clocks delays nothing and brings nothing forward.
+
+    Clauses: [ANY-CLOCK] [DUR-PAUSE]
+    """
     turn = await split.started()
     split.advance(SECOND)
     await split.durable.pause(turn, turn.holder.at + timedelta(days=3))
@@ -143,7 +169,11 @@ async def test_pass_is_never_behind_the_due_instant_for_which_it_was_woken(ahead
 
 
 async def test_due_instant_in_the_past_and_of_a_turn_of_unknown_origin(split: Split) -> None:
-    """The first is due now; a turn that this kind of durable did not begin has nothing to measure by. [DUR-PAUSE]"""
+    """The first is due now; a turn that this kind of durable did not begin has nothing to measure
+    by.
+
+    Clauses: [DUR-PAUSE]
+    """
     await split.durable.pause(await split.started(), split.ours.now() - YEAR)
     turn = await split.begun()
     await split.durable.pause(Turn(turn.holder, turn.delivery, None), split.theirs.now() + SECOND)
@@ -165,7 +195,10 @@ async def test_fail_hand_back_and_give_up(split: Split) -> None:
     turn = await split.begun()
     assert counts(turn) == (2, 0)
     await split.durable.fail(turn, "at last", None)
-    assert (await split.durable.begin(ZERO, BUDGET), await split.durable.result("w")) == ([], Failed("at last"))
+    assert (await split.durable.begin(ZERO, BUDGET), await split.durable.result("w")) == (
+        [],
+        Failed("at last"),
+    )
 
 
 async def test_keep_renews_both_halves_or_leaves_the_delivery_alone(split: Split) -> None:
@@ -301,10 +334,18 @@ async def test_arguments_are_checked_before_either_store_is_asked(split: Split) 
     assert await split.durable.renew(turn) == turn
 
 
-async def test_describe_gives_the_weaker_word_and_how_long_a_watch_may_not_notice(split: Split) -> None:
+async def test_describe_gives_the_weaker_word_and_how_long_a_watch_may_not_notice(
+    split: Split,
+) -> None:
     """[DUR-DESCRIBE]"""
     said = await split.durable.describe()
-    assert (said.product, said.co_commits, said.joins, said.lists, said.undoes) == ("memory + memory", False, False, False, True)
+    assert (said.product, said.co_commits, said.joins, said.lists, said.undoes) == (
+        "memory + memory",
+        False,
+        False,
+        False,
+        True,
+    )
     assert (said.survives_kill, said.poll) == ("no", SECOND)
 
 
@@ -359,7 +400,9 @@ async def test_a_workflow_with_an_unreadable_record_fails_with_a_reason(split: S
 
 
 @pytest.mark.parametrize("before", range(6))
-async def test_a_finished_workflow_with_an_unreadable_record_stays_finished(split: Split, before: int) -> None:
+async def test_a_finished_workflow_with_an_unreadable_record_stays_finished(
+    split: Split, before: int
+) -> None:
     """Wherever that record is, a late message causes no turn. [DUR-BEGIN] [DUR-RESULT]"""
     turn = await split.started()
     for number in range(before):

@@ -1,4 +1,7 @@
-"""`SplitDurable` dies before or after each of its store calls, and asking again heals it. [DUR-SPLIT-ORDER]"""
+"""`SplitDurable` dies before or after each of its store calls, and asking again heals it.
+
+Clauses: [DUR-SPLIT-ORDER]
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
@@ -36,7 +39,9 @@ class Crash(Exception):
 
 
 class Fuse:
-    """Fails the n-th call of both stores, before it is made or after it was; and if `dead` every later one."""
+    """Fails the n-th call of both stores, before it is made or after it was; and if `dead` every
+    later one.
+    """
 
     def __init__(self) -> None:
         self.calls, self.at, self.after, self.dead = 0, 0, False, False
@@ -79,7 +84,9 @@ class FusedCheckpointer:
     async def load(self, workflow: str, /, *, skip: int = 0) -> dict[str, object]:
         return await self.fuse.through("load", self.store.load(workflow, skip=skip))
 
-    async def record(self, holder: Pass, key: str, value: object, /, *, took: timedelta | None = None) -> Recorded:
+    async def record(
+        self, holder: Pass, key: str, value: object, /, *, took: timedelta | None = None
+    ) -> Recorded:
         return await self.fuse.through("record", self.store.record(holder, key, value, took=took))
 
     async def transact(self, holder: Pass, key: str, effect: MemoryEffect, /) -> object:
@@ -88,11 +95,17 @@ class FusedCheckpointer:
     async def supply(self, workflow: str, key: str, value: object, /) -> Recorded:
         return await self.fuse.through("supply", self.store.supply(workflow, key, value))
 
-    async def append(self, workflow: str, value: object, /, *, once: str | None = None) -> Entry[object]:
+    async def append(
+        self, workflow: str, value: object, /, *, once: str | None = None
+    ) -> Entry[object]:
         return await self.fuse.through("append", self.store.append(workflow, value, once=once))
 
-    async def claim(self, workflow: str, budget: timedelta, alive: timedelta, /, *, worker: str = "") -> Pass | None:
-        return await self.fuse.through("claim", self.store.claim(workflow, budget, alive, worker=worker))
+    async def claim(
+        self, workflow: str, budget: timedelta, alive: timedelta, /, *, worker: str = ""
+    ) -> Pass | None:
+        return await self.fuse.through(
+            "claim", self.store.claim(workflow, budget, alive, worker=worker)
+        )
 
     async def extend(self, holder: Pass, budget: timedelta, alive: timedelta, /) -> bool:
         return await self.fuse.through("extend", self.store.extend(holder, budget, alive))
@@ -129,8 +142,12 @@ class FusedScheduler:
     async def now(self, /) -> datetime:
         return await self.fuse.through("now", self.store.now())
 
-    async def make_due(self, workflow: str, /, *, revive: bool = False, ahead: timedelta = ZERO) -> None:
-        await self.fuse.through("make_due", self.store.make_due(workflow, revive=revive, ahead=ahead))
+    async def make_due(
+        self, workflow: str, /, *, revive: bool = False, ahead: timedelta = ZERO
+    ) -> None:
+        await self.fuse.through(
+            "make_due", self.store.make_due(workflow, revive=revive, ahead=ahead)
+        )
 
     async def next_delivery(self, wait: timedelta, /) -> Delivery | None:
         return await self.fuse.through("next_delivery", self.store.next_delivery(wait))
@@ -138,8 +155,12 @@ class FusedScheduler:
     async def renew(self, delivery: Delivery, /) -> Delivery:
         return await self.fuse.through("renew delivery", self.store.renew(delivery))
 
-    async def wake_at(self, delivery: Delivery, when: datetime, /, *, attempt: int = 1, lapses: int = 0) -> None:
-        await self.fuse.through("wake_at", self.store.wake_at(delivery, when, attempt=attempt, lapses=lapses))
+    async def wake_at(
+        self, delivery: Delivery, when: datetime, /, *, attempt: int = 1, lapses: int = 0
+    ) -> None:
+        await self.fuse.through(
+            "wake_at", self.store.wake_at(delivery, when, attempt=attempt, lapses=lapses)
+        )
 
     async def done(self, delivery: Delivery, /) -> None:
         await self.fuse.through("done", self.store.done(delivery))
@@ -169,7 +190,8 @@ class World:
         self.checkpointer = MemoryCheckpointer(Memory(self.clock))
         self.scheduler = MemoryScheduler(Memory(self.clock), lease=LEASE)
         self.durable: SplitDurable[MemoryEffect] = SplitDurable(
-            FusedCheckpointer(self.checkpointer, self.fuse), FusedScheduler(self.scheduler, self.fuse)
+            FusedCheckpointer(self.checkpointer, self.fuse),
+            FusedScheduler(self.scheduler, self.fuse),
         )
 
     async def begun(self) -> Turn:
@@ -200,7 +222,9 @@ async def crashed_everywhere(
     act: Callable[[World, T], Awaitable[object]],
     check: Callable[[World, T], Awaitable[None]],
 ) -> int:
-    """Run `act` in a new world for each call that it makes, with a crash there, and `check` what is left; gives how many."""
+    """Run `act` in a new world for each call that it makes, with a crash there, and `check` what is
+    left; gives how many.
+    """
     for at in range(1, 50):
         world = World()
         prepared = await prepare(world)
@@ -232,11 +256,18 @@ async def test_arrive_records_before_it_wakes_and_the_repeat_heals(after: bool, 
         world.clock.advance(LEASE)
         assert (await world.begun()).records == {"k": 1}
 
-    assert await crashed_everywhere(after, dead, nothing, lambda world, _: world.durable.arrive("w", "k", 1), check) == 2
+    assert (
+        await crashed_everywhere(
+            after, dead, nothing, lambda world, _: world.durable.arrive("w", "k", 1), check
+        )
+        == 2
+    )
 
 
 @pytest.mark.parametrize(("after", "dead"), HOW)
-async def test_deliver_once_appends_before_it_wakes_and_the_repeat_heals(after: bool, dead: bool) -> None:
+async def test_deliver_once_appends_before_it_wakes_and_the_repeat_heals(
+    after: bool, dead: bool
+) -> None:
     """One entry, and a wakeup for it. [DUR-SPLIT-ORDER] [DUR-DELIVER] [CKP-APPEND-ONCE]"""
 
     async def check(world: World, _: None) -> None:
@@ -251,7 +282,10 @@ async def test_deliver_once_appends_before_it_wakes_and_the_repeat_heals(after: 
 
 @pytest.mark.parametrize(("after", "dead"), HOW)
 async def test_delete_repeated_leaves_nothing_for_a_new_life(after: bool, dead: bool) -> None:
-    """Case 92: cancel before discard, so what is left between the two is not woken. [DUR-SPLIT-ORDER] [DUR-DELETE]"""
+    """Case 92: cancel before discard, so what is left between the two is not woken.
+
+    Clauses: [DUR-SPLIT-ORDER] [DUR-DELETE]
+    """
 
     async def check(world: World, turn: Turn) -> None:
         await world.durable.pause(turn, world.clock.now())
@@ -260,7 +294,12 @@ async def test_delete_repeated_leaves_nothing_for_a_new_life(after: bool, dead: 
         await world.durable.arrive("w", "input", "new")
         assert (await world.begun()).records == {"input": "new"}
 
-    assert await crashed_everywhere(after, dead, World.started, lambda world, _: world.durable.delete("w"), check) == 2
+    assert (
+        await crashed_everywhere(
+            after, dead, World.started, lambda world, _: world.durable.delete("w"), check
+        )
+        == 2
+    )
 
 
 @pytest.mark.parametrize(("after", "dead"), HOW)
@@ -277,7 +316,12 @@ async def test_begin_interrupted_comes_back_whole(after: bool, dead: bool) -> No
         await world.durable.finish(turn, 1)
         assert await world.nothing_due()
 
-    assert await crashed_everywhere(after, dead, prepare, lambda world, _: world.durable.begin(ZERO, BUDGET), check) == 3
+    assert (
+        await crashed_everywhere(
+            after, dead, prepare, lambda world, _: world.durable.begin(ZERO, BUDGET), check
+        )
+        == 3
+    )
 
 
 @pytest.mark.parametrize("at", [2, 3])
@@ -301,7 +345,9 @@ async def test_begin_keeps_the_turns_it_has_when_a_later_one_fails() -> None:
     for workflow in "ab":
         await world.durable.arrive(workflow, "input", 1)
     world.fuse.set(5, False, dead=False)
-    assert [turn.holder.workflow for turn in await world.durable.begin(ZERO, BUDGET, limit=2)] == ["a"]
+    assert [turn.holder.workflow for turn in await world.durable.begin(ZERO, BUDGET, limit=2)] == [
+        "a"
+    ]
 
 
 async def test_begin_cancelled_hands_back_the_turns_it_has() -> None:
@@ -317,7 +363,9 @@ async def test_begin_cancelled_hands_back_the_turns_it_has() -> None:
                 await asyncio.Event().wait()
             return await super().load(workflow, skip=skip)
 
-    stuck: SplitDurable[MemoryEffect] = SplitDurable(Stuck(world.checkpointer, world.fuse), world.scheduler)
+    stuck: SplitDurable[MemoryEffect] = SplitDurable(
+        Stuck(world.checkpointer, world.fuse), world.scheduler
+    )
     beginning = asyncio.ensure_future(stuck.begin(ZERO, BUDGET, limit=2))
     await loaded.wait()
     beginning.cancel()
@@ -332,7 +380,11 @@ async def test_begin_cancelled_hands_back_the_turns_it_has() -> None:
 @pytest.mark.parametrize(("after", "dead"), HOW)
 @pytest.mark.parametrize("repeated", [True, False], ids=["repeated", "left"])
 async def test_finish_interrupted_lands_once(after: bool, dead: bool, repeated: bool) -> None:
-    """Repeated it gives what landed; left alone, claim and delivery lapse, and a recorded outcome stands. [DUR-FINISH]"""
+    """Repeated it gives what landed; left alone, claim and delivery lapse, and a recorded outcome
+    stands.
+
+    Clauses: [DUR-FINISH]
+    """
 
     async def check(world: World, turn: Turn) -> None:
         landed = "outcome:" in await world.checkpointer.load("w")
@@ -345,7 +397,10 @@ async def test_finish_interrupted_lands_once(after: bool, dead: bool, repeated: 
             assert len(turns) == (not landed)
             for turn in turns:
                 await world.durable.finish(turn, "done")
-        assert (await world.durable.result("w"), await world.nothing_due()) == (Finished("done"), True)
+        assert (await world.durable.result("w"), await world.nothing_due()) == (
+            Finished("done"),
+            True,
+        )
 
     async def act(world: World, turn: Turn) -> None:
         await world.durable.finish(turn, "done")
@@ -355,18 +410,27 @@ async def test_finish_interrupted_lands_once(after: bool, dead: bool, repeated: 
 
 ENDS: list[tuple[str, Callable[[World, Turn], Awaitable[object]], int]] = [
     ("pause", lambda world, turn: world.durable.pause(turn, None), 2),
-    ("pause until", lambda world, turn: world.durable.pause(turn, world.clock.now() + LEASE / 4), 3),
+    (
+        "pause until",
+        lambda world, turn: world.durable.pause(turn, world.clock.now() + LEASE / 4),
+        3,
+    ),
     ("fail", lambda world, turn: world.durable.fail(turn, "why", LEASE / 4), 3),
     ("hand back", lambda world, turn: world.durable.hand_back(turn, ZERO), 3),
 ]
 
 
 @pytest.mark.parametrize(("after", "dead"), HOW)
-@pytest.mark.parametrize(("act", "calls"), [pytest.param(act, calls, id=name) for name, act, calls in ENDS])
+@pytest.mark.parametrize(
+    ("act", "calls"), [pytest.param(act, calls, id=name) for name, act, calls in ENDS]
+)
 async def test_other_ends_interrupted_can_be_repeated(
     act: Callable[[World, Turn], Awaitable[object]], calls: int, after: bool, dead: bool
 ) -> None:
-    """A value that came meanwhile is met, and no two turns are out at once. [DUR-PAUSE] [DUR-FAIL] [DUR-HAND-BACK]"""
+    """A value that came meanwhile is met, and no two turns are out at once.
+
+    Clauses: [DUR-PAUSE] [DUR-FAIL] [DUR-HAND-BACK]
+    """
 
     async def check(world: World, turn: Turn) -> None:
         await act(world, turn)
@@ -378,11 +442,16 @@ async def test_other_ends_interrupted_can_be_repeated(
 
 
 @pytest.mark.parametrize(("after", "dead"), HOW)
-@pytest.mark.parametrize(("act", "calls"), [pytest.param(act, calls, id=name) for name, act, calls in ENDS])
+@pytest.mark.parametrize(
+    ("act", "calls"), [pytest.param(act, calls, id=name) for name, act, calls in ENDS]
+)
 async def test_other_ends_interrupted_and_left_lapse(
     act: Callable[[World, Turn], Awaitable[object]], calls: int, after: bool, dead: bool
 ) -> None:
-    """What was not answered comes back, and a value that came meanwhile is met. [SCH-READY-EVENTUALLY]"""
+    """What was not answered comes back, and a value that came meanwhile is met.
+
+    Clauses: [SCH-READY-EVENTUALLY]
+    """
 
     async def check(world: World, turn: Turn) -> None:
         await world.durable.arrive("w", "answer", 2)
@@ -394,7 +463,9 @@ async def test_other_ends_interrupted_and_left_lapse(
 
 
 async def test_order_of_the_writes() -> None:
-    """Record before queue; record, release, answer; release before answer; cancel before discard; take, claim, load."""
+    """Record before queue; record, release, answer; release before answer; cancel before discard;
+    take, claim, load.
+    """
     world = World()
     made = world.fuse.made
 
@@ -409,10 +480,21 @@ async def test_order_of_the_writes() -> None:
     assert begun == ["next_delivery", "claim", "load"]
     assert (await calls(world.durable.renew(turn)))[1] == ["renew claim", "renew delivery"]
     assert (await calls(world.durable.pause(turn, world.clock.now())))[1] == ["release", "wake_at"]
-    assert (await calls(world.durable.hand_back(await world.begun(), ZERO)))[1] == ["release", "wake_at"]
-    assert (await calls(world.durable.fail(await world.begun(), "why", None)))[1] == ["release", "give_up"]
+    assert (await calls(world.durable.hand_back(await world.begun(), ZERO)))[1] == [
+        "release",
+        "wake_at",
+    ]
+    assert (await calls(world.durable.fail(await world.begun(), "why", None)))[1] == [
+        "release",
+        "give_up",
+    ]
     await world.scheduler.make_due("w", revive=True)
-    assert (await calls(world.durable.finish(await world.begun(), 1)))[1] == ["extend", "record", "release", "done"]
+    assert (await calls(world.durable.finish(await world.begun(), 1)))[1] == [
+        "extend",
+        "record",
+        "release",
+        "done",
+    ]
     assert (await calls(world.durable.delete("w")))[1] == ["cancel", "discard"]
 
 
@@ -431,7 +513,9 @@ async def test_watch_asks_at_growing_intervals_and_reads_no_record_twice() -> No
                 looked.set()
             return records
 
-    durable: SplitDurable[MemoryEffect] = SplitDurable(Counting(world.checkpointer, world.fuse), world.scheduler)
+    durable: SplitDurable[MemoryEffect] = SplitDurable(
+        Counting(world.checkpointer, world.fuse), world.scheduler
+    )
     watching = asyncio.ensure_future(durable.watch("w", YEAR))
     await looked.wait()
     await world.checkpointer.supply("w", "outcome:", 1)

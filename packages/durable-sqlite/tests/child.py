@@ -17,7 +17,8 @@ MINUTE = timedelta(minutes=1)
 
 
 def say(*words: object) -> None:
-    sys.stdout.write(f"{' '.join(map(str, words))}\n")  # in one piece: several processes may share the pipe
+    # in one piece: several processes may share the pipe
+    sys.stdout.write(f"{' '.join(map(str, words))}\n")
     sys.stdout.flush()
 
 
@@ -41,7 +42,9 @@ async def hold(durable: SqliteDurable, workflow: str, alive: str) -> None:
     """Claims, then does what each line says in its name, and answers what became of it."""
     async with durable:
         checkpointer = durable.checkpointer
-        holder = await checkpointer.claim(workflow, timedelta(hours=1), timedelta(seconds=float(alive)))
+        holder = await checkpointer.claim(
+            workflow, timedelta(hours=1), timedelta(seconds=float(alive))
+        )
         assert holder is not None
         say(holder.token)
         for line in sys.stdin:
@@ -72,7 +75,9 @@ async def done(durable: SqliteDurable, holder: Pass, verb: str, *words: str) -> 
 
 
 async def supply(durable: SqliteDurable, name: str, tasks: str, each: str) -> None:
-    """Supplies from many tasks at once when its input ends, and says how many of them were first."""
+    """Supplies from many tasks at once when its input ends, and says how many of them were
+    first.
+    """
     first = 0
 
     async def task(number: int) -> None:
@@ -91,7 +96,9 @@ async def supply(durable: SqliteDurable, name: str, tasks: str, each: str) -> No
 
 
 async def write(durable: SqliteDurable) -> None:
-    """Supplies without end, one after the other in eight tasks, until it is killed; says the number of each thousandth."""
+    """Supplies without end, one after the other in eight tasks, until it is killed; says the number
+    of each thousandth.
+    """
     count = 0
 
     async def task(number: int) -> None:
@@ -153,7 +160,8 @@ if __name__ == "__main__":
         lease = timedelta(seconds=float(os.environ.get("LEASE", "1")))
         await VERBS[sys.argv[1]](SqliteDurable.at(sys.argv[2], lease=lease), *sys.argv[3:])
 
-    # Several processes that do the same cost hardly more than one, when they are made after all that it imports.
+    # Several processes that do the same cost hardly more than one, when they are made after all
+    # that it imports.
     for _ in range(int(os.environ.get("FORKS", "0"))):
         if not os.fork():
             break

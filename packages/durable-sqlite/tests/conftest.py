@@ -1,4 +1,6 @@
-"""What the tests share: a file, a store on it, other processes, and the statements that a store runs."""
+"""What the tests share: a file, a store on it, other processes, and the statements that a store
+runs.
+"""
 
 import os
 import subprocess
@@ -37,12 +39,16 @@ async def other(durable: SqliteDurable, path: Path) -> AsyncIterator[SqliteDurab
 
 @pytest.fixture
 def child(path: Path) -> Iterator[Callable[..., subprocess.Popen[str]]]:
-    """Starts `child.py VERB PATH …` in a process of its own, with pipes; ends those that are left."""
+    """Starts `child.py VERB PATH …` in a process of its own, with pipes; ends those that are
+    left.
+    """
     started: list[subprocess.Popen[str]] = []
 
     def start(verb: str, *arguments: object) -> subprocess.Popen[str]:
         command = [sys.executable, str(CHILD), verb, str(path), *map(str, arguments)]
-        process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=os.environ)
+        process = subprocess.Popen(
+            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=os.environ
+        )
         started.append(process)
         return process
 

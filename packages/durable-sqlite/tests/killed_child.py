@@ -1,4 +1,6 @@
-"""A worker that is killed, with children, a cancelled order and an endless loop: `python killed_child.py URL LOG`."""
+"""A worker that is killed, with children, a cancelled order and an endless loop:
+`python killed_child.py URL LOG`.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +22,10 @@ async def note(line: str) -> str:
 
 async def parent(run: Run) -> list[int]:
     async with asyncio.TaskGroup() as group:
-        children = [group.create_task(run.child(f"{one}", f"child/{one}", one, returns=int)) for one in range(5)]
+        children = [
+            group.create_task(run.child(f"{one}", f"child/{one}", one, returns=int))
+            for one in range(5)
+        ]
     return [child.result() for child in children]
 
 

@@ -15,7 +15,9 @@ from durable_sqlite._bell import Bell
 def clock(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     """The monotonic clock of the bell, in a list of one."""
     now = [time.monotonic()]
-    monkeypatch.setattr(_bell, "time", SimpleNamespace(monotonic=lambda: now[0], time_ns=time.time_ns))
+    monkeypatch.setattr(
+        _bell, "time", SimpleNamespace(monotonic=lambda: now[0], time_ns=time.time_ns)
+    )
     return now
 
 
@@ -42,7 +44,9 @@ def test_bell_says_when_the_log_changed(path: Path, clock: list[float]) -> None:
 
 
 def test_bell_looks_again_after_a_change(path: Path, clock: list[float]) -> None:
-    """The commit may be visible later than the log's change: some looks follow at growing pauses, then one every few seconds."""
+    """The commit may be visible later than the log's change: some looks follow at growing pauses,
+    then one every few seconds.
+    """
     log_of(path).write_bytes(b"one")
     bell = Bell(str(path))
     bell.begin()

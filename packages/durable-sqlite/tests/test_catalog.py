@@ -32,21 +32,35 @@ async def begun_as(durable: SqliteDurable, workflow: str) -> None:
 
 
 async def test_list_shows_each_state(durable: SqliteDurable, statements: list[str]) -> None:
-    """[CAT-LIST] Each workflow with its state, records, times, holder, attempt and reason, in the order of the ids; reads
-    only.
+    """[CAT-LIST] Each workflow with its state, records, times, holder, attempt and reason, in the
+    order of the ids; reads only.
     """
     for name in ("running", "sleeping", "waiting", "failed", "finished", "due"):
         await begun_as(durable, name)
     del statements[:]
     listed = {one.workflow: one for one in await durable.workflows()}
-    assert [statement.split()[0] for statement in statements] == ["BEGIN", "WITH", *["SELECT"] * 6, "COMMIT"]
+    assert [statement.split()[0] for statement in statements] == [
+        "BEGIN",
+        "WITH",
+        *["SELECT"] * 6,
+        "COMMIT",
+    ]
     assert list(listed) == sorted(listed)
     assert {name: one.state for name, one in listed.items()} == {name: name for name in listed}
-    assert {name: one.records for name, one in listed.items()} == {name: 1 + (name == "finished") for name in listed}
-    assert all(one.first is not None and one.last is not None and one.first <= one.last for one in listed.values())
+    assert {name: one.records for name, one in listed.items()} == {
+        name: 1 + (name == "finished") for name in listed
+    }
+    assert all(
+        one.first is not None and one.last is not None and one.first <= one.last
+        for one in listed.values()
+    )
     assert [name for name, one in listed.items() if one.held_until is not None] == ["running"]
     assert [name for name, one in listed.items() if one.reason is not None] == ["failed"]
-    assert [name for name, one in listed.items() if one.due is None] == ["failed", "finished", "waiting"]
+    assert [name for name, one in listed.items() if one.due is None] == [
+        "failed",
+        "finished",
+        "waiting",
+    ]
     assert {name: one.attempt for name, one in listed.items()} == {
         "waiting": None,
         "failed": 1,
@@ -61,7 +75,9 @@ async def test_list_shows_each_state(durable: SqliteDurable, statements: list[st
 
 
 async def test_list_shows_the_first_state_that_applies(durable: SqliteDurable) -> None:
-    """[CAT-LIST] Finished goes before all others; a claim without records is running, a released one is nothing."""
+    """[CAT-LIST] Finished goes before all others; a claim without records is running, a released
+    one is nothing.
+    """
     await begun_as(durable, "finished")
     await durable.deliver("finished", "m")
     holder = await durable.checkpointer.claim("claimed", LONG, LONG)
@@ -69,14 +85,18 @@ async def test_list_shows_the_first_state_that_applies(durable: SqliteDurable) -
     listed = {one.workflow: one for one in await durable.workflows()}
     assert listed["finished"].state == "finished"
     assert listed["finished"].due is not None
-    assert listed["claimed"] == Listed("claimed", "running", 0, None, None, None, holder.at + LONG, None, None, moved=holder.at)
+    assert listed["claimed"] == Listed(
+        "claimed", "running", 0, None, None, None, holder.at + LONG, None, None, moved=holder.at
+    )
     await durable.checkpointer.release(holder)
     assert [one.workflow for one in await durable.workflows()] == ["finished"]
 
 
 async def test_list_pages_through_many(durable: SqliteDurable) -> None:
     """[CAT-LIST] Pages follow one another by id, without gaps or repeats, also where few match."""
-    names = sorted([f"w/{number:03}" for number in range(60)] + ["v", "w", "w0", "é", "W/1", "w/", "x"])
+    names = sorted(
+        [f"w/{number:03}" for number in range(60)] + ["v", "w", "w0", "é", "W/1", "w/", "x"]
+    )
     for name in names:
         await durable.checkpointer.supply(name, "k", 1)
     seen: list[str] = []
@@ -87,8 +107,12 @@ async def test_list_pages_through_many(durable: SqliteDurable) -> None:
     assert seen == names
     inside = [name for name in names if name.startswith("w/")]
     assert [one.workflow for one in await durable.workflows(prefix="w/", limit=1_000)] == inside
-    assert [one.workflow for one in await durable.workflows(prefix="w/", after="w/057", limit=1_000)] == ["w/058", "w/059"]
-    assert [one.workflow for one in await durable.workflows(prefix="w/", after="a", limit=2)] == inside[:2]
+    assert [
+        one.workflow for one in await durable.workflows(prefix="w/", after="w/057", limit=1_000)
+    ] == ["w/058", "w/059"]
+    assert [
+        one.workflow for one in await durable.workflows(prefix="w/", after="a", limit=2)
+    ] == inside[:2]
     assert await durable.workflows(prefix="w/", after="x") == []
     await durable.scheduler.make_due("w/059")
     assert [one.workflow for one in await durable.workflows(state="due", limit=1)] == ["w/059"]
@@ -96,9 +120,11 @@ async def test_list_pages_through_many(durable: SqliteDurable) -> None:
         await durable.workflows(limit=0)
 
 
-async def test_sweep_takes_what_finished_before_and_nothing_else(durable: SqliteDurable, monkeypatch: pytest.MonkeyPatch) -> None:
-    """[CAT-SWEEP] Never one that is claimed, due, sleeping, waiting or failed, in whatever queue; not one that finished
-    later.
+async def test_sweep_takes_what_finished_before_and_nothing_else(
+    durable: SqliteDurable, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """[CAT-SWEEP] Never one that is claimed, due, sleeping, waiting or failed, in whatever queue;
+    not one that finished later.
     """
     monkeypatch.setattr(_catalog, "_PART", 2)
     for name in ("running", "sleeping", "waiting", "failed"):
@@ -114,20 +140,33 @@ async def test_sweep_takes_what_finished_before_and_nothing_else(durable: Sqlite
     await durable.checkpointer.supply("late", "outcome:", 1)
     assert await durable.sweep(before) == 4
     assert [one.workflow for one in await durable.workflows()] == sorted(
-        ["running", "sleeping", "waiting", "failed", "finished/0", "finished/1", "finished/2", "late"]
+        [
+            "running",
+            "sleeping",
+            "waiting",
+            "failed",
+            "finished/0",
+            "finished/1",
+            "finished/2",
+            "late",
+        ]
     )
     assert await durable.sweep(before) == 0
     assert claimed is not None
     await durable.checkpointer.release(claimed)
     assert await durable.sweep(await durable.scheduler.now() + LONG) == 2
     rows = await durable.checkpointer.connection.read(
-        lambda tx: tx.execute("SELECT count(*) FROM workflow_claim WHERE workflow LIKE 'finished/_'").fetchall()
+        lambda tx: tx.execute(
+            "SELECT count(*) FROM workflow_claim WHERE workflow LIKE 'finished/_'"
+        ).fetchall()
     )
     assert rows == [(2,)]
 
 
 async def test_sweep_works_in_batches(durable: SqliteDurable, statements: list[str]) -> None:
-    """[CAT-SWEEP] A thousand finished workflows are several commits, so that others go in between."""
+    """[CAT-SWEEP] A thousand finished workflows are several commits, so that others go in
+    between.
+    """
     for number in range(4):
         await durable.checkpointer.supply(f"w/{number}", "outcome:", 1)
     await durable.checkpointer.connection.write(

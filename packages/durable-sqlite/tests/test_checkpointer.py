@@ -21,7 +21,10 @@ def checkpointer(durable: SqliteDurable) -> SqliteCheckpointer:
 
 
 async def claimed(
-    checkpointer: SqliteCheckpointer, workflow: str = "w", budget: timedelta = LONG, alive: timedelta = LONG
+    checkpointer: SqliteCheckpointer,
+    workflow: str = "w",
+    budget: timedelta = LONG,
+    alive: timedelta = LONG,
 ) -> Pass:
     """Claim, as soon as that is possible."""
     async with asyncio.timeout(30):
@@ -30,10 +33,12 @@ async def claimed(
     return holder
 
 
-# ---------------------------------------------------------------------------------------------------------------- load
+# --------------------------------------------------------------------------------------------- load
 
 
-async def test_load_empty_creates_nothing(checkpointer: SqliteCheckpointer, statements: list[str]) -> None:
+async def test_load_empty_creates_nothing(
+    checkpointer: SqliteCheckpointer, statements: list[str]
+) -> None:
     """[CKP-LOAD-EMPTY] Reading what is not there gives nothing and writes nothing."""
     assert await checkpointer.load("nobody") == {}
     assert await checkpointer.history("nobody") == {}
@@ -42,8 +47,8 @@ async def test_load_empty_creates_nothing(checkpointer: SqliteCheckpointer, stat
 
 
 async def test_load_order_is_that_of_the_first_record(checkpointer: SqliteCheckpointer) -> None:
-    """[CKP-LOAD-ORDER] Keys stand in the order in which they were first recorded, whoever wrote them; `skip` leaves out from
-    the front.
+    """[CKP-LOAD-ORDER] Keys stand in the order in which they were first recorded, whoever wrote
+    them; `skip` leaves out from the front.
     """
     holder = await claimed(checkpointer)
     await checkpointer.supply("w", "z", 1)
@@ -56,15 +61,22 @@ async def test_load_order_is_that_of_the_first_record(checkpointer: SqliteCheckp
     assert await checkpointer.load("w", skip=9) == {}
 
 
-async def test_load_prefix_holds_for_a_reader_beside_writers(checkpointer: SqliteCheckpointer, other: SqliteDurable) -> None:
-    """[CKP-LOAD-PREFIX] What one load gave is a prefix of what every later one gives, while two stores write."""
+async def test_load_prefix_holds_for_a_reader_beside_writers(
+    checkpointer: SqliteCheckpointer, other: SqliteDurable
+) -> None:
+    """[CKP-LOAD-PREFIX] What one load gave is a prefix of what every later one gives, while two
+    stores write.
+    """
 
     async def write(store: SqliteCheckpointer, name: str) -> None:
         for number in range(40):
             await store.supply("w", f"{name}{number}", number)
 
     async with asyncio.TaskGroup() as group:
-        writers = [group.create_task(write(checkpointer, "a")), group.create_task(write(other.checkpointer, "b"))]
+        writers = [
+            group.create_task(write(checkpointer, "a")),
+            group.create_task(write(other.checkpointer, "b")),
+        ]
         seen: list[str] = []
         while not all(writer.done() for writer in writers):
             now = list(await other.checkpointer.load("w"))
@@ -73,7 +85,9 @@ async def test_load_prefix_holds_for_a_reader_beside_writers(checkpointer: Sqlit
     assert len(await checkpointer.load("w")) == 80
 
 
-async def test_load_codec_gives_no_object_back_by_identity(checkpointer: SqliteCheckpointer) -> None:
+async def test_load_codec_gives_no_object_back_by_identity(
+    checkpointer: SqliteCheckpointer,
+) -> None:
     """[CKP-LOAD-CODEC] What comes back has crossed the codec, each time."""
     value = {"a": [1]}
     recorded = await checkpointer.supply("w", "k", value)
@@ -84,9 +98,16 @@ async def test_load_codec_gives_no_object_back_by_identity(checkpointer: SqliteC
     assert checkpointer.roundtrip((1, 2)) == [1, 2]
 
 
-@pytest.mark.parametrize("workflow", ["W", "w ", "w%", "w_", "é", "e\u0301", "w'--", 'w"', "*", "w/1", "🦆", "w\n", "1", "01"])
-async def test_load_isolated_from_strange_neighbours(checkpointer: SqliteCheckpointer, workflow: str) -> None:
-    """[CKP-LOAD-ISOLATED] No id sees or disturbs another's records, claim or wakeups, and each is itself."""
+@pytest.mark.parametrize(
+    "workflow",
+    ["W", "w ", "w%", "w_", "é", "e\u0301", "w'--", 'w"', "*", "w/1", "🦆", "w\n", "1", "01"],
+)
+async def test_load_isolated_from_strange_neighbours(
+    checkpointer: SqliteCheckpointer, workflow: str
+) -> None:
+    """[CKP-LOAD-ISOLATED] No id sees or disturbs another's records, claim or wakeups, and each is
+    itself.
+    """
     await checkpointer.supply("w", "k", "w's")
     holder = await claimed(checkpointer)
     assert await checkpointer.load(workflow) == {}
@@ -109,16 +130,23 @@ async def test_load_shared_with_a_store_that_opens_later(
         assert await again.checkpointer.load("w") == {"k": 1}
 
 
-# -------------------------------------------------------------------------------------------------------------- record
+# ------------------------------------------------------------------------------------------- record
 
 
-async def test_record_once_in_every_interleaving(checkpointer: SqliteCheckpointer, other: SqliteDurable) -> None:
-    """[CKP-RECORD-ONCE] Case 17: of two at once one is first, both get its value, and it stays where it is."""
+async def test_record_once_in_every_interleaving(
+    checkpointer: SqliteCheckpointer, other: SqliteDurable
+) -> None:
+    """[CKP-RECORD-ONCE] Case 17: of two at once one is first, both get its value, and it stays
+    where it is.
+    """
     holder = await claimed(checkpointer)
     for number in range(200):
         stores = (checkpointer, other.checkpointer) if number % 2 else (checkpointer, checkpointer)
         async with asyncio.TaskGroup() as group:
-            tasks = [group.create_task(store.record(holder, f"k{number}", index)) for index, store in enumerate(stores)]
+            tasks = [
+                group.create_task(store.record(holder, f"k{number}", index))
+                for index, store in enumerate(stores)
+            ]
         one, two = (task.result() for task in tasks)
         assert one.first is not two.first
         assert one.value == two.value
@@ -127,8 +155,8 @@ async def test_record_once_in_every_interleaving(checkpointer: SqliteCheckpointe
 
 
 async def test_record_first_is_a_matter_of_the_encoding(checkpointer: SqliteCheckpointer) -> None:
-    """[CKP-RECORD-FIRST] A tie is a win for both, and so is a value that the codec reshapes; a different one loses and learns
-    to what.
+    """[CKP-RECORD-FIRST] A tie is a win for both, and so is a value that the codec reshapes; a
+    different one loses and learns to what.
     """
     holder = await claimed(checkpointer)
     assert await checkpointer.record(holder, "k", (1, 2)) == Recorded([1, 2], True)
@@ -138,8 +166,12 @@ async def test_record_first_is_a_matter_of_the_encoding(checkpointer: SqliteChec
     assert (await checkpointer.supply("w", "d", {"b": 2, "a": 1})).first
 
 
-async def test_record_fenced_once_another_token_was_issued(checkpointer: SqliteCheckpointer) -> None:
-    """[CKP-RECORD-FENCED] A superseded pass changes nothing: no record, no position, no liveness; nor does one that never was."""
+async def test_record_fenced_once_another_token_was_issued(
+    checkpointer: SqliteCheckpointer,
+) -> None:
+    """[CKP-RECORD-FENCED] A superseded pass changes nothing: no record, no position, no liveness;
+    nor does one that never was.
+    """
     old = await claimed(checkpointer)
     await checkpointer.record(old, "k", 1)
     await checkpointer.release(old)
@@ -148,7 +180,11 @@ async def test_record_fenced_once_another_token_was_issued(checkpointer: SqliteC
         for key in ("k", "l"):
             with pytest.raises(Fenced) as fenced:
                 await checkpointer.record(holder, key, 1)
-            assert (fenced.value.workflow, fenced.value.token, fenced.value.key) == (holder.workflow, holder.token, key)
+            assert (fenced.value.workflow, fenced.value.token, fenced.value.key) == (
+                holder.workflow,
+                holder.token,
+                key,
+            )
     assert await checkpointer.load("w") == {"k": 1}
     assert await checkpointer.load("nobody") == {}
     assert await checkpointer.claim("nobody", LONG, LONG) is not None
@@ -168,7 +204,9 @@ async def test_record_still_moves_nothing_when_it_loses(checkpointer: SqliteChec
 
 
 async def test_record_refused_leaves_the_claim_usable(checkpointer: SqliteCheckpointer) -> None:
-    """[CKP-RECORD-REFUSED] A value that the codec refuses is named with workflow and key, before anything is written."""
+    """[CKP-RECORD-REFUSED] A value that the codec refuses is named with workflow and key, before
+    anything is written.
+    """
     holder = await claimed(checkpointer)
     with pytest.raises(NotEncodable) as refused:
         await checkpointer.record(holder, "k", {"a": [float("nan")]})
@@ -177,12 +215,12 @@ async def test_record_refused_leaves_the_claim_usable(checkpointer: SqliteCheckp
     assert (await checkpointer.record(holder, "k", 1)).first
 
 
-# ----------------------------------------------------------------------------------------------------- supply, append
+# ----------------------------------------------------------------------------------- supply, append
 
 
 async def test_supply_free_of_any_claim(checkpointer: SqliteCheckpointer) -> None:
-    """[CKP-SUPPLY-FREE] [CKP-SUPPLY-ONCE] It needs no claim, is not held up by a pass, and the first writer wins against all
-    others.
+    """[CKP-SUPPLY-FREE] [CKP-SUPPLY-ONCE] It needs no claim, is not held up by a pass, and the
+    first writer wins against all others.
     """
     holder = await claimed(checkpointer)
     assert await checkpointer.supply("w", "k", "outside") == Recorded("outside", True)
@@ -191,17 +229,27 @@ async def test_supply_free_of_any_claim(checkpointer: SqliteCheckpointer) -> Non
     assert await checkpointer.transact(holder, "k", lambda _cursor: "effect") == "outside"
 
 
-async def test_append_keys_are_twenty_digits_and_rise(checkpointer: SqliteCheckpointer, other: SqliteDurable) -> None:
-    """[CKP-APPEND-KEY] [CKP-APPEND-SORTED] [CKP-APPEND-RECORD] Entries are records, in the order in which they were appended."""
-    keys = [(await store.append("w", number)).key for number in range(6) for store in (checkpointer, other.checkpointer)]
+async def test_append_keys_are_twenty_digits_and_rise(
+    checkpointer: SqliteCheckpointer, other: SqliteDurable
+) -> None:
+    """[CKP-APPEND-KEY] [CKP-APPEND-SORTED] [CKP-APPEND-RECORD] Entries are records, in the order in
+    which they were appended.
+    """
+    keys = [
+        (await store.append("w", number)).key
+        for number in range(6)
+        for store in (checkpointer, other.checkpointer)
+    ]
     assert keys == sorted(set(keys)) == list(await checkpointer.load("w"))
     assert all(len(key) == 26 and key.startswith("inbox:") for key in keys)
     assert list(await checkpointer.history("w")) == keys
 
 
-async def test_append_distinct_from_many_at_once(checkpointer: SqliteCheckpointer, other: SqliteDurable) -> None:
-    """[CKP-APPEND-DISTINCT] [CKP-APPEND-CURSOR] No entry is lost, and a reader that goes on from the last key it saw misses
-    none.
+async def test_append_distinct_from_many_at_once(
+    checkpointer: SqliteCheckpointer, other: SqliteDurable
+) -> None:
+    """[CKP-APPEND-DISTINCT] [CKP-APPEND-CURSOR] No entry is lost, and a reader that goes on from
+    the last key it saw misses none.
     """
     count = 200
     seen: list[str] = []
@@ -219,18 +267,26 @@ async def test_append_distinct_from_many_at_once(checkpointer: SqliteCheckpointe
 
 
 async def test_append_above_what_was_copied(checkpointer: SqliteCheckpointer) -> None:
-    """[CKP-APPEND-ABOVE] [CKP-KEY-RESERVED] A new entry sorts above every inbox key there, however it came."""
+    """[CKP-APPEND-ABOVE] [CKP-KEY-RESERVED] A new entry sorts above every inbox key there, however
+    it came.
+    """
     await checkpointer.supply("w", inbox_key(41), "copied")
     assert (await checkpointer.append("w", "new")).key == inbox_key(42)
     with pytest.raises(ValueError, match="2\\^53"):
         await checkpointer.supply("w", "inbox:" + str(2**53).zfill(20), None)
 
 
-async def test_append_full_is_refused_before_anything_is_written(checkpointer: SqliteCheckpointer) -> None:
-    """[CKP-APPEND-KEY] The entry after the last number is refused by name, and its neighbours in the commit land."""
+async def test_append_full_is_refused_before_anything_is_written(
+    checkpointer: SqliteCheckpointer,
+) -> None:
+    """[CKP-APPEND-KEY] The entry after the last number is refused by name, and its neighbours in
+    the commit land.
+    """
     await checkpointer.supply("w", inbox_key(2**53 - 1), "last")
     async with asyncio.TaskGroup() as group:
-        beside = [group.create_task(checkpointer.supply("w", f"k{number}", number)) for number in range(5)]
+        beside = [
+            group.create_task(checkpointer.supply("w", f"k{number}", number)) for number in range(5)
+        ]
         with pytest.raises(ValueError, match="inbox of workflow 'w' is full"):
             await checkpointer.append("w", "one more")
     assert all(task.result().first for task in beside)
@@ -238,8 +294,8 @@ async def test_append_full_is_refused_before_anything_is_written(checkpointer: S
 
 
 async def test_append_once_gives_the_first_entry(checkpointer: SqliteCheckpointer) -> None:
-    """[CKP-APPEND-ONCE] Case 31: a repeat gives the first entry and adds none; the id is no record, and belongs to one
-    workflow.
+    """[CKP-APPEND-ONCE] Case 31: a repeat gives the first entry and adds none; the id is no record,
+    and belongs to one workflow.
     """
     first = await checkpointer.append("w", "hello", once="m1")
     assert first == Entry(inbox_key(1), "hello")
@@ -248,15 +304,17 @@ async def test_append_once_gives_the_first_entry(checkpointer: SqliteCheckpointe
     assert (await checkpointer.append("v", "hello", once="m1")).key == inbox_key(1)
     assert list(await checkpointer.load("w")) == [inbox_key(1), inbox_key(2)]
     assert await checkpointer.discard("w") == 2
-    assert await checkpointer.append("w", "a new life", once="m1") == Entry(inbox_key(1), "a new life")
+    assert await checkpointer.append("w", "a new life", once="m1") == Entry(
+        inbox_key(1), "a new life"
+    )
 
 
-# ---------------------------------------------------------------------------------------------------- history, discard
+# --------------------------------------------------------------------------------- history, discard
 
 
 async def test_history_is_the_load_with_rising_times(checkpointer: SqliteCheckpointer) -> None:
-    """[CKP-HISTORY-SAME] [CKP-HISTORY-TIME] [CKP-HISTORY-RISING] Case 139: the same records, with aware times that neither
-    replays nor losers move.
+    """[CKP-HISTORY-SAME] [CKP-HISTORY-TIME] [CKP-HISTORY-RISING] Case 139: the same records, with
+    aware times that neither replays nor losers move.
     """
     holder = await claimed(checkpointer)
     for number in range(20):
@@ -274,8 +332,8 @@ async def test_history_is_the_load_with_rising_times(checkpointer: SqliteCheckpo
 
 
 async def test_discard_forgets_and_fences(checkpointer: SqliteCheckpointer) -> None:
-    """[CKP-DISCARD-ALL] [CKP-DISCARD-FENCE] [CKP-DISCARD-FREE] It counts, fences who is at it, and the id is free with a
-    higher token.
+    """[CKP-DISCARD-ALL] [CKP-DISCARD-FENCE] [CKP-DISCARD-FREE] It counts, fences who is at it, and
+    the id is free with a higher token.
     """
     holder = await claimed(checkpointer)
     await checkpointer.record(holder, "a", 1)
@@ -289,22 +347,30 @@ async def test_discard_forgets_and_fences(checkpointer: SqliteCheckpointer) -> N
 
 
 async def test_discard_unknown_creates_nothing(checkpointer: SqliteCheckpointer) -> None:
-    """[CKP-DISCARD-UNKNOWN] Zero, and nothing is left behind; with a claim and no records the pass is fenced."""
+    """[CKP-DISCARD-UNKNOWN] Zero, and nothing is left behind; with a claim and no records the pass
+    is fenced.
+    """
     assert await checkpointer.discard("nobody") == 0
     holder = await claimed(checkpointer)
     assert await checkpointer.discard("w") == 0
     with pytest.raises(Fenced):
         await checkpointer.record(holder, "a", 1)
     for table in ("workflow_checkpoint", "workflow_claim", "workflow_queue"):
-        rows = await checkpointer.connection.read(lambda tx, name: tx.execute(f"SELECT count(*) FROM {name}").fetchall(), table)
+        rows = await checkpointer.connection.read(
+            lambda tx, name: tx.execute(f"SELECT count(*) FROM {name}").fetchall(), table
+        )
         assert rows == [(0,)]
 
 
-# --------------------------------------------------------------------------------------------------------------- rules
+# -------------------------------------------------------------------------------------------- rules
 
 
-async def test_valid_is_asked_before_anything_is_done(durable: SqliteDurable, statements: list[str]) -> None:
-    """[ANY-VALID] Cases 66 and 97: bad ids, keys, durations and instants are refused before the file hears of them."""
+async def test_valid_is_asked_before_anything_is_done(
+    durable: SqliteDurable, statements: list[str]
+) -> None:
+    """[ANY-VALID] Cases 66 and 97: bad ids, keys, durations and instants are refused before the
+    file hears of them.
+    """
     checkpointer, scheduler = durable.checkpointer, durable.scheduler
     holder = Pass("w", 1, datetime.now(UTC))
     for name in ("", "a\0b", "\ud800", "x" * 1_001, "é" * 501):
@@ -345,7 +411,9 @@ async def test_valid_is_asked_before_anything_is_done(durable: SqliteDurable, st
 
 
 async def test_names_of_the_greatest_length_work(checkpointer: SqliteCheckpointer) -> None:
-    """[ANY-VALID] Case 66: a thousand bytes of UTF-8 are taken in an id, a key and an id of a sender."""
+    """[ANY-VALID] Case 66: a thousand bytes of UTF-8 are taken in an id, a key and an id of a
+    sender.
+    """
     name = "é" * 500
     assert (await checkpointer.supply(name, name, 1)).first
     assert (await checkpointer.append(name, 1, once=name)).key == inbox_key(1)

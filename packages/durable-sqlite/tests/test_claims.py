@@ -21,7 +21,10 @@ def checkpointer(durable: SqliteDurable) -> SqliteCheckpointer:
 
 
 async def claimed(
-    checkpointer: SqliteCheckpointer, workflow: str = "w", budget: timedelta = LONG, alive: timedelta = LONG
+    checkpointer: SqliteCheckpointer,
+    workflow: str = "w",
+    budget: timedelta = LONG,
+    alive: timedelta = LONG,
 ) -> Pass:
     """Claim, as soon as that is possible."""
     async with asyncio.timeout(30):
@@ -30,14 +33,20 @@ async def claimed(
     return holder
 
 
-# --------------------------------------------------------------------------------------------------------------- claim
+# -------------------------------------------------------------------------------------------- claim
 
 
-async def test_claim_one_for_any_number_of_claimants(checkpointer: SqliteCheckpointer, other: SqliteDurable) -> None:
-    """[CKP-CLAIM-ONE] [CKP-CLAIM-REFUSED] Of many at once one is granted, and the refused changed nothing."""
+async def test_claim_one_for_any_number_of_claimants(
+    checkpointer: SqliteCheckpointer, other: SqliteDurable
+) -> None:
+    """[CKP-CLAIM-ONE] [CKP-CLAIM-REFUSED] Of many at once one is granted, and the refused changed
+    nothing.
+    """
     async with asyncio.TaskGroup() as group:
         stores = (checkpointer, other.checkpointer)
-        tasks = [group.create_task(stores[number % 2].claim("w", LONG, LONG)) for number in range(40)]
+        tasks = [
+            group.create_task(stores[number % 2].claim("w", LONG, LONG)) for number in range(40)
+        ]
     granted = [holder for task in tasks if (holder := task.result()) is not None]
     assert len(granted) == 1
     assert (await checkpointer.record(granted[0], "k", 1)).first
@@ -59,8 +68,8 @@ async def test_claim_rising_for_ever(checkpointer: SqliteCheckpointer, path: Pat
 
 
 async def test_claim_lapse_and_clock(checkpointer: SqliteCheckpointer) -> None:
-    """[CKP-CLAIM-LAPSE] [CKP-CLAIM-CLOCK] It lapses with the window and with the budget, not before either, by the store's
-    clock.
+    """[CKP-CLAIM-LAPSE] [CKP-CLAIM-CLOCK] It lapses with the window and with the budget, not before
+    either, by the store's clock.
     """
     for budget, alive in ((MOMENT, LONG), (LONG, MOMENT)):
         one = await claimed(checkpointer, budget=budget, alive=alive)
@@ -70,8 +79,8 @@ async def test_claim_lapse_and_clock(checkpointer: SqliteCheckpointer) -> None:
 
 
 async def test_extend_grants_from_now_and_never_less(checkpointer: SqliteCheckpointer) -> None:
-    """[CKP-EXTEND-GRANT] [CKP-EXTEND-LAPSED] A lapsed claim that nobody took is extended; a granted budget is not brought
-    forward.
+    """[CKP-EXTEND-GRANT] [CKP-EXTEND-LAPSED] A lapsed claim that nobody took is extended; a granted
+    budget is not brought forward.
     """
     holder = await claimed(checkpointer, budget=MOMENT)
     await claimed(checkpointer, "probe", budget=MOMENT)
@@ -86,7 +95,9 @@ async def test_extend_grants_from_now_and_never_less(checkpointer: SqliteCheckpo
 
 
 async def test_renew_does_not_touch_the_budget(checkpointer: SqliteCheckpointer) -> None:
-    """[CKP-RENEW-LIVE] [CKP-RENEW-BUDGET] It is a sign of life while there is budget, and False afterwards."""
+    """[CKP-RENEW-LIVE] [CKP-RENEW-BUDGET] It is a sign of life while there is budget, and False
+    afterwards.
+    """
     holder = await claimed(checkpointer, budget=MOMENT * 3, alive=MOMENT)
     async with asyncio.timeout(30):
         while await checkpointer.renew(holder, MOMENT):  # noqa: ASYNC110 - until the budget is spent
@@ -94,13 +105,18 @@ async def test_renew_does_not_touch_the_budget(checkpointer: SqliteCheckpointer)
     assert await checkpointer.claim("w", LONG, LONG) is not None
 
 
-async def test_hold_lost_answers_false_and_changes_nothing(checkpointer: SqliteCheckpointer) -> None:
-    """[CKP-HOLD-LOST] [CKP-RELEASE-FREE] [CKP-RELEASE-FINAL] After a release or a rival's claim there is nothing to keep."""
+async def test_hold_lost_answers_false_and_changes_nothing(
+    checkpointer: SqliteCheckpointer,
+) -> None:
+    """[CKP-HOLD-LOST] [CKP-RELEASE-FREE] [CKP-RELEASE-FINAL] After a release or a rival's claim
+    there is nothing to keep.
+    """
     old = await claimed(checkpointer)
     await checkpointer.release(old)
     assert await checkpointer.renew(old, LONG) is False
     assert await checkpointer.extend(old, LONG, LONG) is False
-    assert (await checkpointer.record(old, "k", 1)).first  # lands: nobody has claimed, and it takes nothing back
+    # lands: nobody has claimed, and it takes nothing back
+    assert (await checkpointer.record(old, "k", 1)).first
     new = await claimed(checkpointer)
     assert await checkpointer.renew(old, LONG) is False
     assert await checkpointer.extend(old, LONG, LONG) is False
@@ -111,12 +127,14 @@ async def test_hold_lost_answers_false_and_changes_nothing(checkpointer: SqliteC
     assert (await checkpointer.record(new, "l", 2)).first
 
 
-# -------------------------------------------------------------------------------------------------------- signs of life
+# ------------------------------------------------------------------------------------ signs of life
 
 
-async def test_record_lapsed_still_writes_until_somebody_claims(checkpointer: SqliteCheckpointer) -> None:
-    """[CKP-RECORD-LAPSED] [CKP-RECORD-LIVE] A lapsed claim that nobody took may write, and lives again by that, within its
-    budget.
+async def test_record_lapsed_still_writes_until_somebody_claims(
+    checkpointer: SqliteCheckpointer,
+) -> None:
+    """[CKP-RECORD-LAPSED] [CKP-RECORD-LIVE] A lapsed claim that nobody took may write, and lives
+    again by that, within its budget.
     """
     holder = await claimed(checkpointer, alive=MOMENT)
     probe = await claimed(checkpointer, "probe", alive=MOMENT)
@@ -150,16 +168,24 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
 WRITES: dict[str, Callable[[SqliteCheckpointer, Pass, int], Awaitable[object]]] = {
     "record": lambda checkpointer, holder, number: checkpointer.record(holder, f"k{number}", 1),
     "losing record": lambda checkpointer, holder, number: checkpointer.record(holder, "k", number),
-    "transact": lambda checkpointer, holder, number: checkpointer.transact(holder, f"k{number}", lambda _cursor: 1),
-    "transact again": lambda checkpointer, holder, number: checkpointer.transact(holder, "k", lambda _cursor: 1),
+    "transact": lambda checkpointer, holder, number: checkpointer.transact(
+        holder, f"k{number}", lambda _cursor: 1
+    ),
+    "transact again": lambda checkpointer, holder, number: checkpointer.transact(
+        holder, "k", lambda _cursor: 1
+    ),
     "renew": lambda checkpointer, holder, number: checkpointer.renew(holder, LONG / 10),
     "extend": lambda checkpointer, holder, number: checkpointer.extend(holder, LONG, LONG / 10),
 }
 
 
 @pytest.mark.parametrize("write", WRITES)
-async def test_record_live_keeps_the_claim(checkpointer: SqliteCheckpointer, clock: Clock, write: str) -> None:
-    """[CKP-RECORD-LIVE] [CKP-TRANSACT-LIVE] [CKP-RENEW-LIVE] Each accepted write counts, a losing one too; silence does not."""
+async def test_record_live_keeps_the_claim(
+    checkpointer: SqliteCheckpointer, clock: Clock, write: str
+) -> None:
+    """[CKP-RECORD-LIVE] [CKP-TRANSACT-LIVE] [CKP-RENEW-LIVE] Each accepted write counts, a losing
+    one too; silence does not.
+    """
     holder = await claimed(checkpointer, alive=LONG / 10)
     for number in range(9):
         clock.advance(LONG / 15)
@@ -171,21 +197,31 @@ async def test_record_live_keeps_the_claim(checkpointer: SqliteCheckpointer, clo
     assert await checkpointer.claim("w", LONG, LONG) is not None
 
 
-async def test_record_live_counts_from_a_third_of_the_window(checkpointer: SqliteCheckpointer, clock: Clock) -> None:
-    """[CKP-RECORD-LIVE] It is left out while the last one is younger than a third of the window, and not afterwards."""
+async def test_record_live_counts_from_a_third_of_the_window(
+    checkpointer: SqliteCheckpointer, clock: Clock
+) -> None:
+    """[CKP-RECORD-LIVE] It is left out while the last one is younger than a third of the window,
+    and not afterwards.
+    """
     holder = await claimed(checkpointer, budget=LONG * 10, alive=LONG)
     signs: list[timedelta] = []
     for number in range(30):
         clock.advance(LONG / 10)
         await checkpointer.record(holder, f"k{number}", 1)
-        rows = await checkpointer.connection.read(lambda tx: tx.execute("SELECT seen FROM workflow_claim").fetchall())
+        rows = await checkpointer.connection.read(
+            lambda tx: tx.execute("SELECT seen FROM workflow_claim").fetchall()
+        )
         signs.append(_transaction.moment(clock.now) - _transaction.moment(rows[0][0]))
     assert max(signs) < LONG / 3
     assert sum(sign < timedelta(seconds=1) for sign in signs) == 7
 
 
-async def test_record_live_revives_a_lapsed_claim_and_no_released_one(checkpointer: SqliteCheckpointer, clock: Clock) -> None:
-    """[CKP-RECORD-LAPSED] [CKP-RELEASE-FINAL] Writing after the lapse takes it back; writing after the release does not."""
+async def test_record_live_revives_a_lapsed_claim_and_no_released_one(
+    checkpointer: SqliteCheckpointer, clock: Clock
+) -> None:
+    """[CKP-RECORD-LAPSED] [CKP-RELEASE-FINAL] Writing after the lapse takes it back; writing after
+    the release does not.
+    """
     holder = await claimed(checkpointer, alive=LONG / 10)
     clock.advance(LONG / 5)
     assert (await checkpointer.record(holder, "k", 1)).first
@@ -213,8 +249,12 @@ async def test_record_live_never_past_the_budget(checkpointer: SqliteCheckpointe
         assert (await claimed(checkpointer)).token > holder.token
 
 
-async def test_record_live_is_left_out_while_the_last_sign_is_young(durable: SqliteDurable, statements: list[str]) -> None:
-    """[CKP-RECORD-LIVE] A plain step is one insert beside one select; the claim is written once a third of the window."""
+async def test_record_live_is_left_out_while_the_last_sign_is_young(
+    durable: SqliteDurable, statements: list[str]
+) -> None:
+    """[CKP-RECORD-LIVE] A plain step is one insert beside one select; the claim is written once a
+    third of the window.
+    """
     holder = await claimed(durable.checkpointer)
     await durable.checkpointer.record(holder, "first", 1)
     del statements[:]

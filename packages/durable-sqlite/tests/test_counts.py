@@ -19,7 +19,9 @@ PAGE = 4_096
 
 
 class Costs:
-    """The statements since the last look, by their first word, and how often the thread called a loop."""
+    """The statements since the last look, by their first word, and how often the thread called a
+    loop.
+    """
 
     def __init__(self, statements: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
         self._statements = statements
@@ -67,7 +69,9 @@ async def begun(durable: SqliteDurable, workflow: str) -> Turn:
     return turn
 
 
-async def test_a_step_is_three_statements_one_commit_and_one_hop(durable: SqliteDurable, costs: Costs) -> None:
+async def test_a_step_is_three_statements_one_commit_and_one_hop(
+    durable: SqliteDurable, costs: Costs
+) -> None:
     """The fence is asked and the record written; the body adds nothing."""
     holder = await claimed(durable, "w")
     found: list[tuple[str, int]] = []
@@ -76,7 +80,9 @@ async def test_a_step_is_three_statements_one_commit_and_one_hop(durable: Sqlite
         for number in range(10):
             found.append(await costs.of(run.step(f"s{number}", charged)))
 
-    assert await resume(durable.checkpointer, holder, body, records={}, budget=LONG, alive=LONG) == Completed(None)
+    assert await resume(
+        durable.checkpointer, holder, body, records={}, budget=LONG, alive=LONG
+    ) == Completed(None)
     assert found == [("BEGIN INSERT COMMIT", 1)] * 10
 
 
@@ -91,43 +97,66 @@ async def test_a_recorded_step_asks_nobody(durable: SqliteDurable, costs: Costs)
         for number in range(100):
             await run.step(f"s{number}", charged)
 
-    assert await costs.of(resume(durable.checkpointer, holder, body, budget=LONG, alive=LONG)) == ("SELECT", 1)
+    assert await costs.of(resume(durable.checkpointer, holder, body, budget=LONG, alive=LONG)) == (
+        "SELECT",
+        1,
+    )
 
 
-async def test_an_effect_in_the_transaction_is_one_hop(durable: SqliteDurable, costs: Costs) -> None:
+async def test_an_effect_in_the_transaction_is_one_hop(
+    durable: SqliteDurable, costs: Costs
+) -> None:
     """A step that commits something of the application's has one statement more, beside its own."""
     holder = await claimed(durable, "w")
     call = durable.checkpointer.transact(holder, "k", lambda cursor: 1)
     assert await costs.of(call) == ("BEGIN SELECT SELECT INSERT COMMIT", 1)
 
 
-async def test_the_frame_of_a_workflow_is_three_commits(durable: SqliteDurable, costs: Costs) -> None:
-    """Beyond its steps a workflow is started, begun and finished, each in one commit and one hop."""
+async def test_the_frame_of_a_workflow_is_three_commits(
+    durable: SqliteDurable, costs: Costs
+) -> None:
+    """Beyond its steps a workflow is started, begun and finished, each in one commit and one
+    hop.
+    """
     assert await costs.of(start(durable, "w", 1)) == ("BEGIN INSERT INSERT SELECT INSERT COMMIT", 1)
     turns: list[Turn] = []
 
     async def begin() -> None:
         turns.extend(await durable.begin(timedelta(0), LONG))
 
-    dead, look, taken = "SELECT", "SELECT", "SELECT UPDATE INSERT SELECT UPDATE"  # the first only once in a few seconds
+    # the first only once in a few seconds
+    dead, look, taken = "SELECT", "SELECT", "SELECT UPDATE INSERT SELECT UPDATE"
     assert await costs.of(begin()) == (f"{dead} {look} BEGIN {taken} COMMIT", 1)
-    assert await costs.of(durable.finish(turns[0], 1)) == ("BEGIN SELECT INSERT DELETE UPDATE DELETE COMMIT", 1)
+    assert await costs.of(durable.finish(turns[0], 1)) == (
+        "BEGIN SELECT INSERT DELETE UPDATE DELETE COMMIT",
+        1,
+    )
 
 
 async def test_a_renewal_and_a_pause_are_one_commit(durable: SqliteDurable, costs: Costs) -> None:
     """Claim and wakeup are kept together, and given back together."""
     turn = await begun(durable, "w")
     assert await costs.of(durable.renew(turn)) == ("BEGIN SELECT UPDATE UPDATE COMMIT", 1)
-    assert await costs.of(durable.pause(turn, None)) == ("BEGIN SELECT UPDATE SELECT DELETE COMMIT", 1)
+    assert await costs.of(durable.pause(turn, None)) == (
+        "BEGIN SELECT UPDATE SELECT DELETE COMMIT",
+        1,
+    )
 
 
-async def test_next_deep_fifty_that_came_together_lie_on_a_few_pages(durable: SqliteDurable) -> None:
-    """SCH-NEXT-DEEP: however the ids are scattered, to take fifty of twenty thousand writes far fewer pages than fifty."""
+async def test_next_deep_fifty_that_came_together_lie_on_a_few_pages(
+    durable: SqliteDurable,
+) -> None:
+    """SCH-NEXT-DEEP: however the ids are scattered, to take fifty of twenty thousand writes far
+    fewer pages than fifty.
+    """
     with sqlite3.connect(durable.checkpointer.connection.path) as connection:
         connection.executemany(
             "INSERT INTO workflow_queue (workflow, queue, due, look, attempt, lapses, newer) "
             "VALUES (?, 'default', ?, ?, 1, 0, 0)",
-            [(hashlib.sha256(b"%d" % number).hexdigest(), number, number) for number in range(20_000)],
+            [
+                (hashlib.sha256(b"%d" % number).hexdigest(), number, number)
+                for number in range(20_000)
+            ],
         )
     assert connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0] == 0
     connection.close()

@@ -1,4 +1,6 @@
-"""`SqliteDurable`: each transition is one commit, and each clause of the pair holds at least once."""
+"""`SqliteDurable`: each transition is one commit, and each clause of the pair holds at least
+once.
+"""
 
 import asyncio
 import shutil
@@ -43,12 +45,12 @@ def verbs(statements: Sequence[str]) -> list[str]:
     return [statement.split()[0] for statement in statements]
 
 
-# -------------------------------------------------------------------------------------------------------------- client
+# ------------------------------------------------------------------------------------------- client
 
 
 async def test_arrive_before_anything_ran(durable: SqliteDurable) -> None:
-    """[DUR-ARRIVE] [DUR-DELIVER] Case 77: what came before the first pass is there for it; a second arrive loses and wakes all
-    the same.
+    """[DUR-ARRIVE] [DUR-DELIVER] Case 77: what came before the first pass is there for it; a second
+    arrive loses and wakes all the same.
     """
     assert await durable.arrive("w", "input", {"sum": 3}) == Recorded({"sum": 3}, True)
     assert (await durable.deliver("w", "m")).key == inbox_key(1)
@@ -60,18 +62,31 @@ async def test_arrive_before_anything_ran(durable: SqliteDurable) -> None:
     assert (await begun(durable, NOW)).delivery.workflow == "w"
 
 
-async def test_arrive_from_two_hundred_senders(durable: SqliteDurable, other: SqliteDurable) -> None:
-    """Case 80: one value and one delivery; of messages with an id one entry, of those without as many as were sent."""
+async def test_arrive_from_two_hundred_senders(
+    durable: SqliteDurable, other: SqliteDurable
+) -> None:
+    """Case 80: one value and one delivery; of messages with an id one entry, of those without as
+    many as were sent.
+    """
     async with asyncio.TaskGroup() as group:
         stores = (durable, other)
-        arrivals = [group.create_task(stores[number % 2].arrive("w", "order", number)) for number in range(200)]
-        once = [group.create_task(stores[number % 2].deliver("w", "m", once="m1")) for number in range(50)]
+        arrivals = [
+            group.create_task(stores[number % 2].arrive("w", "order", number))
+            for number in range(200)
+        ]
+        once = [
+            group.create_task(stores[number % 2].deliver("w", "m", once="m1"))
+            for number in range(50)
+        ]
         free = [group.create_task(stores[number % 2].deliver("v", number)) for number in range(50)]
     assert len({task.result().value for task in arrivals}) == 1
     assert sum(task.result().first for task in arrivals) == 1
     assert len({task.result().key for task in once}) == 1
     assert len({task.result().key for task in free}) == 50
-    assert sorted(turn.delivery.workflow for turn in await durable.begin(NOW, LONG, limit=9)) == ["v", "w"]
+    assert sorted(turn.delivery.workflow for turn in await durable.begin(NOW, LONG, limit=9)) == [
+        "v",
+        "w",
+    ]
 
 
 async def test_client_refuses_reserved_keys(durable: SqliteDurable) -> None:
@@ -85,8 +100,8 @@ async def test_client_refuses_reserved_keys(durable: SqliteDurable) -> None:
 
 
 async def test_delete_while_a_pass_is_at_it(durable: SqliteDurable) -> None:
-    """[DUR-DELETE] Case 91: the pass is fenced, its answers reinstate nothing, and the id may begin a new life that sees
-    nothing.
+    """[DUR-DELETE] Case 91: the pass is fenced, its answers reinstate nothing, and the id may begin
+    a new life that sees nothing.
     """
     turn = await started(durable)
     await durable.checkpointer.record(turn.holder, "a", 1)
@@ -110,11 +125,15 @@ async def test_delete_while_a_pass_is_at_it(durable: SqliteDurable) -> None:
     assert list((await begun(durable, NOW)).records or ()) == [inbox_key(1)]
 
 
-# --------------------------------------------------------------------------------------------------------------- begin
+# -------------------------------------------------------------------------------------------- begin
 
 
-async def test_begin_takes_claims_and_loads_in_one_commit(durable: SqliteDurable, statements: list[str]) -> None:
-    """[DUR-BEGIN] [DUR-BEGIN-FRESH] One turn or a whole batch is one transaction; its claim lasts as long as the lease."""
+async def test_begin_takes_claims_and_loads_in_one_commit(
+    durable: SqliteDurable, statements: list[str]
+) -> None:
+    """[DUR-BEGIN] [DUR-BEGIN-FRESH] One turn or a whole batch is one transaction; its claim lasts
+    as long as the lease.
+    """
     for number in range(5):
         await durable.arrive(f"w{number}", "input", number)
     del statements[:]
@@ -123,7 +142,9 @@ async def test_begin_takes_claims_and_loads_in_one_commit(durable: SqliteDurable
     assert [(turn.delivery.workflow, turn.holder.workflow) for turn in turns] == [
         (f"w{number}", f"w{number}") for number in range(3)
     ]
-    assert [dict(turn.records or {}) for turn in turns] == [{"input": number} for number in range(3)]
+    assert [dict(turn.records or {}) for turn in turns] == [
+        {"input": number} for number in range(3)
+    ]
     assert all(turn.holder.at >= turn.delivery.due for turn in turns)
     listed = await durable.workflows(prefix="w0")
     assert listed[0].held_until == turns[0].holder.at + durable.scheduler.lease
@@ -131,8 +152,12 @@ async def test_begin_takes_claims_and_loads_in_one_commit(durable: SqliteDurable
     assert await durable.begin(NOW, LONG) == []
 
 
-async def test_begin_wakes_by_itself_when_something_is_due(durable: SqliteDurable, other: SqliteDurable) -> None:
-    """[DUR-BEGIN] It sleeps until the next due instant, and is told of what comes before, from its own store and from another."""
+async def test_begin_wakes_by_itself_when_something_is_due(
+    durable: SqliteDurable, other: SqliteDurable
+) -> None:
+    """[DUR-BEGIN] It sleeps until the next due instant, and is told of what comes before, from its
+    own store and from another.
+    """
     turn = await started(durable)
     when = await durable.scheduler.now() + MOMENT * 2
     await durable.pause(turn, when)
@@ -148,8 +173,12 @@ async def test_begin_wakes_by_itself_when_something_is_due(durable: SqliteDurabl
         await durable.pause(waiting.result()[0], None)
 
 
-async def test_begin_and_what_wakes_it_are_one_commit(durable: SqliteDurable, statements: list[str]) -> None:
-    """A taker that waits is served in the very transaction that wakes it, so that a wakeup costs one commit and not two."""
+async def test_begin_and_what_wakes_it_are_one_commit(
+    durable: SqliteDurable, statements: list[str]
+) -> None:
+    """A taker that waits is served in the very transaction that wakes it, so that a wakeup costs
+    one commit and not two.
+    """
     async with asyncio.TaskGroup() as group:
         waiting = group.create_task(durable.begin(LONG, LONG))
         await durable.checkpointer.load("nobody")
@@ -159,8 +188,12 @@ async def test_begin_and_what_wakes_it_are_one_commit(durable: SqliteDurable, st
     assert verbs(statements).count("COMMIT") == 1
 
 
-async def test_begin_idle_asks_the_database_hardly_ever(durable: SqliteDurable, statements: list[str]) -> None:
-    """[SCH-NEXT-WAIT] While nothing happens to the file a waiting taker runs a few looks and no transaction."""
+async def test_begin_idle_asks_the_database_hardly_ever(
+    durable: SqliteDurable, statements: list[str]
+) -> None:
+    """[SCH-NEXT-WAIT] While nothing happens to the file a waiting taker runs a few looks and no
+    transaction.
+    """
     poll = (await durable.describe()).poll
     del statements[:]
     assert await durable.begin(poll * 20, LONG) == []
@@ -175,12 +208,20 @@ async def test_begin_answers_for_the_finished_without_a_turn(durable: SqliteDura
         await durable.deliver("w", number)
     await durable.arrive("v", "input", 1)
     assert [turn.delivery.workflow for turn in await durable.begin(NOW, LONG, limit=5)] == ["v"]
-    assert list(await durable.checkpointer.load("w")) == ["input", OUTCOME, inbox_key(1), inbox_key(2), inbox_key(3)]
+    assert list(await durable.checkpointer.load("w")) == [
+        "input",
+        OUTCOME,
+        inbox_key(1),
+        inbox_key(2),
+        inbox_key(3),
+    ]
     assert (await durable.workflows(prefix="w"))[0].due is None
 
 
 async def test_begin_all_finds_what_can_run_behind_what_cannot(durable: SqliteDurable) -> None:
-    """[DUR-BEGIN-ALL] Behind thousands of messages to finished workflows a look that does not wait finds the new one."""
+    """[DUR-BEGIN-ALL] Behind thousands of messages to finished workflows a look that does not wait
+    finds the new one.
+    """
     await durable.checkpointer.connection.alone(
         lambda tx: (
             tx.execute(
@@ -202,8 +243,12 @@ async def test_begin_all_finds_what_can_run_behind_what_cannot(durable: SqliteDu
     assert [turn.holder.workflow for turn in await durable.begin(NOW, LONG)] == ["new"]
 
 
-async def test_begin_contended_comes_back_on_release(durable: SqliteDurable, statements: list[str]) -> None:
-    """[DUR-BEGIN] A held workflow comes back when it is released, counts unchanged, and is not polled for meanwhile."""
+async def test_begin_contended_comes_back_on_release(
+    durable: SqliteDurable, statements: list[str]
+) -> None:
+    """[DUR-BEGIN] A held workflow comes back when it is released, counts unchanged, and is not
+    polled for meanwhile.
+    """
     holder = await durable.checkpointer.claim("w", LONG, LONG)
     assert holder is not None
     await durable.arrive("w", "input", 1)
@@ -224,7 +269,9 @@ async def test_begin_contended_comes_back_on_release(durable: SqliteDurable, sta
 
 
 @pytest.mark.parametrize("how", ["lapse", "discard", "renewed for less", "extended for less"])
-async def test_begin_contended_comes_back_when_the_claim_goes(durable: SqliteDurable, how: str) -> None:
+async def test_begin_contended_comes_back_when_the_claim_goes(
+    durable: SqliteDurable, how: str
+) -> None:
     """[DUR-BEGIN] Also when it lapses, is discarded, or its holder asks for a shorter window."""
     checkpointer = durable.checkpointer
     holder = await checkpointer.claim("w", LONG, MOMENT * 5 if how == "lapse" else LONG)
@@ -242,7 +289,9 @@ async def test_begin_contended_comes_back_when_the_claim_goes(durable: SqliteDur
 
 
 async def test_begin_of_a_large_history_leaves_the_load_to_the_pass(durable: SqliteDurable) -> None:
-    """A thousand records come with the turn; more of them, or more than a megabyte, are loaded by the pass."""
+    """A thousand records come with the turn; more of them, or more than a megabyte, are loaded by
+    the pass.
+    """
     async with asyncio.TaskGroup() as group:
         for number in range(1_000):
             group.create_task(durable.checkpointer.supply("w", f"k{number}", number))
@@ -284,26 +333,32 @@ async def test_begin_of_a_cancelled_caller_is_handed_back(durable: SqliteDurable
         await durable.pause(turns[0], None)
 
 
-# ------------------------------------------------------------------------------------------------------------- one commit
+# --------------------------------------------------------------------------------------- one commit
 
 
 def halves(path: Path) -> object:
     """Says what of a workflow is in a file: its records, its claim and its wakeup."""
     connection = sqlite3.connect(path)
-    records = connection.execute("SELECT count(*), max(key = 'outcome:') FROM workflow_checkpoint").fetchone()
+    records = connection.execute(
+        "SELECT count(*), max(key = 'outcome:') FROM workflow_checkpoint"
+    ).fetchone()
     held = connection.execute("SELECT held FROM workflow_claim").fetchall()
     queue = connection.execute("SELECT receipt IS NOT NULL, reason FROM workflow_queue").fetchall()
     connection.close()
     return records, tuple(held), tuple(queue)
 
 
-@pytest.mark.parametrize("method", ["arrive", "deliver", "delete", "begin", "finish", "pause", "fail"])
+@pytest.mark.parametrize(
+    "method", ["arrive", "deliver", "delete", "begin", "finish", "pause", "fail"]
+)
 async def test_a_kill_before_any_statement_shows_both_halves_or_none(
     durable: SqliteDurable, path: Path, tmp_path: Path, method: str
 ) -> None:
-    """[DUR-CO-COMMIT] Cases 88 and 92: killed before each statement in turn, a transition is whole or absent.
+    """[DUR-CO-COMMIT] Cases 88 and 92: killed before each statement in turn, a transition is whole
+    or absent.
 
-    A process that is killed leaves its files as they are. So the files are copied before each statement, and opened afterwards.
+    A process that is killed leaves its files as they are. So the files are copied before each
+    statement, and opened afterwards.
     """
     if method not in ("arrive", "deliver"):
         await durable.arrive("w", "input", 1)

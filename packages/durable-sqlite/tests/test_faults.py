@@ -1,4 +1,6 @@
-"""When the file is the trouble: the true error, nothing half stored, and on it goes when the cause is gone."""
+"""When the file is the trouble: the true error, nothing half stored, and on it goes when the cause
+is gone.
+"""
 
 import asyncio
 import os
@@ -36,11 +38,15 @@ async def fill(durable: SqliteDurable) -> None:
 
 
 async def make_room(durable: SqliteDurable) -> None:
-    await durable.checkpointer.connection.alone(lambda tx: tx.execute("PRAGMA max_page_count = 1000000").fetchall())
+    await durable.checkpointer.connection.alone(
+        lambda tx: tx.execute("PRAGMA max_page_count = 1000000").fetchall()
+    )
 
 
 async def test_disk_full_stores_nothing_and_goes_on_later(durable: SqliteDurable) -> None:
-    """A record, an effect and an arrival that do not fit say SQLITE_FULL; small neighbours land; with room all work again."""
+    """A record, an effect and an arrival that do not fit say SQLITE_FULL; small neighbours land;
+    with room all work again.
+    """
     checkpointer = durable.checkpointer
     holder = await checkpointer.claim("w", LONG, LONG)
     assert holder is not None
@@ -72,9 +78,11 @@ async def test_disk_full_stores_nothing_and_goes_on_later(durable: SqliteDurable
     assert (await durable.begin(NOW, LONG))[0].delivery.workflow == "v"
 
 
-async def test_locked_by_another_waits_then_says_so(path: Path, child: Callable[..., subprocess.Popen[str]]) -> None:
-    """Another process holds the writer: reads go on, every write waits for the busy timeout and says SQLITE_BUSY, each to its
-    caller.
+async def test_locked_by_another_waits_then_says_so(
+    path: Path, child: Callable[..., subprocess.Popen[str]]
+) -> None:
+    """Another process holds the writer: reads go on, every write waits for the busy timeout and
+    says SQLITE_BUSY, each to its caller.
     """
     async with SqliteDurable.at(path, busy_timeout=timedelta(milliseconds=100)) as durable:
         await durable.arrive("w", "k", 1)
@@ -84,7 +92,9 @@ async def test_locked_by_another_waits_then_says_so(path: Path, child: Callable[
         assert locking.stdout.readline() == "locked\n"
         assert await durable.checkpointer.load("w") == {"k": 1}
         async with asyncio.TaskGroup() as group:
-            tasks = [asyncio.create_task(durable.arrive(f"v/{number}", "k", 1)) for number in range(10)]
+            tasks = [
+                asyncio.create_task(durable.arrive(f"v/{number}", "k", 1)) for number in range(10)
+            ]
             reads = [group.create_task(durable.checkpointer.load("w")) for _ in range(10)]
         errors: list[sqlite3.OperationalError] = []
         for task in tasks:
@@ -102,7 +112,9 @@ async def test_locked_by_another_waits_then_says_so(path: Path, child: Callable[
 
 
 async def test_a_read_does_not_wait_for_a_write(durable: SqliteDurable, path: Path) -> None:
-    """Another connection holds the writer and a write waits for it: reads are answered all the while."""
+    """Another connection holds the writer and a write waits for it: reads are answered all the
+    while.
+    """
     await durable.arrive("w", "k", 1)
     application = sqlite3.connect(path, isolation_level=None)
     application.execute("BEGIN IMMEDIATE")
@@ -117,8 +129,12 @@ async def test_a_read_does_not_wait_for_a_write(durable: SqliteDurable, path: Pa
     application.close()
 
 
-async def test_a_log_that_has_grown_is_emptied(durable: SqliteDurable, path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Beside a long read the log grows; when the read is over it becomes small again, though others go on reading."""
+async def test_a_log_that_has_grown_is_emptied(
+    durable: SqliteDurable, path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Beside a long read the log grows; when the read is over it becomes small again, though others
+    go on reading.
+    """
     monkeypatch.setattr(_database, "_LONG_LOG", 1 << 20)
     monkeypatch.setattr(_database, "_FOR_READERS", 0.01)
     await durable.arrive("w", "k", 1)
@@ -151,7 +167,9 @@ async def test_tables_of_another_application(path: Path, table: str) -> None:
     connection.close()
 
 
-async def test_locked_while_waiting_for_work(path: Path, child: Callable[..., subprocess.Popen[str]]) -> None:
+async def test_locked_while_waiting_for_work(
+    path: Path, child: Callable[..., subprocess.Popen[str]]
+) -> None:
     """A taker that finds the file locked says so, and finds the work when it is free."""
     async with SqliteDurable.at(path, busy_timeout=timedelta(milliseconds=50)) as durable:
         await durable.arrive("w", "k", 1)
@@ -197,7 +215,10 @@ def put(path: Path, content: bytes) -> None:
 
 async def test_a_file_that_is_no_database(path: Path) -> None:
     """Text in the file's place is refused as it is, and stays as it is."""
-    before = b"this is not a database, it is a text that is longer than a header of one hundred bytes" * 9
+    before = (
+        b"this is not a database, it is a text that is longer than a header of one hundred bytes"
+        * 9
+    )
     put(path, before)
     durable = SqliteDurable.at(path)
     with pytest.raises(sqlite3.DatabaseError, match=r"not a database: '.*shop.db'"):
@@ -241,7 +262,9 @@ async def test_a_truncated_copy(path: Path) -> None:
 
 @pytest.mark.parametrize("left", ["missing", "empty"])
 async def test_a_log_without_its_database(path: Path, left: str) -> None:
-    """Case 120: SQLite would delete a log whose database is missing, and its commits with it: it is refused, and kept."""
+    """Case 120: SQLite would delete a log whose database is missing, and its commits with it: it is
+    refused, and kept.
+    """
     async with SqliteDurable.at(path) as durable:
         await durable.arrive("w", "k", 1)
         for suffix in ("", "-wal"):
@@ -261,7 +284,10 @@ async def test_a_log_without_its_database(path: Path, left: str) -> None:
 
 
 async def test_a_file_that_is_removed_while_it_is_open(path: Path) -> None:
-    """What is written to a file without a name would be lost: not one write is acknowledged. Opening again works."""
+    """What is written to a file without a name would be lost: not one write is acknowledged.
+
+    Opening again works.
+    """
     durable = SqliteDurable.at(path)
     await durable.arrive("w", "k", 1)
     for suffix in ("", "-wal", "-shm"):
@@ -280,20 +306,27 @@ async def test_a_file_that_is_removed_while_it_is_open(path: Path) -> None:
 
 
 async def test_a_read_only_file(path: Path) -> None:
-    """Writes are refused with SQLite's word for it, reads go on, and when it may be written again the same store writes."""
+    """Writes are refused with SQLite's word for it, reads go on, and when it may be written again
+    the same store writes.
+    """
     await filled(path)
     durable = SqliteDurable.at(path)
-    await durable.checkpointer.connection.alone(lambda tx: tx.execute("PRAGMA query_only = ON").fetchall())
+    await durable.checkpointer.connection.alone(
+        lambda tx: tx.execute("PRAGMA query_only = ON").fetchall()
+    )
     with pytest.raises(sqlite3.OperationalError, match="readonly") as refused:
         await durable.arrive("w", "new", 1)
     assert refused.value.sqlite_errorname == "SQLITE_READONLY"
     assert len(await durable.checkpointer.load("w")) == 30
-    assert (await durable.arrive("w", "new", 1)).first  # the connection was opened again after the refusal
+    # the connection was opened again after the refusal
+    assert (await durable.arrive("w", "new", 1)).first
     await durable.aclose()
 
 
 def test_a_file_that_may_only_be_read(path: Path) -> None:
-    """It can be looked at, and writes are refused with SQLite's word for it; opened again once it may be written, it goes on."""
+    """It can be looked at, and writes are refused with SQLite's word for it; opened again once it
+    may be written, it goes on.
+    """
     asyncio.run(filled(path))
     child = """
 import asyncio, os, sqlite3, sys, urllib.parse
@@ -324,20 +357,33 @@ asyncio.run(main())
     folder = tempfile.mkdtemp()
     os.chmod(folder, 0o777)
     copy = shutil.copy(path, f"{folder}/shop.db")
-    done = subprocess.run([sys.executable, "-c", child, copy], capture_output=True, text=True, timeout=60)
-    shutil.rmtree(folder)
-    assert done.stdout.splitlines() == ["30 1 None", "SQLITE_READONLY", "True", "31 1 None", "SQLITE_READONLY", "True"], (
-        done.stderr
+    done = subprocess.run(
+        [sys.executable, "-c", child, copy], capture_output=True, text=True, timeout=60
     )
+    shutil.rmtree(folder)
+    assert done.stdout.splitlines() == [
+        "30 1 None",
+        "SQLITE_READONLY",
+        "True",
+        "31 1 None",
+        "SQLITE_READONLY",
+        "True",
+    ], done.stderr
 
 
 async def test_a_schema_that_is_newer(path: Path) -> None:
-    """A file of a later version is refused with both numbers, whether it is opened to create or to verify, and left alone."""
+    """A file of a later version is refused with both numbers, whether it is opened to create or to
+    verify, and left alone.
+    """
     async with SqliteDurable.at(path) as durable:
-        await durable.checkpointer.connection.write(lambda tx: tx.execute("INSERT INTO workflow_schema VALUES (999, 2)").rowcount)
+        await durable.checkpointer.connection.write(
+            lambda tx: tx.execute("INSERT INTO workflow_schema VALUES (999, 2)").rowcount
+        )
     for create in (True, False):
         durable = SqliteDurable.at(path, create=create)
-        with pytest.raises(SchemaMismatch, match=r"version 999, .* knows version 2, .* knows 1: upgrade"):
+        with pytest.raises(
+            SchemaMismatch, match=r"version 999, .* knows version 2, .* knows 1: upgrade"
+        ):
             await durable.prepare()
         await durable.aclose()
 
@@ -360,7 +406,9 @@ async def test_a_fault_of_ours_is_an_answer(durable: SqliteDurable) -> None:
 
 
 async def test_a_long_lock_makes_no_effect_run_twice(path: Path) -> None:
-    """The file is locked for several busy timeouts while a step returns: its value is in hand, and is written afterwards."""
+    """The file is locked for several busy timeouts while a step returns: its value is in hand, and
+    is written afterwards.
+    """
     application = sqlite3.connect(path, isolation_level=None)
     calls: list[str] = []
 

@@ -1,4 +1,7 @@
-"""Group commit: what waits together is committed together, and nobody is the worse for it. [CKP-RECORD-CONCURRENT]"""
+"""Group commit: what waits together is committed together, and nobody is the worse for it.
+
+Clauses: [CKP-RECORD-CONCURRENT]
+"""
 
 import asyncio
 import sqlite3
@@ -28,18 +31,27 @@ async def claimed(checkpointer: SqliteCheckpointer, workflow: str) -> Pass:
     return holder
 
 
-async def test_fifty_branches_share_their_commits(durable: SqliteDurable, statements: list[str]) -> None:
+async def test_fifty_branches_share_their_commits(
+    durable: SqliteDurable, statements: list[str]
+) -> None:
     """Fifty records at once all land, none twice, in a few commits."""
     holder = await claimed(durable.checkpointer, "w")
     del statements[:]
     async with asyncio.TaskGroup() as group:
-        tasks = [group.create_task(durable.checkpointer.record(holder, f"k{number}", number)) for number in range(50)]
+        tasks = [
+            group.create_task(durable.checkpointer.record(holder, f"k{number}", number))
+            for number in range(50)
+        ]
     assert all(task.result().first for task in tasks)
-    assert sorted((await durable.checkpointer.load("w")).values(), key=str) == sorted(range(50), key=str)
+    assert sorted((await durable.checkpointer.load("w")).values(), key=str) == sorted(
+        range(50), key=str
+    )
     assert commits(statements) <= 5
 
 
-async def test_calls_that_come_together_after_a_lone_one_share_one_commit(durable: SqliteDurable, statements: list[str]) -> None:
+async def test_calls_that_come_together_after_a_lone_one_share_one_commit(
+    durable: SqliteDurable, statements: list[str]
+) -> None:
     """The first of them does not go alone, though the call before it did."""
     await durable.checkpointer.supply("w", "lone", 0)
     statements.clear()
@@ -49,8 +61,13 @@ async def test_calls_that_come_together_after_a_lone_one_share_one_commit(durabl
     assert commits(statements) == 1
 
 
-async def test_calls_share_their_commits_again_after_a_long_chain(durable: SqliteDurable, statements: list[str]) -> None:
-    """In a chain no call waits for company. When many come after all, only the first one goes alone, and only once."""
+async def test_calls_share_their_commits_again_after_a_long_chain(
+    durable: SqliteDurable, statements: list[str]
+) -> None:
+    """In a chain no call waits for company.
+
+    When many come after all, only the first one goes alone, and only once.
+    """
     for number in range(10):
         await durable.checkpointer.supply("w", f"lone {number}", 0)
     for expected in 2, 1:
@@ -61,7 +78,9 @@ async def test_calls_share_their_commits_again_after_a_long_chain(durable: Sqlit
         assert expected == commits(statements)
 
 
-async def test_fifty_workflows_share_their_commits(durable: SqliteDurable, statements: list[str]) -> None:
+async def test_fifty_workflows_share_their_commits(
+    durable: SqliteDurable, statements: list[str]
+) -> None:
     """Fifty workflows of ten steps pay for far fewer than five hundred commits."""
     holders = [await claimed(durable.checkpointer, f"w/{number}") for number in range(50)]
     del statements[:]
@@ -95,9 +114,15 @@ async def test_one_refused_disturbs_no_other(durable: SqliteDurable) -> None:
     new = await claimed(checkpointer, "w")
     async with asyncio.TaskGroup() as group:
         fenced = asyncio.create_task(checkpointer.record(old, "old", 1))
-        landed = [group.create_task(checkpointer.record(new, f"k{number}", number)) for number in range(20)]
+        landed = [
+            group.create_task(checkpointer.record(new, f"k{number}", number))
+            for number in range(20)
+        ]
         refused = asyncio.create_task(checkpointer.record(new, "bad", {1}))
-        landed += [group.create_task(checkpointer.record(new, f"l{number}", number)) for number in range(20)]
+        landed += [
+            group.create_task(checkpointer.record(new, f"l{number}", number))
+            for number in range(20)
+        ]
     with pytest.raises(Fenced):
         await fenced
     with pytest.raises(NotEncodable):
@@ -107,8 +132,12 @@ async def test_one_refused_disturbs_no_other(durable: SqliteDurable) -> None:
 
 
 @pytest.mark.parametrize("resolution", ["ABORT", "ROLLBACK", "FAIL"])
-async def test_one_failing_in_the_database_disturbs_no_other(durable: SqliteDurable, resolution: str) -> None:
-    """A trigger of the application's that ends the whole transaction takes only its own row along."""
+async def test_one_failing_in_the_database_disturbs_no_other(
+    durable: SqliteDurable, resolution: str
+) -> None:
+    """A trigger of the application's that ends the whole transaction takes only its own row
+    along.
+    """
     checkpointer = durable.checkpointer
     with sqlite3.connect(checkpointer.connection.path) as connection:
         connection.execute(
@@ -118,9 +147,14 @@ async def test_one_failing_in_the_database_disturbs_no_other(durable: SqliteDura
     connection.close()
     holder = await claimed(checkpointer, "w")
     async with asyncio.TaskGroup() as group:
-        landed = [group.create_task(checkpointer.record(holder, f"k{number}", number)) for number in range(20)]
+        landed = [
+            group.create_task(checkpointer.record(holder, f"k{number}", number))
+            for number in range(20)
+        ]
         bad = asyncio.create_task(checkpointer.record(holder, "bad", 1))
-        landed += [group.create_task(durable.arrive(f"v/{number}", "k", number)) for number in range(20)]
+        landed += [
+            group.create_task(durable.arrive(f"v/{number}", "k", number)) for number in range(20)
+        ]
     with pytest.raises(sqlite3.IntegrityError, match="not this one"):
         await bad
     assert all(task.result().first for task in landed)
@@ -131,11 +165,16 @@ async def test_one_failing_in_the_database_disturbs_no_other(durable: SqliteDura
 
 
 async def test_a_cancelled_caller_cancels_nobody_else(durable: SqliteDurable) -> None:
-    """Case 34: of sixty at once every third caller is cancelled; the others land, and every answer is that of its question."""
+    """Case 34: of sixty at once every third caller is cancelled; the others land, and every answer
+    is that of its question.
+    """
     checkpointer = durable.checkpointer
     holder = await claimed(checkpointer, "w")
     for turn in range(10):
-        tasks = [asyncio.create_task(checkpointer.record(holder, f"k{turn}.{number}", number)) for number in range(60)]
+        tasks = [
+            asyncio.create_task(checkpointer.record(holder, f"k{turn}.{number}", number))
+            for number in range(60)
+        ]
         for _ in range(turn):
             await asyncio.sleep(0)
         for task in tasks[::3]:
@@ -162,8 +201,12 @@ async def test_a_cancelled_load_leaves_the_next_one_alone(durable: SqliteDurable
     assert (await checkpointer.supply("a", "more", 1)).first
 
 
-async def test_step_ten_thousand_costs_what_the_first_cost(durable: SqliteDurable, statements: list[str]) -> None:
-    """Case 126: the statements of the steps after 9 000 are those of the first ones, and ten thousand records are one load."""
+async def test_step_ten_thousand_costs_what_the_first_cost(
+    durable: SqliteDurable, statements: list[str]
+) -> None:
+    """Case 126: the statements of the steps after 9 000 are those of the first ones, and ten
+    thousand records are one load.
+    """
     checkpointer = durable.checkpointer
     holder = await claimed(checkpointer, "w")
 
@@ -176,18 +219,22 @@ async def test_step_ten_thousand_costs_what_the_first_cost(durable: SqliteDurabl
     first = await steps(0)
     with sqlite3.connect(checkpointer.connection.path) as connection:
         connection.executemany(
-            "INSERT INTO workflow_checkpoint (workflow, id, key, value, at) VALUES ('w', (1 << 28) + ?, ?, '1', 0)",
+            "INSERT INTO workflow_checkpoint (workflow, id, key, value, at) VALUES ('w', (1 << "
+            "28) + ?, ?, '1', 0)",
             [(number, f"s{number}") for number in range(100, 9_900)],
         )
     connection.close()
-    assert len(await steps(9_900)) == len(first) - 4 == 300  # the very first lists the workflow among the open ones
+    # the very first lists the workflow among the open ones
+    assert len(await steps(9_900)) == len(first) - 4 == 300
     del statements[:]
     assert len(await checkpointer.load("w")) == 10_000
     assert len(statements) == 1
 
 
 async def test_reads_leave_nothing_open(durable: SqliteDurable) -> None:
-    """After any read the log can be emptied by somebody else: a statement that is not finished would keep it growing for ever."""
+    """After any read the log can be emptied by somebody else: a statement that is not finished
+    would keep it growing for ever.
+    """
     await durable.arrive("w", "k", 1)
     holder = await claimed(durable.checkpointer, "w")
     checkpointer, scheduler = durable.checkpointer, durable.scheduler
@@ -203,7 +250,9 @@ async def test_reads_leave_nothing_open(durable: SqliteDurable) -> None:
         lambda: durable.begin(timedelta(0), LONG),
         lambda: scheduler.next_delivery(timedelta(0)),
         lambda: checkpointer.record(holder, "l", 1),
-        lambda: checkpointer.transact(holder, "m", lambda cursor: cursor.execute("SELECT 1").rowcount),
+        lambda: checkpointer.transact(
+            holder, "m", lambda cursor: cursor.execute("SELECT 1").rowcount
+        ),
     ]
     for number, read in enumerate(reads):
         maintenance.execute("CREATE TABLE IF NOT EXISTS t (x)")
@@ -214,8 +263,13 @@ async def test_reads_leave_nothing_open(durable: SqliteDurable) -> None:
     maintenance.close()
 
 
-async def test_a_take_that_is_cancelled_at_its_end_leaves_one_transaction_at_a_time(durable: SqliteDurable, path: Path) -> None:
-    """Another program holds the file just then. With two transactions under way, workflows would be taken and given to nobody."""
+async def test_a_take_that_is_cancelled_at_its_end_leaves_one_transaction_at_a_time(
+    durable: SqliteDurable, path: Path
+) -> None:
+    """Another program holds the file just then.
+
+    With two transactions under way, workflows would be taken and given to nobody.
+    """
     taken: set[str] = set()
 
     async def worker() -> None:
@@ -247,8 +301,12 @@ async def test_a_take_that_is_cancelled_at_its_end_leaves_one_transaction_at_a_t
     await asyncio.wait(workers)
 
 
-async def test_who_waits_is_answered_at_his_deadline_whatever_others_write(durable: SqliteDurable) -> None:
-    """His timer may ring just when two writes that changed nothing were answered, and their callers compute."""
+async def test_who_waits_is_answered_at_his_deadline_whatever_others_write(
+    durable: SqliteDurable,
+) -> None:
+    """His timer may ring just when two writes that changed nothing were answered, and their callers
+    compute.
+    """
 
     async def request() -> None:
         await durable.delete("nobody")
@@ -280,7 +338,9 @@ def test_reads_of_a_closed_event_loop_take_none_of_the_next(path: Path) -> None:
     asyncio.run(comes())
 
 
-async def test_a_read_does_not_wait_for_a_long_one_that_came_after_it(durable: SqliteDurable) -> None:
+async def test_a_read_does_not_wait_for_a_long_one_that_came_after_it(
+    durable: SqliteDurable,
+) -> None:
     """Answers go out together only where they are there."""
     connection, over = durable.checkpointer.connection, threading.Event()
     short = asyncio.create_task(connection.read(lambda _: "short", is_short=True))
@@ -292,7 +352,9 @@ async def test_a_read_does_not_wait_for_a_long_one_that_came_after_it(durable: S
 
 
 async def test_a_chain_of_quick_commits_leaves_the_event_loop_to_others(path: Path) -> None:
-    """With NORMAL the loop waits for some of them, but for few in a row, and never for one that takes long."""
+    """With NORMAL the loop waits for some of them, but for few in a row, and never for one that
+    takes long.
+    """
     loop = asyncio.get_running_loop()
     async with SqliteDurable.at(path, synchronous="NORMAL") as durable:
         store, holder = durable.checkpointer, await claimed(durable.checkpointer, "w")
@@ -313,12 +375,20 @@ def waits_for(event: threading.Event, _cursor: object) -> bool:
 
 
 async def test_two_callers_close_the_store_while_writes_wait(tmp_path: Path) -> None:
-    """[ANY-ENDS] Each of them returns only when all writes are done, which takes several commits."""
+    """[ANY-ENDS] Each of them returns only when all writes are done, which takes several
+    commits.
+    """
     durable = SqliteDurable.at(tmp_path / "a.db", synchronous="NORMAL")
-    writes = [asyncio.create_task(durable.checkpointer.supply("w", f"k{number}", 1)) for number in range(1_000)]
+    writes = [
+        asyncio.create_task(durable.checkpointer.supply("w", f"k{number}", 1))
+        for number in range(1_000)
+    ]
 
     async def written_when_closed() -> int:
         await durable.aclose()
         return sum(write.done() and write.result().first for write in writes)
 
-    assert list(await asyncio.gather(written_when_closed(), written_when_closed())) == [1_000, 1_000]
+    assert list(await asyncio.gather(written_when_closed(), written_when_closed())) == [
+        1_000,
+        1_000,
+    ]

@@ -29,8 +29,12 @@ def connection(durable: SqliteDurable) -> Iterator[sqlite3.Connection]:
     connection.close()
 
 
-async def test_joined_commits_with_the_application(durable: SqliteDurable, connection: sqlite3.Connection) -> None:
-    """[DUR-JOINED] The order and the start of its workflow are one commit; nothing is seen before it."""
+async def test_joined_commits_with_the_application(
+    durable: SqliteDurable, connection: sqlite3.Connection
+) -> None:
+    """[DUR-JOINED] The order and the start of its workflow are one commit; nothing is seen before
+    it.
+    """
     connection.execute("BEGIN IMMEDIATE")
     connection.execute("INSERT INTO shop_order VALUES (1)")
     client = durable.joined(connection)
@@ -44,7 +48,9 @@ async def test_joined_commits_with_the_application(durable: SqliteDurable, conne
     assert dict(turn.records or {}) == {"input": {"n": 1}, inbox_key(1): "m"}
 
 
-async def test_joined_leaves_no_trace_after_a_rollback(durable: SqliteDurable, connection: sqlite3.Connection) -> None:
+async def test_joined_leaves_no_trace_after_a_rollback(
+    durable: SqliteDurable, connection: sqlite3.Connection
+) -> None:
     """[DUR-JOINED] Arrivals, messages and deletions are undone with the application's own work."""
     await durable.arrive("old", "input", 1)
     connection.execute("BEGIN")
@@ -53,10 +59,14 @@ async def test_joined_leaves_no_trace_after_a_rollback(durable: SqliteDurable, c
     await client.deliver("order/2", 1)
     assert await client.delete("old") == 1
     connection.execute("ROLLBACK")
-    assert [(listed.workflow, listed.state) for listed in await durable.workflows()] == [("old", "due")]
+    assert [(listed.workflow, listed.state) for listed in await durable.workflows()] == [
+        ("old", "due")
+    ]
 
 
-async def test_joined_nudge_wakes_takers_of_this_process(durable: SqliteDurable, connection: sqlite3.Connection) -> None:
+async def test_joined_nudge_wakes_takers_of_this_process(
+    durable: SqliteDurable, connection: sqlite3.Connection
+) -> None:
     """[DUR-JOINED] After the commit `nudge` has them look at once."""
     async with asyncio.timeout(60), asyncio.TaskGroup() as group:
         waiting = group.create_task(durable.begin(LONG, LONG))
@@ -68,8 +78,12 @@ async def test_joined_nudge_wakes_takers_of_this_process(durable: SqliteDurable,
     assert len(waiting.result()) == 1
 
 
-async def test_joined_wakes_takers_without_a_nudge(durable: SqliteDurable, connection: sqlite3.Connection) -> None:
-    """[DUR-JOINED] Without it they see the commit at their next look, as they would another process's."""
+async def test_joined_wakes_takers_without_a_nudge(
+    durable: SqliteDurable, connection: sqlite3.Connection
+) -> None:
+    """[DUR-JOINED] Without it they see the commit at their next look, as they would another
+    process's.
+    """
     async with asyncio.timeout(60), asyncio.TaskGroup() as group:
         waiting = group.create_task(durable.begin(LONG, LONG))
         await durable.checkpointer.load("nobody")
@@ -79,7 +93,9 @@ async def test_joined_wakes_takers_without_a_nudge(durable: SqliteDurable, conne
     assert len(waiting.result()) == 1
 
 
-async def test_joined_refuses_a_connection_without_a_transaction(durable: SqliteDurable, connection: sqlite3.Connection) -> None:
+async def test_joined_refuses_a_connection_without_a_transaction(
+    durable: SqliteDurable, connection: sqlite3.Connection
+) -> None:
     """[DUR-JOINED] At `joined`, and at each call once the transaction is over."""
     with pytest.raises(Misconfigured, match="transaction open"):
         durable.joined(connection)
@@ -116,8 +132,12 @@ async def test_joined_refuses_a_file_without_the_schema(tmp_path: Path) -> None:
     connection.close()
 
 
-async def test_joined_validates_and_encodes_first(durable: SqliteDurable, connection: sqlite3.Connection) -> None:
-    """[ANY-VALID] [CKP-KEY-RESERVED] Bad input is refused and leaves the application's transaction open and clean."""
+async def test_joined_validates_and_encodes_first(
+    durable: SqliteDurable, connection: sqlite3.Connection
+) -> None:
+    """[ANY-VALID] [CKP-KEY-RESERVED] Bad input is refused and leaves the application's transaction
+    open and clean.
+    """
     connection.execute("BEGIN")
     client = durable.joined(connection)
     with pytest.raises(ReservedKey):
@@ -131,8 +151,12 @@ async def test_joined_validates_and_encodes_first(durable: SqliteDurable, connec
     assert await durable.workflows() == []
 
 
-async def test_joined_call_is_all_or_nothing(durable: SqliteDurable, connection: sqlite3.Connection) -> None:
-    """[DUR-CO-COMMIT] A call that fails half way leaves nothing of itself, and what the application did before stands."""
+async def test_joined_call_is_all_or_nothing(
+    durable: SqliteDurable, connection: sqlite3.Connection
+) -> None:
+    """[DUR-CO-COMMIT] A call that fails half way leaves nothing of itself, and what the application
+    did before stands.
+    """
     connection.execute(
         "CREATE TRIGGER no BEFORE INSERT ON workflow_queue WHEN new.workflow = 'bad' "
         "BEGIN SELECT RAISE(ABORT, 'not this one'); END"
@@ -153,12 +177,14 @@ async def test_joined_call_is_all_or_nothing(durable: SqliteDurable, connection:
 async def test_joined_takes_connections_as_applications_have_them(
     durable: SqliteDurable, isolation_level: Literal["DEFERRED", "IMMEDIATE"] | None
 ) -> None:
-    """[DUR-JOINED] Whatever the isolation level, row factory, text factory and detected types of the connection; they stay as
-    they are.
+    """[DUR-JOINED] Whatever the isolation level, row factory, text factory and detected types of
+    the connection; they stay as they are.
     """
     path = durable.checkpointer.connection.path
     connection = sqlite3.connect(
-        path, isolation_level=isolation_level, detect_types=sqlite3.PARSE_DECLTYPES | sqlite3.PARSE_COLNAMES
+        path,
+        isolation_level=isolation_level,
+        detect_types=sqlite3.PARSE_DECLTYPES | sqlite3.PARSE_COLNAMES,
     )
     connection.row_factory = sqlite3.Row
     connection.text_factory = bytes
@@ -180,7 +206,9 @@ async def test_joined_takes_connections_as_applications_have_them(
 
 @pytest.mark.skipif(sys.version_info < (3, 12), reason="autocommit came with 3.12")
 async def test_joined_takes_a_connection_without_autocommit(durable: SqliteDurable) -> None:
-    """[DUR-JOINED] A connection that always has a transaction open is joined, and its commit and rollback decide."""
+    """[DUR-JOINED] A connection that always has a transaction open is joined, and its commit and
+    rollback decide.
+    """
     connection = sqlite3.connect(durable.checkpointer.connection.path)
     setattr(connection, "autocommit", False)  # noqa: B010 - 3.11 has no such attribute
     await durable.joined(connection).arrive("w", "k", 1)
@@ -193,8 +221,8 @@ async def test_joined_takes_a_connection_without_autocommit(durable: SqliteDurab
 
 
 async def test_joined_holds_the_writer_until_the_commit(path: Path) -> None:
-    """[CKP-RECORD-CONCURRENT] What SQLite allows: meanwhile reads go on, and writes wait for the busy timeout, then say that
-    it is locked.
+    """[CKP-RECORD-CONCURRENT] What SQLite allows: meanwhile reads go on, and writes wait for the
+    busy timeout, then say that it is locked.
     """
     async with SqliteDurable.at(path, busy_timeout=timedelta(milliseconds=50)) as durable:
         connection = sqlite3.connect(path, isolation_level=None)

@@ -24,7 +24,9 @@ async def test_children_cancellations_and_loops_survive_kill_9(tmp_path: Path) -
     log.touch()
 
     def worker() -> subprocess.Popen[bytes]:
-        return subprocess.Popen([sys.executable, str(Path(__file__).with_name("killed_child.py")), url, str(log)])
+        return subprocess.Popen(
+            [sys.executable, str(Path(__file__).with_name("killed_child.py")), url, str(log)]
+        )
 
     async def lines(count: int) -> None:
         async with asyncio.timeout(60):
@@ -46,14 +48,23 @@ async def test_children_cancellations_and_loops_survive_kill_9(tmp_path: Path) -
             process.wait()
         process = worker()
         try:
-            assert await result(durable, "parent/1", list[int], wait=MINUTE) == Finished([0, 1, 4, 9, 16])
-            assert await result(durable, "order/1", wait=MINUTE) == Failed("changed my mind", cancelled=True)
+            assert await result(durable, "parent/1", list[int], wait=MINUTE) == Finished(
+                [0, 1, 4, 9, 16]
+            )
+            assert await result(durable, "order/1", wait=MINUTE) == Failed(
+                "changed my mind", cancelled=True
+            )
             assert await result(durable, "loop/1", str, wait=MINUTE) == Finished("enough")
         finally:
             process.kill()
             process.wait()
     ran = Counter(log.read_text().splitlines())
     expected = {f"child {one} {step}" for one in range(5) for step in range(3)}
-    expected |= {"charge", *(f"undo {step}" for step in range(10)), *(f"turn {turn}" for turn in range(41))}
+    expected |= {
+        "charge",
+        *(f"undo {step}" for step in range(10)),
+        *(f"turn {turn}" for turn in range(41)),
+    }
     assert set(ran) == expected
-    assert sum(ran.values()) - len(ran) <= KILLS * 7  # of each workflow that ran, the step that was under way
+    # of each workflow that ran, the step that was under way
+    assert sum(ran.values()) - len(ran) <= KILLS * 7

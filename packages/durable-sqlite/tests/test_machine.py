@@ -1,4 +1,6 @@
-"""Two `SqliteDurable` on one file do what the reference says, whatever is asked of which and in whatever order."""
+"""Two `SqliteDurable` on one file do what the reference says, whatever is asked of which and in
+whatever order.
+"""
 
 import asyncio
 import tempfile
@@ -12,7 +14,14 @@ from typing import TypeVar
 import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
-from hypothesis.stateful import Bundle, MultipleResults, RuleBasedStateMachine, invariant, multiple, rule
+from hypothesis.stateful import (
+    Bundle,
+    MultipleResults,
+    RuleBasedStateMachine,
+    invariant,
+    multiple,
+    rule,
+)
 
 from durable_conformance import reference
 from durable_conformance.reference import FENCED, State
@@ -34,8 +43,8 @@ open_keys = st.sampled_from(["a", "b", "input"])
 values = st.sampled_from([None, 0, "", [1, 2], {"k": 1.5}])
 counts = st.integers(min_value=1, max_value=3)
 senders = st.sampled_from([None, "m1", "m2"])
-# The clock goes on by whole seconds and everything else lasts some seconds and a half: the store's clock never stands still, and
-# so no instant is ever compared with its equal.
+# The clock goes on by whole seconds and everything else lasts some seconds and a half: the store's
+# clock never stands still, and so no instant is ever compared with its equal.
 durations = st.sampled_from([timedelta(seconds=number + 0.5) for number in (1, 4, 9, 10, 11, 25)])
 advances = st.sampled_from([timedelta(seconds=number) for number in (1, 4, 9, 10, 11, 25)])
 
@@ -46,7 +55,9 @@ def about(moment: datetime) -> datetime:
 
 
 class SqliteMachine(RuleBasedStateMachine):
-    """Each operation goes to one of the two stores and to the model, and the answers are compared."""
+    """Each operation goes to one of the two stores and to the model, and the answers are
+    compared.
+    """
 
     passes: Bundle[Pass] = Bundle("passes")
     deliveries: Bundle[Delivery] = Bundle("deliveries")
@@ -56,7 +67,8 @@ class SqliteMachine(RuleBasedStateMachine):
         super().__init__()
         self.patch = pytest.MonkeyPatch()
         self.patch.setattr(_transaction, "clock", self.clock)
-        self.patch.setattr(_transaction, "time", SimpleNamespace(monotonic_ns=lambda: 0))  # else it would go on beside the clock
+        # else it would go on beside the clock
+        self.patch.setattr(_transaction, "time", SimpleNamespace(monotonic_ns=lambda: 0))
         self.folder = tempfile.TemporaryDirectory()
         self.runner = asyncio.Runner()
         self.now, self.ticks = BEGAN, 0
@@ -79,7 +91,7 @@ class SqliteMachine(RuleBasedStateMachine):
         self.folder.cleanup()
         self.patch.undo()
 
-    # ---------------------------------------------------------------------------------------------------- the means
+    # ------------------------------------------------------------------------------------ the means
 
     def clock(self) -> int:
         self.ticks += 1
@@ -119,19 +131,27 @@ class SqliteMachine(RuleBasedStateMachine):
             return Entry(answer.key, self.codec.decode(answer.value))
         return answer
 
-    # ------------------------------------------------------------------------------------------------- checkpointer
+    # --------------------------------------------------------------------------------- checkpointer
 
     @rule(workflow=workflows, key=keys, value=values)
     def supply(self, workflow: str, key: str, value: object) -> None:
         encoded = self.codec.encode(value)
-        expected = self.step(workflow, lambda state: reference.supply(state, self.now, key, encoded))
-        assert self.ask(self.durable.checkpointer.supply(workflow, key, value)) == self.coded(expected)
+        expected = self.step(
+            workflow, lambda state: reference.supply(state, self.now, key, encoded)
+        )
+        assert self.ask(self.durable.checkpointer.supply(workflow, key, value)) == self.coded(
+            expected
+        )
 
     @rule(holder=passes, key=keys, value=values)
     def record(self, holder: Pass, key: str, value: object) -> None:
         encoded = self.codec.encode(value)
-        expected = self.step(holder.workflow, lambda state: reference.record(state, self.now, holder, key, encoded))
-        assert self.fenced(self.durable.checkpointer.record(holder, key, value)) == self.coded(expected)
+        expected = self.step(
+            holder.workflow, lambda state: reference.record(state, self.now, holder, key, encoded)
+        )
+        assert self.fenced(self.durable.checkpointer.record(holder, key, value)) == self.coded(
+            expected
+        )
         if expected is not FENCED:
             self.sign_of_life(holder.workflow)
 
@@ -150,7 +170,9 @@ class SqliteMachine(RuleBasedStateMachine):
                 self.ask(transaction)
             return
         encoded = self.codec.encode(value)
-        expected = self.step(holder.workflow, lambda state: reference.transact(state, self.now, holder, key, encoded))
+        expected = self.step(
+            holder.workflow, lambda state: reference.transact(state, self.now, holder, key, encoded)
+        )
         if isinstance(expected, Recorded):
             assert isinstance(expected.value, str)
             assert self.ask(transaction) == self.codec.decode(expected.value)
@@ -164,25 +186,37 @@ class SqliteMachine(RuleBasedStateMachine):
     @rule(workflow=workflows, value=values, once=senders)
     def append(self, workflow: str, value: object, once: str | None) -> None:
         encoded = self.codec.encode(value)
-        expected = self.step(workflow, lambda state: reference.append(state, self.now, encoded, once))
-        assert self.ask(self.durable.checkpointer.append(workflow, value, once=once)) == self.coded(expected)
+        expected = self.step(
+            workflow, lambda state: reference.append(state, self.now, encoded, once)
+        )
+        assert self.ask(self.durable.checkpointer.append(workflow, value, once=once)) == self.coded(
+            expected
+        )
 
     @rule(target=passes, workflow=workflows, budget=durations, alive=durations)
-    def claim(self, workflow: str, budget: timedelta, alive: timedelta) -> Pass | MultipleResults[Pass]:
+    def claim(
+        self, workflow: str, budget: timedelta, alive: timedelta
+    ) -> Pass | MultipleResults[Pass]:
         holder = self.ask(self.durable.checkpointer.claim(workflow, budget, alive))
         token = None if holder is None else holder.token
-        expected = self.step(workflow, lambda state: reference.claim(state, self.now, budget, alive, token))
+        expected = self.step(
+            workflow, lambda state: reference.claim(state, self.now, budget, alive, token)
+        )
         assert expected == (None if holder is None else replace(holder, at=about(holder.at)))
         return multiple() if holder is None else holder
 
     @rule(holder=passes, budget=durations, alive=durations)
     def extend(self, holder: Pass, budget: timedelta, alive: timedelta) -> None:
-        expected = self.step(holder.workflow, lambda state: reference.extend(state, self.now, holder, budget, alive))
+        expected = self.step(
+            holder.workflow, lambda state: reference.extend(state, self.now, holder, budget, alive)
+        )
         assert self.ask(self.durable.checkpointer.extend(holder, budget, alive)) is expected
 
     @rule(holder=passes, alive=durations)
     def renew_claim(self, holder: Pass, alive: timedelta) -> None:
-        expected = self.step(holder.workflow, lambda state: reference.renew(state, self.now, holder, alive))
+        expected = self.step(
+            holder.workflow, lambda state: reference.renew(state, self.now, holder, alive)
+        )
         assert self.ask(self.durable.checkpointer.renew(holder, alive)) is expected
 
     @rule(holder=passes)
@@ -195,7 +229,7 @@ class SqliteMachine(RuleBasedStateMachine):
         expected = self.step(workflow, reference.discard)
         assert self.ask(self.durable.checkpointer.discard(workflow)) == expected
 
-    # ---------------------------------------------------------------------------------------------------- scheduler
+    # ------------------------------------------------------------------------------------ scheduler
 
     @rule(workflow=workflows, revive=st.booleans())
     def make_due(self, workflow: str, revive: bool) -> None:
@@ -204,25 +238,36 @@ class SqliteMachine(RuleBasedStateMachine):
 
     @rule(target=deliveries)
     def next_delivery(self) -> Delivery | MultipleResults[Delivery]:
-        """Which one is the store's choice; none that is due and unclaimed is passed over for nothing."""
+        """Which one is the store's choice; none that is due and unclaimed is passed over for
+        nothing.
+        """
         delivery = self.ask(self.durable.scheduler.next_delivery(NOTHING))
         if delivery is None:
             assert not self.due_and_free()
             return multiple()
         receipt = delivery.receipt
-        expected = self.step(delivery.workflow, lambda state: reference.next_delivery(state, self.now, LEASE, receipt))
+        expected = self.step(
+            delivery.workflow,
+            lambda state: reference.next_delivery(state, self.now, LEASE, receipt),
+        )
         assert expected == replace(delivery, due=about(delivery.due))
         return delivery
 
     @rule(delivery=deliveries)
     def renew_delivery(self, delivery: Delivery) -> None:
-        expected = self.step(delivery.workflow, lambda state: reference.renew_delivery(state, self.now, delivery, LEASE))
+        expected = self.step(
+            delivery.workflow,
+            lambda state: reference.renew_delivery(state, self.now, delivery, LEASE),
+        )
         assert self.ask(self.durable.scheduler.renew(delivery)) == expected
 
     @rule(delivery=deliveries, again_in=durations, attempt=counts, lapses=counts)
     def wake_at(self, delivery: Delivery, again_in: timedelta, attempt: int, lapses: int) -> None:
         when = self.now + again_in
-        self.move(delivery.workflow, lambda state: reference.wake_at(state, self.now, delivery, when, attempt, lapses))
+        self.move(
+            delivery.workflow,
+            lambda state: reference.wake_at(state, self.now, delivery, when, attempt, lapses),
+        )
         self.ask(self.durable.scheduler.wake_at(delivery, when, attempt=attempt, lapses=lapses))
 
     @rule(delivery=deliveries)
@@ -240,18 +285,22 @@ class SqliteMachine(RuleBasedStateMachine):
         self.move(workflow, reference.cancel)
         self.ask(self.durable.scheduler.cancel(workflow))
 
-    # ------------------------------------------------------------------------------------------------------ durable
+    # -------------------------------------------------------------------------------------- durable
 
     @rule(workflow=workflows, key=open_keys, value=values)
     def arrive(self, workflow: str, key: str, value: object) -> None:
         encoded = self.codec.encode(value)
-        expected = self.step(workflow, lambda state: reference.arrive(state, self.now, key, encoded))
+        expected = self.step(
+            workflow, lambda state: reference.arrive(state, self.now, key, encoded)
+        )
         assert self.ask(self.durable.arrive(workflow, key, value)) == self.coded(expected)
 
     @rule(workflow=workflows, value=values, once=senders)
     def deliver(self, workflow: str, value: object, once: str | None) -> None:
         encoded = self.codec.encode(value)
-        expected = self.step(workflow, lambda state: reference.deliver(state, self.now, encoded, once))
+        expected = self.step(
+            workflow, lambda state: reference.deliver(state, self.now, encoded, once)
+        )
         assert self.ask(self.durable.deliver(workflow, value, once=once)) == self.coded(expected)
 
     @rule(workflow=workflows)
@@ -261,24 +310,37 @@ class SqliteMachine(RuleBasedStateMachine):
 
     @rule(target=turns, budget=durations, limit=counts)
     def begin(self, budget: timedelta, limit: int) -> MultipleResults[Turn]:
-        """It takes the longest due first, and answers for the finished ones that it meets on the way."""
+        """It takes the longest due first, and answers for the finished ones that it meets on the
+        way.
+        """
         due = self.due_and_free()
         turns = self.ask(self.durable.begin(NOTHING, budget, limit=limit))
         assert {turn.delivery.workflow for turn in turns} <= {state.workflow for state in due}
         assert len(turns) == min(limit, len(due))
         for turn in turns:
             self.began(turn, budget)
-        awake = {listed.workflow for listed in self.ask(self.durable.workflows()) if listed.attempt is not None}
+        awake = {
+            listed.workflow
+            for listed in self.ask(self.durable.workflows())
+            if listed.attempt is not None
+        }
         for workflow, state in list(self.states.items()):
             if OUTCOME in state.ledger.records and self.is_due(state) and workflow not in awake:
                 self.states[workflow] = reference.cancel(state)
         if len(turns) < limit:
-            assert not any(OUTCOME in state.ledger.records for state in self.states.values() if self.is_due(state))
+            assert not any(
+                OUTCOME in state.ledger.records
+                for state in self.states.values()
+                if self.is_due(state)
+            )
         return multiple(*turns)
 
     def began(self, turn: Turn, budget: timedelta) -> None:
         token, receipt = turn.holder.token, turn.delivery.receipt
-        expected = self.step(turn.holder.workflow, lambda state: reference.begin(state, self.now, LEASE, budget, receipt, token))
+        expected = self.step(
+            turn.holder.workflow,
+            lambda state: reference.begin(state, self.now, LEASE, budget, receipt, token),
+        )
         assert expected is not None
         assert expected.holder == replace(turn.holder, at=about(turn.holder.at))
         assert expected.delivery == replace(turn.delivery, due=about(turn.delivery.due))
@@ -287,13 +349,17 @@ class SqliteMachine(RuleBasedStateMachine):
 
     @rule(turn=turns)
     def renew_turn(self, turn: Turn) -> None:
-        expected = self.step(turn.holder.workflow, lambda state: reference.renew_turn(state, self.now, turn, LEASE))
+        expected = self.step(
+            turn.holder.workflow, lambda state: reference.renew_turn(state, self.now, turn, LEASE)
+        )
         assert self.ask(self.durable.renew(turn)) == expected
 
     @rule(turn=turns, value=values)
     def finish(self, turn: Turn, value: object) -> None:
         encoded = self.codec.encode(value)
-        expected = self.step(turn.holder.workflow, lambda state: reference.finish(state, self.now, turn, encoded))
+        expected = self.step(
+            turn.holder.workflow, lambda state: reference.finish(state, self.now, turn, encoded)
+        )
         assert self.fenced(self.durable.finish(turn, value)) == self.coded(expected)
 
     @rule(turn=turns, again_in=st.none() | durations)
@@ -304,12 +370,17 @@ class SqliteMachine(RuleBasedStateMachine):
 
     @rule(turn=turns, again_in=st.none() | durations)
     def fail(self, turn: Turn, again_in: timedelta | None) -> None:
-        self.move(turn.holder.workflow, lambda state: reference.fail(state, self.now, turn, "why", again_in))
+        self.move(
+            turn.holder.workflow,
+            lambda state: reference.fail(state, self.now, turn, "why", again_in),
+        )
         self.ask(self.durable.fail(turn, "why", again_in))
 
     @rule(turn=turns, again_in=st.just(NOTHING) | durations)
     def hand_back(self, turn: Turn, again_in: timedelta) -> None:
-        self.move(turn.holder.workflow, lambda state: reference.hand_back(state, self.now, turn, again_in))
+        self.move(
+            turn.holder.workflow, lambda state: reference.hand_back(state, self.now, turn, again_in)
+        )
         self.ask(self.durable.hand_back(turn, again_in))
 
     @rule(duration=advances)
@@ -323,7 +394,7 @@ class SqliteMachine(RuleBasedStateMachine):
             swept += self.step(workflow, lambda state: reference.sweep(state, self.now, before))
         assert self.ask(self.durable.sweep(before)) == swept
 
-    # --------------------------------------------------------------------------------------------------- what holds
+    # ----------------------------------------------------------------------------------- what holds
 
     def sign_of_life(self, workflow: str) -> None:
         """Follow the store where it leaves a young sign of life out. [CKP-RECORD-LIVE]"""
@@ -333,12 +404,16 @@ class SqliteMachine(RuleBasedStateMachine):
             return
         rows = self.ask(
             self.durable.checkpointer.connection.read(
-                lambda tx: tx.execute("SELECT seen FROM workflow_claim WHERE workflow = ?", (workflow,)).fetchall()
+                lambda tx: tx.execute(
+                    "SELECT seen FROM workflow_claim WHERE workflow = ?", (workflow,)
+                ).fetchall()
             )
         )
         seen = about(_transaction.moment(rows[0][0]))
         assert self.now - seen < claim.alive / 3
-        self.states[workflow] = replace(state, ledger=replace(state.ledger, claim=replace(claim, seen=seen)))
+        self.states[workflow] = replace(
+            state, ledger=replace(state.ledger, claim=replace(claim, seen=seen))
+        )
 
     def is_due(self, state: State) -> bool:
         due = reference.due_at(state)
@@ -349,7 +424,9 @@ class SqliteMachine(RuleBasedStateMachine):
         return [
             state
             for state in self.states.values()
-            if self.is_due(state) and OUTCOME not in state.ledger.records and reference.held_until(state, self.now) is None
+            if self.is_due(state)
+            and OUTCOME not in state.ledger.records
+            and reference.held_until(state, self.now) is None
         ]
 
     @invariant()
@@ -357,11 +434,14 @@ class SqliteMachine(RuleBasedStateMachine):
         for workflow, state in self.states.items():
             history = self.ask(self.durable.checkpointer.history(workflow))
             expected = reference.history(state)
-            assert [(key, self.codec.encode(written.value), about(written.at)) for key, written in history.items()] == [
-                (key, written.value, written.at) for key, written in expected.items()
-            ]
+            assert [
+                (key, self.codec.encode(written.value), about(written.at))
+                for key, written in history.items()
+            ] == [(key, written.value, written.at) for key, written in expected.items()]
             loaded = self.ask(self.durable.checkpointer.load(workflow))
-            assert list(loaded.items()) == [(key, written.value) for key, written in history.items()]
+            assert list(loaded.items()) == [
+                (key, written.value) for key, written in history.items()
+            ]
             assert self.ask(self.durable.scheduler.given_up(workflow)) == reference.given_up(state)
 
     @invariant()
@@ -372,7 +452,9 @@ class SqliteMachine(RuleBasedStateMachine):
         def listed(one: Listed) -> Listed:
             first, last, due, held = map(roughly, (one.first, one.last, one.due, one.held_until))
             failed, moved = roughly(one.failed_at), roughly(one.moved)
-            return replace(one, first=first, last=last, due=due, held_until=held, failed_at=failed, moved=moved)
+            return replace(
+                one, first=first, last=last, due=due, held_until=held, failed_at=failed, moved=moved
+            )
 
         expected = reference.workflows(self.states.values(), self.now)
         assert [listed(one) for one in self.ask(self.durable.workflows())] == list(expected)
@@ -380,10 +462,15 @@ class SqliteMachine(RuleBasedStateMachine):
     @invariant()
     def effects_are_applied_once(self) -> None:
         rows = self.ask(
-            self.durable.checkpointer.connection.read(lambda tx: tx.execute("SELECT key, token FROM effect").fetchall())
+            self.durable.checkpointer.connection.read(
+                lambda tx: tx.execute("SELECT key, token FROM effect").fetchall()
+            )
         )
         assert rows == self.effects
 
 
-SqliteMachine.TestCase.settings = settings(max_examples=100, stateful_step_count=40, deadline=None, derandomize=False)
-TestSqliteMachine = pytest.mark.slow(SqliteMachine.TestCase)  # the suite's own machines run by default
+SqliteMachine.TestCase.settings = settings(
+    max_examples=100, stateful_step_count=40, deadline=None, derandomize=False
+)
+# the suite's own machines run by default
+TestSqliteMachine = pytest.mark.slow(SqliteMachine.TestCase)

@@ -28,15 +28,21 @@ def files(path: Path) -> list[str]:
 
 
 @pytest.mark.parametrize("form", ["relative", "absolute", "escaped"])
-async def test_open_takes_three_slashes_or_four(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, form: str) -> None:
-    """Three slashes are relative to where the process is when it opens, four absolute; what is special is percent-encoded."""
+async def test_open_takes_three_slashes_or_four(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, form: str
+) -> None:
+    """Three slashes are relative to where the process is when it opens, four absolute; what is
+    special is percent-encoded.
+    """
     monkeypatch.chdir(tmp_path)
     url, name = {
         "relative": ("sqlite:///shop.db", "shop.db"),
         "absolute": (f"sqlite:///{tmp_path}/abs.db", "abs.db"),
         "escaped": ("sqlite:///a%20shop%3F%23.db", "a shop?#.db"),
     }[form]
-    async with durable_sqlite.open(url, queue="q", lease=timedelta(seconds=7), synchronous="NORMAL") as durable:
+    async with durable_sqlite.open(
+        url, queue="q", lease=timedelta(seconds=7), synchronous="NORMAL"
+    ) as durable:
         monkeypatch.chdir("/")
         assert (await durable.arrive("w", "k", 1)).first
         assert (durable.scheduler.queue, durable.scheduler.lease) == ("q", timedelta(seconds=7))
@@ -57,7 +63,9 @@ async def test_open_takes_three_slashes_or_four(tmp_path: Path, monkeypatch: pyt
     ],
 )
 async def test_open_refuses_what_names_no_file(url: str) -> None:
-    """Memory, hosts, options in the URL and other schemes are refused with what to write instead."""
+    """Memory, hosts, options in the URL and other schemes are refused with what to write
+    instead.
+    """
     with pytest.raises(Misconfigured):
         durable_sqlite.open(url)
 
@@ -70,7 +78,9 @@ async def test_connection_refuses_what_is_no_path(name: str) -> None:
 
 
 async def test_connection_refuses_bad_options(path: Path) -> None:
-    """[ANY-VALID] A level that loses commits without a power cut, and durations of zero, are refused at construction."""
+    """[ANY-VALID] A level that loses commits without a power cut, and durations of zero, are
+    refused at construction.
+    """
     with pytest.raises(Misconfigured, match="OFF"):
         SqliteConnection(path, synchronous="OFF")  # type: ignore[arg-type] # pyright: ignore[reportArgumentType]
     for options in ({"busy_timeout": timedelta(0)}, {"lease": timedelta(0)}, {"queue": ""}):
@@ -119,16 +129,29 @@ async def test_create_false_only_verifies(path: Path) -> None:
 
 
 async def test_close_does_what_was_asked_for_and_no_more(path: Path) -> None:
-    """What was called before the close is done, what waits is answered, what comes later is refused by name."""
+    """What was called before the close is done, what waits is answered, what comes later is refused
+    by name.
+    """
     async with SqliteDurable.at(path) as durable:
-        records = [asyncio.create_task(durable.checkpointer.supply("w", f"k{number}", number)) for number in range(30)]
-        waiting = [asyncio.create_task(durable.begin(LONG, LONG)), asyncio.create_task(durable.scheduler.next_delivery(LONG))]
+        records = [
+            asyncio.create_task(durable.checkpointer.supply("w", f"k{number}", number))
+            for number in range(30)
+        ]
+        waiting = [
+            asyncio.create_task(durable.begin(LONG, LONG)),
+            asyncio.create_task(durable.scheduler.next_delivery(LONG)),
+        ]
         watching = asyncio.create_task(durable.watch("w", LONG))
         await asyncio.sleep(0)
     assert all([(await task).first for task in records])
     assert [await task for task in waiting] == [[], None]
     await watching
-    for call in (durable.checkpointer.load("w"), durable.arrive("w", "k", 1), durable.begin(LONG, LONG), durable.scheduler.now()):
+    for call in (
+        durable.checkpointer.load("w"),
+        durable.arrive("w", "k", 1),
+        durable.begin(LONG, LONG),
+        durable.scheduler.now(),
+    ):
         with pytest.raises(Misconfigured, match="closed"):
             await call
     await durable.aclose()
@@ -162,7 +185,9 @@ def _run_there(call: Callable[[], Coroutine[object, object, object]]) -> None:
 
 
 async def test_another_thread_or_loop_is_refused_at_once(durable: SqliteDurable) -> None:
-    """[ANY-HOME] A store belongs to the event loop that opened it; elsewhere each call is refused, and nothing hangs."""
+    """[ANY-HOME] A store belongs to the event loop that opened it; elsewhere each call is refused,
+    and nothing hangs.
+    """
     calls: list[Callable[[], Coroutine[object, object, object]]] = [
         lambda: durable.arrive("w", "k", 1),
         lambda: durable.checkpointer.load("w"),
@@ -215,7 +240,9 @@ def test_a_store_that_is_forgotten_ends_its_thread(path: Path) -> None:
 
 @pytest.mark.skipif(not hasattr(os, "fork"), reason="needs fork")
 def test_fork_is_refused_in_the_child_and_harmless_to_the_parent(path: Path) -> None:
-    """A process that forks keeps its store; in the child it is refused by name, and a store that is opened there works."""
+    """A process that forks keeps its store; in the child it is refused by name, and a store that is
+    opened there works.
+    """
     script = """
 import asyncio, os, sys
 from durable_core.errors import Misconfigured, SchemaMismatch
@@ -239,7 +266,12 @@ asyncio.run(durable.arrive("w", "after", 1))
 print(status, list(asyncio.run(durable.checkpointer.load("w"))))
 asyncio.run(durable.aclose())
 """
-    done = subprocess.run([sys.executable, "-W", "ignore", "-c", script, str(path)], capture_output=True, text=True, timeout=60)
+    done = subprocess.run(
+        [sys.executable, "-W", "ignore", "-c", script, str(path)],
+        capture_output=True,
+        text=True,
+        timeout=60,
+    )
     assert done.stdout.strip() == "0 ['before', 'own', 'after']", done.stderr
 
 
@@ -282,8 +314,12 @@ def test_network_file_systems_are_told_apart(name: str, expected: str) -> None:
             refuse_network(name, MOUNTS)
 
 
-async def test_network_file_systems_are_refused_when_opening(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Case 120: the store asks for the mounts by itself, before it makes anything, and works once the file is elsewhere."""
+async def test_network_file_systems_are_refused_when_opening(
+    path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Case 120: the store asks for the mounts by itself, before it makes anything, and works once
+    the file is elsewhere.
+    """
     durable = SqliteDurable.at(path)
     with monkeypatch.context() as patch:
         patch.setattr(_file, "_mounts", lambda: "22 1 0:36 / / rw - nfs4 server:/ rw")

@@ -35,8 +35,12 @@ def tell(process: "subprocess.Popen[str]", text: str = "") -> None:
     process.stdin.flush()
 
 
-async def test_a_stopped_holder_is_fenced_at_each_write(durable: SqliteDurable, child: Start) -> None:
-    """Case 4: SIGSTOP past its window, somebody else claims, SIGCONT: whatever the first pass does then changes nothing."""
+async def test_a_stopped_holder_is_fenced_at_each_write(
+    durable: SqliteDurable, child: Start
+) -> None:
+    """Case 4: SIGSTOP past its window, somebody else claims, SIGCONT: whatever the first pass does
+    then changes nothing.
+    """
     first = child("hold", "w", "0.05")
     token = int(said(first))
     first.send_signal(signal.SIGSTOP)
@@ -68,8 +72,8 @@ async def test_a_stopped_holder_is_fenced_at_each_write(durable: SqliteDurable, 
 
 
 async def test_a_killed_worker_s_turn_is_taken_up(durable: SqliteDurable, child: Start) -> None:
-    """[SCH-NEXT-LAPSED] [SCH-READY-EVENTUALLY] After SIGKILL the turn is given out again when its lease is over, counted as a
-    lapse.
+    """[SCH-NEXT-LAPSED] [SCH-READY-EVENTUALLY] After SIGKILL the turn is given out again when its
+    lease is over, counted as a lapse.
     """
     await durable.arrive("w", "input", 1)
     worker = child("begin")
@@ -85,8 +89,8 @@ async def test_a_killed_worker_s_turn_is_taken_up(durable: SqliteDurable, child:
 async def test_a_killed_worker_s_turn_is_taken_up_at_once(
     durable: SqliteDurable, path: Path, child: Start, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """[CKP-CLAIM-LAPSE] [SCH-NEXT-ONE] The lease is an hour, and nobody waits for it: neither a process that starts, nor one that
-    was there. A process that only stands still keeps what it has.
+    """[CKP-CLAIM-LAPSE] [SCH-NEXT-ONE] The lease is an hour, and nobody waits for it: neither a
+    process that starts, nor one that was there. A process that only stands still keeps what it has.
     """
     monkeypatch.setenv("LEASE", "3600")
     for name in ("new", "old"):
@@ -101,13 +105,17 @@ async def test_a_killed_worker_s_turn_is_taken_up_at_once(
         worker.wait(20)
         async with SqliteDurable.at(path) as other, asyncio.timeout(20):
             (turn,) = await (other if name == "new" else durable).begin(LONG, LONG)
-            assert (turn.delivery.workflow, turn.delivery.attempt, turn.delivery.lapses) == (name, 2, 1)
+            assert (turn.delivery.workflow, turn.delivery.attempt, turn.delivery.lapses) == (
+                name,
+                2,
+                1,
+            )
             await (other if name == "new" else durable).finish(turn, 1)
 
 
 async def test_what_was_acknowledged_survives_a_kill(durable: SqliteDurable, child: Start) -> None:
-    """[CKP-RECORD-DURABLE] [CKP-SUPPLY-DURABLE] SIGKILL in the middle of recording: every record that was acknowledged is
-    there, in order.
+    """[CKP-RECORD-DURABLE] [CKP-SUPPLY-DURABLE] SIGKILL in the middle of recording: every record
+    that was acknowledged is there, in order.
     """
     worker = child("record", "w")
     acknowledged = 0
@@ -122,7 +130,9 @@ async def test_what_was_acknowledged_survives_a_kill(durable: SqliteDurable, chi
 
 
 async def test_a_wakeup_from_another_process_is_seen(durable: SqliteDurable, child: Start) -> None:
-    """[SCH-NEXT-WAIT] A taker that waits hears of another process's arrival, each time, long before its wait is over."""
+    """[SCH-NEXT-WAIT] A taker that waits hears of another process's arrival, each time, long before
+    its wait is over.
+    """
     arriving = child("arrive")
     assert said(arriving) == "ready"
     for number in range(5):
@@ -138,8 +148,8 @@ async def test_a_wakeup_from_another_process_is_seen(durable: SqliteDurable, chi
 async def test_four_processes_write_and_none_is_refused(
     durable: SqliteDurable, child: Start, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Case 115: four processes of eight tasks, with a reader that holds a long transaction: no "database is locked", nothing
-    lost.
+    """Case 115: four processes of eight tasks, with a reader that holds a long transaction: no
+    "database is locked", nothing lost.
     """
     reader = sqlite3.connect(durable.checkpointer.connection.path, isolation_level=None)
     reader.execute("BEGIN")
@@ -157,7 +167,9 @@ async def test_four_processes_write_and_none_is_refused(
 
 @pytest.mark.slow
 async def test_four_processes_are_served_fairly(durable: SqliteDurable, child: Start) -> None:
-    """While three others write as fast as they can, each of the four gets its share of every few hundred commits."""
+    """While three others write as fast as they can, each of the four gets its share of every few
+    hundred commits.
+    """
     processes = [child("write") for _ in range(4)]
     for process in processes:
         assert said(process) == "ready"
@@ -184,8 +196,8 @@ async def test_four_processes_are_served_fairly(durable: SqliteDurable, child: S
 
 
 async def test_a_stopped_writer_holds_up_nobody_for_long(path: Path, child: Start) -> None:
-    """Beside a process that is frozen again and again writes land, or say that it is locked where it is frozen inside its
-    commit.
+    """Beside a process that is frozen again and again writes land, or say that it is locked where
+    it is frozen inside its commit.
     """
     worker = child("write")
     assert said(worker) == "ready"
@@ -205,11 +217,15 @@ async def test_a_stopped_writer_holds_up_nobody_for_long(path: Path, child: Star
             worker.send_signal(signal.SIGCONT)
             while not await supply(f"k{number}"):
                 pass
-        assert len([key for key in await durable.checkpointer.load("w") if key.startswith("k")]) == 10
+        assert (
+            len([key for key in await durable.checkpointer.load("w") if key.startswith("k")]) == 10
+        )
     assert refused <= {"SQLITE_BUSY"}
 
 
-async def test_a_deleted_workflow_is_fenced_in_another_process(durable: SqliteDurable, child: Start) -> None:
+async def test_a_deleted_workflow_is_fenced_in_another_process(
+    durable: SqliteDurable, child: Start
+) -> None:
     """Case 91: a pass in another process whose workflow is deleted lands nothing any more."""
     holding = child("hold", "w", "60")
     said(holding)

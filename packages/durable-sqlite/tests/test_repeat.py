@@ -1,4 +1,6 @@
-"""[ANY-REPEAT] A caller that repeats a write, because it does not know what came of it, leaves the same state."""
+"""[ANY-REPEAT] A caller that repeats a write, because it does not know what came of it, leaves the
+same state.
+"""
 
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
@@ -25,7 +27,9 @@ CALLS: dict[str, Callable[[SqliteDurable, Turn], Awaitable[object]]] = {
     "make_due": lambda durable, turn: durable.scheduler.make_due("w"),
     "revive": lambda durable, turn: durable.scheduler.make_due("u", revive=True),
     "renew the delivery": lambda durable, turn: durable.scheduler.renew(turn.delivery),
-    "wake_at": lambda durable, turn: durable.scheduler.wake_at(turn.delivery, turn.delivery.due, attempt=3),
+    "wake_at": lambda durable, turn: durable.scheduler.wake_at(
+        turn.delivery, turn.delivery.due, attempt=3
+    ),
     "done": lambda durable, turn: durable.scheduler.done(turn.delivery),
     "give_up": lambda durable, turn: durable.scheduler.give_up(turn.delivery, "why"),
     "cancel": lambda durable, turn: durable.scheduler.cancel("w"),
@@ -53,19 +57,27 @@ async def state(durable: SqliteDurable) -> list[list[tuple[object, ...]]]:
     found: list[list[tuple[object, ...]]] = []
     for query in (
         "SELECT * FROM workflow_checkpoint ORDER BY workflow, position",
-        "SELECT workflow, token, held, alive, waiting, reason, trace FROM workflow_claim ORDER BY workflow",
+        "SELECT workflow, token, held, alive, waiting, reason, trace FROM workflow_claim ORDER BY "
+        "workflow",
         "SELECT workflow, due FROM workflow_queue WHERE receipt IS NULL ORDER BY workflow",
-        "SELECT workflow, attempt, lapses, receipt, newer, reason FROM workflow_queue ORDER BY workflow",
+        "SELECT workflow, attempt, lapses, receipt, newer, reason FROM workflow_queue ORDER BY "
+        "workflow",
         "SELECT last FROM workflow_counter",
         "SELECT name FROM sqlite_schema ORDER BY name",
     ):
-        found.append(await durable.checkpointer.connection.read(lambda tx, text: tx.execute(text).fetchall(), query))
+        found.append(
+            await durable.checkpointer.connection.read(
+                lambda tx, text: tx.execute(text).fetchall(), query
+            )
+        )
     return found
 
 
 @pytest.mark.parametrize("name", CALLS)
 async def test_repeat_leaves_the_same_state(durable: SqliteDurable, name: str) -> None:
-    """[ANY-REPEAT] Once or three times is the same, with wakeups and messages from before and after in place."""
+    """[ANY-REPEAT] Once or three times is the same, with wakeups and messages from before and after
+    in place.
+    """
     await durable.arrive("u", "input", 1)
     (doomed,) = await durable.begin(NOW, LONG)
     await durable.fail(doomed, "why", None)
@@ -80,8 +92,12 @@ async def test_repeat_leaves_the_same_state(durable: SqliteDurable, name: str) -
     assert await state(durable) == once
 
 
-async def test_a_pass_that_renews_is_alone(durable: SqliteDurable, other: SqliteDurable, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Case 1: for five windows nobody else is granted the claim or given the turn of a pass that renews; then it ends, once."""
+async def test_a_pass_that_renews_is_alone(
+    durable: SqliteDurable, other: SqliteDurable, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Case 1: for five windows nobody else is granted the claim or given the turn of a pass that
+    renews; then it ends, once.
+    """
     now = _transaction.clock()
     monkeypatch.setattr(_transaction, "clock", lambda: now)
     await durable.arrive("w", "input", 1)
@@ -101,10 +117,13 @@ async def test_a_pass_that_renews_is_alone(durable: SqliteDurable, other: Sqlite
 async def test_a_pass_that_does_not_renew_is_taken_over(
     durable: SqliteDurable, other: SqliteDurable, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """[CKP-CLAIM-LAPSE] [SCH-NEXT-LAPSED] To the microsecond: held until its window is over, and given out again from then on."""
+    """[CKP-CLAIM-LAPSE] [SCH-NEXT-LAPSED] To the microsecond: held until its window is over, and
+    given out again from then on.
+    """
     now = _transaction.clock() + 1_000_000
     monkeypatch.setattr(_transaction, "clock", lambda: now)
-    monkeypatch.setattr(_transaction, "time", SimpleNamespace(monotonic_ns=lambda: 0))  # else it would go on beside the clock
+    # else it would go on beside the clock
+    monkeypatch.setattr(_transaction, "time", SimpleNamespace(monotonic_ns=lambda: 0))
     await durable.arrive("w", "input", 1)
     (turn,) = await durable.begin(NOW, LONG)
     lapses = _transaction.micros_at(turn.holder.at + durable.scheduler.lease)

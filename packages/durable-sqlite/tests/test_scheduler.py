@@ -43,9 +43,11 @@ async def test_now_is_an_aware_clock_that_does_not_go_back(scheduler: SqliteSche
     assert scheduler.lease == SOON
 
 
-async def test_ready_eventually_after_the_taker_died(scheduler: SqliteScheduler, hasty: SqliteScheduler) -> None:
-    """[SCH-READY-EVENTUALLY] [SCH-NEXT-LAPSED] An unanswered delivery is given out again, with both counts one higher, each
-    time.
+async def test_ready_eventually_after_the_taker_died(
+    scheduler: SqliteScheduler, hasty: SqliteScheduler
+) -> None:
+    """[SCH-READY-EVENTUALLY] [SCH-NEXT-LAPSED] An unanswered delivery is given out again, with both
+    counts one higher, each time.
     """
     await scheduler.make_due("w")
     receipts: set[str] = set()
@@ -65,7 +67,9 @@ async def test_ready_eventually_after_a_restart(scheduler: SqliteScheduler, path
 
 
 async def test_ready_keeps_an_earlier_due_time_and_the_count(scheduler: SqliteScheduler) -> None:
-    """[SCH-READY-EVENTUALLY] Made due twice, it is due since the first time; asleep after failures, it keeps its count."""
+    """[SCH-READY-EVENTUALLY] Made due twice, it is due since the first time; asleep after failures,
+    it keeps its count.
+    """
     await scheduler.make_due("w")
     await scheduler.make_due("w")
     between = await scheduler.now()
@@ -79,8 +83,8 @@ async def test_ready_keeps_an_earlier_due_time_and_the_count(scheduler: SqliteSc
 
 
 async def test_ready_coalesce_and_after_a_take(scheduler: SqliteScheduler) -> None:
-    """[SCH-READY-COALESCE] [SCH-DONE-NEWER] Cases 86 and 90: many before a take are one delivery, any after it one more, at
-    once.
+    """[SCH-READY-COALESCE] [SCH-DONE-NEWER] Cases 86 and 90: many before a take are one delivery,
+    any after it one more, at once.
     """
     for _ in range(5):
         await scheduler.make_due("w")
@@ -95,8 +99,12 @@ async def test_ready_coalesce_and_after_a_take(scheduler: SqliteScheduler) -> No
     await nothing(scheduler)
 
 
-async def test_ready_coalesce_into_the_delivery_that_follows_a_lapse(scheduler: SqliteScheduler, hasty: SqliteScheduler) -> None:
-    """[SCH-READY-COALESCE] What came while a delivery was out is met by the one that follows its lapse, not by one more."""
+async def test_ready_coalesce_into_the_delivery_that_follows_a_lapse(
+    scheduler: SqliteScheduler, hasty: SqliteScheduler
+) -> None:
+    """[SCH-READY-COALESCE] What came while a delivery was out is met by the one that follows its
+    lapse, not by one more.
+    """
     await scheduler.make_due("w")
     await taken(hasty)
     await scheduler.make_due("w")
@@ -106,9 +114,11 @@ async def test_ready_coalesce_into_the_delivery_that_follows_a_lapse(scheduler: 
     await nothing(scheduler)
 
 
-async def test_next_wait_returns_at_once_when_something_comes(scheduler: SqliteScheduler, other: SqliteDurable) -> None:
-    """[SCH-NEXT-WAIT] A taker that waits is woken by its own store, by another store in the process, and by the passing of
-    time.
+async def test_next_wait_returns_at_once_when_something_comes(
+    scheduler: SqliteScheduler, other: SqliteDurable
+) -> None:
+    """[SCH-NEXT-WAIT] A taker that waits is woken by its own store, by another store in the
+    process, and by the passing of time.
     """
     for wake in (scheduler.make_due, other.scheduler.make_due):
         async with asyncio.timeout(60), asyncio.TaskGroup() as group:
@@ -123,8 +133,12 @@ async def test_next_wait_returns_at_once_when_something_comes(scheduler: SqliteS
         await scheduler.done(asleep)
 
 
-async def test_next_wait_asks_no_more_often_than_it_says(scheduler: SqliteScheduler, statements: list[str]) -> None:
-    """[SCH-NEXT-WAIT] An idle taker asks the file, not the database; the wait is over when it is over."""
+async def test_next_wait_asks_no_more_often_than_it_says(
+    scheduler: SqliteScheduler, statements: list[str]
+) -> None:
+    """[SCH-NEXT-WAIT] An idle taker asks the file, not the database; the wait is over when it is
+    over.
+    """
     poll = (await scheduler.describe()).poll
     wait = poll * 10
     del statements[:]
@@ -133,7 +147,9 @@ async def test_next_wait_asks_no_more_often_than_it_says(scheduler: SqliteSchedu
 
 
 async def test_next_oldest_goes_first(scheduler: SqliteScheduler) -> None:
-    """[SCH-NEXT-OLDEST] In the order in which they became due, whatever their names, made due one by one or at once."""
+    """[SCH-NEXT-OLDEST] In the order in which they became due, whatever their names, made due one
+    by one or at once.
+    """
     names = [f"{number * 7919 % 1000:03}" for number in range(300)]
     async with asyncio.TaskGroup() as group:
         for name in names[:150]:
@@ -148,13 +164,18 @@ async def test_next_one_taker_for_each(scheduler: SqliteScheduler, other: Sqlite
     for number in range(20):
         await scheduler.make_due(f"w{number}")
     async with asyncio.TaskGroup() as group:
-        tasks = [group.create_task((scheduler, other.scheduler)[number % 2].next_delivery(NOW)) for number in range(40)]
+        tasks = [
+            group.create_task((scheduler, other.scheduler)[number % 2].next_delivery(NOW))
+            for number in range(40)
+        ]
     names = [delivery.workflow for task in tasks if (delivery := task.result()) is not None]
     assert sorted(names) == sorted({f"w{number}" for number in range(20)})
 
 
 async def test_next_deep_plans_by_index(scheduler: SqliteScheduler) -> None:
-    """[SCH-NEXT-DEEP] What a take touches is found by the index: no statement of it scans or sorts."""
+    """[SCH-NEXT-DEEP] What a take touches is found by the index: no statement of it scans or
+    sorts.
+    """
     from durable_sqlite import sql
 
     for statement, arguments in (
@@ -172,15 +193,21 @@ async def test_next_deep_plans_by_index(scheduler: SqliteScheduler) -> None:
         (sql.LOAD, ("w", 1)),
     ):
         rows = await scheduler.connection.read(
-            lambda tx, text, bound: tx.execute("EXPLAIN QUERY PLAN " + text, bound).fetchall(), statement, arguments
+            lambda tx, text, bound: tx.execute("EXPLAIN QUERY PLAN " + text, bound).fetchall(),
+            statement,
+            arguments,
         )
         plan = "; ".join(row[3] for row in rows)
         assert "SCAN workflow" not in plan, (statement, plan)
         assert "TEMP B-TREE" not in plan or statement == sql.SWEEP, (statement, plan)
 
 
-async def test_renew_keeps_it_and_its_name(scheduler: SqliteScheduler, hasty: SqliteScheduler) -> None:
-    """[SCH-RENEW-NAME] [SCH-NEXT-ONE] A delivery that is renewed is nobody else's; its receipt stays."""
+async def test_renew_keeps_it_and_its_name(
+    scheduler: SqliteScheduler, hasty: SqliteScheduler
+) -> None:
+    """[SCH-RENEW-NAME] [SCH-NEXT-ONE] A delivery that is renewed is nobody else's; its receipt
+    stays.
+    """
     await scheduler.make_due("w")
     delivery = await taken(hasty)
     kept = await scheduler.renew(delivery)
@@ -191,8 +218,12 @@ async def test_renew_keeps_it_and_its_name(scheduler: SqliteScheduler, hasty: Sq
     await scheduler.done(kept)
 
 
-async def test_renew_silent_on_what_is_not_current(scheduler: SqliteScheduler, hasty: SqliteScheduler) -> None:
-    """[SCH-RENEW-SILENT] Taken over, answered or cancelled: it changes nothing and comes back as it is."""
+async def test_renew_silent_on_what_is_not_current(
+    scheduler: SqliteScheduler, hasty: SqliteScheduler
+) -> None:
+    """[SCH-RENEW-SILENT] Taken over, answered or cancelled: it changes nothing and comes back as it
+    is.
+    """
     await scheduler.make_due("w")
     old = await taken(hasty)
     new = await taken(scheduler)
@@ -209,7 +240,9 @@ async def test_renew_silent_on_what_is_not_current(scheduler: SqliteScheduler, h
 
 
 async def test_wake_at_answers_and_sets_the_next(scheduler: SqliteScheduler) -> None:
-    """[SCH-WAKE-ANSWERS] [SCH-WAKE-COUNT] [SCH-WAKE-NOT-BEFORE] One delivery with exactly these counts, not before its time."""
+    """[SCH-WAKE-ANSWERS] [SCH-WAKE-COUNT] [SCH-WAKE-NOT-BEFORE] One delivery with exactly these
+    counts, not before its time.
+    """
     await scheduler.make_due("w")
     delivery = await taken(scheduler)
     when = await scheduler.now() + MOMENT
@@ -221,8 +254,12 @@ async def test_wake_at_answers_and_sets_the_next(scheduler: SqliteScheduler) -> 
     assert (await taken(scheduler, NOW)).attempt == 1
 
 
-async def test_wake_at_refuses_what_cannot_be(scheduler: SqliteScheduler, statements: list[str]) -> None:
-    """[ANY-VALID] Case 97: a naive instant and impossible counts are refused before anything is done."""
+async def test_wake_at_refuses_what_cannot_be(
+    scheduler: SqliteScheduler, statements: list[str]
+) -> None:
+    """[ANY-VALID] Case 97: a naive instant and impossible counts are refused before anything is
+    done.
+    """
     await scheduler.make_due("w")
     delivery = await taken(scheduler)
     del statements[:]
@@ -237,7 +274,9 @@ async def test_wake_at_refuses_what_cannot_be(scheduler: SqliteScheduler, statem
 
 
 async def test_wake_newer_is_due_at_once(scheduler: SqliteScheduler) -> None:
-    """[SCH-WAKE-NEWER] A wakeup that came meanwhile is neither delayed nor dropped, and the count stands."""
+    """[SCH-WAKE-NEWER] A wakeup that came meanwhile is neither delayed nor dropped, and the count
+    stands.
+    """
     await scheduler.make_due("w")
     delivery = await taken(scheduler)
     await scheduler.make_due("w")
@@ -246,7 +285,9 @@ async def test_wake_newer_is_due_at_once(scheduler: SqliteScheduler) -> None:
     assert (again.attempt, again.lapses) == (5, 1)
 
 
-async def test_stale_and_cancelled_answers_change_nothing(scheduler: SqliteScheduler, hasty: SqliteScheduler) -> None:
+async def test_stale_and_cancelled_answers_change_nothing(
+    scheduler: SqliteScheduler, hasty: SqliteScheduler
+) -> None:
     """[SCH-WAKE-STALE] [SCH-WAKE-CANCELLED] [SCH-DONE-STALE] [SCH-DONE-CANCELLED] [SCH-BURY-STALE] [SCH-BURY-CANCELLED]
     [SCH-CANCEL-ALL] Case 14.
     """
@@ -279,7 +320,9 @@ async def test_done_beats_a_late_take(scheduler: SqliteScheduler, hasty: SqliteS
 
 
 async def test_give_up_keeps_it_until_it_is_revived(scheduler: SqliteScheduler) -> None:
-    """[SCH-BURY-KEEPS] [SCH-READY-EVENTUALLY] Given up with its reason; a wakeup waits with it; only `revive` brings it back."""
+    """[SCH-BURY-KEEPS] [SCH-READY-EVENTUALLY] Given up with its reason; a wakeup waits with it;
+    only `revive` brings it back.
+    """
     await scheduler.make_due("w")
     delivery = await taken(scheduler)
     await scheduler.make_due("w")
@@ -326,7 +369,9 @@ async def test_queue_named_sees_no_other(scheduler: SqliteScheduler) -> None:
 
 
 async def test_a_cancelled_taker_puts_back_what_it_took(scheduler: SqliteScheduler) -> None:
-    """A take whose caller was cancelled meanwhile is given to the next, with the same counts, however the two meet."""
+    """A take whose caller was cancelled meanwhile is given to the next, with the same counts,
+    however the two meet.
+    """
     for turn in range(60):
         taking = asyncio.create_task(scheduler.next_delivery(SOON))
         for _ in range(turn % 5):

@@ -19,13 +19,17 @@ NOW = timedelta(0)
 
 def names(path: Path) -> list[str]:
     connection = sqlite3.connect(path)
-    rows = connection.execute("SELECT sql FROM sqlite_schema WHERE sql IS NOT NULL ORDER BY name").fetchall()
+    rows = connection.execute(
+        "SELECT sql FROM sqlite_schema WHERE sql IS NOT NULL ORDER BY name"
+    ).fetchall()
     connection.close()
     return [row[0] for row in rows]
 
 
 def run(*arguments: str) -> "subprocess.CompletedProcess[str]":
-    return subprocess.run([sys.executable, "-m", "durable_sqlite", *arguments], capture_output=True, text=True)
+    return subprocess.run(
+        [sys.executable, "-m", "durable_sqlite", *arguments], capture_output=True, text=True
+    )
 
 
 async def made_elsewhere(path: Path) -> None:
@@ -39,9 +43,14 @@ async def made(path: Path) -> None:
 
 
 def test_schema_is_printed_as_it_is_applied(path: Path, tmp_path: Path) -> None:
-    """`python -m durable_sqlite schema` prints what the store applies: a file that is made with it is taken as it is."""
+    """`python -m durable_sqlite schema` prints what the store applies: a file that is made with it
+    is taken as it is.
+    """
     printed = subprocess.run(
-        [sys.executable, "-m", "durable_sqlite", "schema"], capture_output=True, text=True, check=True
+        [sys.executable, "-m", "durable_sqlite", "schema"],
+        capture_output=True,
+        text=True,
+        check=True,
     ).stdout
     by_hand = tmp_path / "by hand.db"
     connection = sqlite3.connect(by_hand)
@@ -69,7 +78,9 @@ def next_release(monkeypatch: pytest.MonkeyPatch, oldest: int) -> None:
 
 
 async def test_two_releases_work_on_one_file(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A deploy that goes on for a while: the next release migrates, and processes of this one go on, and start."""
+    """A deploy that goes on for a while: the next release migrates, and processes of this one go
+    on, and start.
+    """
     async with SqliteDurable.at(path) as old:
         await old.arrive("w", "before", 1)
         with monkeypatch.context() as patch:
@@ -83,8 +94,8 @@ async def test_two_releases_work_on_one_file(path: Path, monkeypatch: pytest.Mon
 
 
 async def test_a_release_that_needs_its_schema(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Where this release could not work with the next schema, it says which version is needed; the next one refuses an old file
-    that it may not change.
+    """Where this release could not work with the next schema, it says which version is needed; the
+    next one refuses an old file that it may not change.
     """
     await made(path)
     with monkeypatch.context() as patch:
@@ -112,15 +123,19 @@ def test_schema_prints_what_a_file_lacks(path: Path, monkeypatch: pytest.MonkeyP
 
 
 def test_schema_numbers_are_explicit(path: Path) -> None:
-    """Case 73: the order of records is a declared key, which SQLite promises to keep; the files are numbered as the code says."""
+    """Case 73: the order of records is a declared key, which SQLite promises to keep; the files are
+    numbered as the code says.
+    """
     assert len(schema.migrations()) == schema.VERSION
     assert "UNIQUE (workflow, key)" in schema.migrations()[0]
 
 
 @pytest.mark.slow
-async def test_schema_is_applied_once_by_whoever_comes_first(path: Path, child: Callable[..., subprocess.Popen[str]]) -> None:
-    """Case 124: ten processes open an empty file at the same moment, and all succeed with one schema; then again on the full
-    one.
+async def test_schema_is_applied_once_by_whoever_comes_first(
+    path: Path, child: Callable[..., subprocess.Popen[str]]
+) -> None:
+    """Case 124: ten processes open an empty file at the same moment, and all succeed with one
+    schema; then again on the full one.
     """
     for round_ in range(2):
         processes = [child("prepare") for _ in range(10)]
@@ -136,7 +151,9 @@ async def test_schema_is_applied_once_by_whoever_comes_first(path: Path, child: 
             assert process.stdout.readline() == f"{round_}\n"
             assert process.wait(30) == 0
         connection = sqlite3.connect(path)
-        assert connection.execute("SELECT version FROM workflow_schema").fetchall() == [(schema.VERSION,)]
+        assert connection.execute("SELECT version FROM workflow_schema").fetchall() == [
+            (schema.VERSION,)
+        ]
         connection.close()
         async with SqliteDurable.at(path) as durable:
             assert (await durable.checkpointer.supply("w", f"k{round_}", 1)).first
@@ -154,10 +171,13 @@ async def test_schema_of_stores_that_open_at_once_in_one_process(path: Path) -> 
 
 
 async def test_schema_leaves_the_application_s_own_alone(path: Path) -> None:
-    """The store lives beside other tables, and does not use PRAGMA user_version or application_id."""
+    """The store lives beside other tables, and does not use PRAGMA user_version or
+    application_id.
+    """
     connection = sqlite3.connect(path)
     connection.executescript(
-        "PRAGMA user_version = 41; PRAGMA application_id = 7; CREATE TABLE shop_order (id INTEGER PRIMARY KEY)"
+        "PRAGMA user_version = 41; PRAGMA application_id = 7; CREATE TABLE shop_order (id INTEGER "
+        "PRIMARY KEY)"
     )
     connection.close()
     async with SqliteDurable.at(path) as durable:
@@ -169,8 +189,12 @@ async def test_schema_leaves_the_application_s_own_alone(path: Path) -> None:
     connection.close()
 
 
-async def test_order_survives_vacuum_and_copies(durable: SqliteDurable, path: Path, tmp_path: Path) -> None:
-    """Case 73: after discards, VACUUM, VACUUM INTO and a dump, records stand as they stood, and a new entry sorts after all."""
+async def test_order_survives_vacuum_and_copies(
+    durable: SqliteDurable, path: Path, tmp_path: Path
+) -> None:
+    """Case 73: after discards, VACUUM, VACUUM INTO and a dump, records stand as they stood, and a
+    new entry sorts after all.
+    """
     checkpointer = durable.checkpointer
     for number in range(50):
         for name in ("w", "v", "u"):

@@ -1,4 +1,7 @@
-"""With NORMAL the event loop waits for a moment for some commits. A signal may come just then. [ANY-ENDS]"""
+"""With NORMAL the event loop waits for a moment for some commits.
+
+A signal may come just then. [ANY-ENDS]
+"""
 
 import asyncio
 import os
@@ -26,7 +29,10 @@ def stop(*_: object) -> None:
 
 
 async def interrupted(path: Path, handler: Callable[..., None]) -> object:
-    """Sends a signal during an effect, and closes the store. Returns whether the event loop went on before the effect ended."""
+    """Sends a signal during an effect, and closes the store.
+
+    Returns whether the event loop went on before the effect ended.
+    """
     went_on, thread = threading.Event(), threading.get_ident()
 
     def effect(_: object) -> bool:
@@ -46,14 +52,18 @@ async def interrupted(path: Path, handler: Callable[..., None]) -> object:
         signal.signal(signal.SIGUSR1, before)
 
 
-async def test_the_store_closes_after_a_handler_raised(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_the_store_closes_after_a_handler_raised(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Nobody takes the answer of that call."""
     monkeypatch.setattr(_writer, "_MOMENT", 5.0)
     with pytest.raises(Stop):
         await interrupted(tmp_path / "a.db", stop)
 
 
-async def test_the_wait_ends_after_a_handler_that_took_longer(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_the_wait_ends_after_a_handler_that_took_longer(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """The time that is left is less than zero then, which must not mean "for ever"."""
     monkeypatch.setattr(_writer, "_MOMENT", 0.05)
     assert await interrupted(tmp_path / "a.db", lambda *_: time.sleep(0.06))

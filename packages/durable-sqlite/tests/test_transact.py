@@ -33,13 +33,17 @@ async def holder(checkpointer: SqliteCheckpointer) -> Pass:
 
 
 def reserve(cursor: EffectCursor) -> int:
-    cursor.execute("UPDATE stock SET reserved = reserved + 1 WHERE sku = 'piano' RETURNING reserved")
+    cursor.execute(
+        "UPDATE stock SET reserved = reserved + 1 WHERE sku = 'piano' RETURNING reserved"
+    )
     reserved: int = cursor.fetchone()[0]
     return reserved
 
 
 async def reserved(checkpointer: SqliteCheckpointer) -> int:
-    rows = await checkpointer.connection.read(lambda tx: tx.execute("SELECT reserved FROM stock").fetchall())
+    rows = await checkpointer.connection.read(
+        lambda tx: tx.execute("SELECT reserved FROM stock").fetchall()
+    )
     count: int = rows[0][0]
     return count
 
@@ -53,23 +57,36 @@ async def nothing_happened(checkpointer: SqliteCheckpointer, holder: Pass) -> No
 
 
 async def test_transact_once_and_recorded(checkpointer: SqliteCheckpointer, holder: Pass) -> None:
-    """[CKP-TRANSACT-ONCE] [CKP-TRANSACT-RECORDED] A key that is recorded gives its value, and the effect does not run."""
+    """[CKP-TRANSACT-ONCE] [CKP-TRANSACT-RECORDED] A key that is recorded gives its value, and the
+    effect does not run.
+    """
     assert await checkpointer.transact(holder, "k", reserve) == 1
     for _ in range(5):
         assert await checkpointer.transact(holder, "k", reserve) == 1
     assert await reserved(checkpointer) == 1
 
 
-async def test_transact_takes_one_commit(checkpointer: SqliteCheckpointer, holder: Pass, statements: list[str]) -> None:
+async def test_transact_takes_one_commit(
+    checkpointer: SqliteCheckpointer, holder: Pass, statements: list[str]
+) -> None:
     """[CKP-TRANSACT-ATOMIC] Effect and record are in one transaction of their own."""
     await checkpointer.record(holder, "first", 1)
     del statements[:]
     await checkpointer.transact(holder, "k", reserve)
-    assert [statement.split()[0] for statement in statements] == ["BEGIN", "SELECT", "SELECT", "UPDATE", "INSERT", "COMMIT"]
+    assert [statement.split()[0] for statement in statements] == [
+        "BEGIN",
+        "SELECT",
+        "SELECT",
+        "UPDATE",
+        "INSERT",
+        "COMMIT",
+    ]
 
 
 @pytest.mark.parametrize("value", [None, 0, False, "", [], {}])
-async def test_transact_of_an_empty_result_is_recorded(checkpointer: SqliteCheckpointer, holder: Pass, value: object) -> None:
+async def test_transact_of_an_empty_result_is_recorded(
+    checkpointer: SqliteCheckpointer, holder: Pass, value: object
+) -> None:
     """Case 132: nothing, zero and empty are results like any other."""
     calls: list[int] = []
 
@@ -84,12 +101,21 @@ async def test_transact_of_an_empty_result_is_recorded(checkpointer: SqliteCheck
 
 @pytest.mark.parametrize(
     "error",
-    [ZeroDivisionError("a"), KeyError("b"), SystemExit(3), KeyboardInterrupt(), asyncio.CancelledError(), GeneratorExit()],
+    [
+        ZeroDivisionError("a"),
+        KeyError("b"),
+        SystemExit(3),
+        KeyboardInterrupt(),
+        asyncio.CancelledError(),
+        GeneratorExit(),
+    ],
 )
 async def test_transact_atomic_when_the_effect_raises(
     checkpointer: SqliteCheckpointer, holder: Pass, error: BaseException
 ) -> None:
-    """[CKP-TRANSACT-ATOMIC] The effect's own error passes through as the same object, and nothing of it stays."""
+    """[CKP-TRANSACT-ATOMIC] The effect's own error passes through as the same object, and nothing
+    of it stays.
+    """
 
     def effect(cursor: EffectCursor) -> None:
         reserve(cursor)
@@ -115,8 +141,12 @@ async def test_transact_atomic_when_the_effect_gives_up_with_an_error_of_ours(
     await nothing_happened(checkpointer, holder)
 
 
-async def test_transact_atomic_when_the_result_is_refused(checkpointer: SqliteCheckpointer, holder: Pass) -> None:
-    """[CKP-TRANSACT-ATOMIC] A result that cannot be encoded undoes the effect, and is named with workflow and key."""
+async def test_transact_atomic_when_the_result_is_refused(
+    checkpointer: SqliteCheckpointer, holder: Pass
+) -> None:
+    """[CKP-TRANSACT-ATOMIC] A result that cannot be encoded undoes the effect, and is named with
+    workflow and key.
+    """
 
     def effect(cursor: EffectCursor) -> object:
         return {reserve(cursor)}
@@ -127,8 +157,12 @@ async def test_transact_atomic_when_the_result_is_refused(checkpointer: SqliteCh
     await nothing_happened(checkpointer, holder)
 
 
-async def test_transact_fenced_before_the_effect(checkpointer: SqliteCheckpointer, holder: Pass) -> None:
-    """[CKP-TRANSACT-FENCED] [CKP-TRANSACT-RECORDED] The fence is asked first, also for a key that is recorded."""
+async def test_transact_fenced_before_the_effect(
+    checkpointer: SqliteCheckpointer, holder: Pass
+) -> None:
+    """[CKP-TRANSACT-FENCED] [CKP-TRANSACT-RECORDED] The fence is asked first, also for a key that
+    is recorded.
+    """
     await checkpointer.record(holder, "k", 1)
     await checkpointer.release(holder)
     assert await checkpointer.claim("w", LONG, LONG) is not None
@@ -139,7 +173,9 @@ async def test_transact_fenced_before_the_effect(checkpointer: SqliteCheckpointe
 
 
 async def test_transact_supplied_first(checkpointer: SqliteCheckpointer, holder: Pass) -> None:
-    """[CKP-TRANSACT-SUPPLIED] A value that was supplied first wins, and no effect is applied; a later one learns that it lost."""
+    """[CKP-TRANSACT-SUPPLIED] A value that was supplied first wins, and no effect is applied; a
+    later one learns that it lost.
+    """
     await checkpointer.supply("w", "k", "supplied")
     assert await checkpointer.transact(holder, "k", reserve) == "supplied"
     assert await reserved(checkpointer) == 0
@@ -190,16 +226,20 @@ def swallowed(statement: str) -> SqliteEffect:
 async def test_transact_own_whatever_it_executes_and_swallows(
     checkpointer: SqliteCheckpointer, holder: Pass, statement: str
 ) -> None:
-    """[CKP-TRANSACT-OWN] It cannot end its transaction, the attempt is not durable, and an error that it swallows is no
-    record.
+    """[CKP-TRANSACT-OWN] It cannot end its transaction, the attempt is not durable, and an error
+    that it swallows is no record.
     """
     with pytest.raises(sqlite3.Error):
         await checkpointer.transact(holder, "k", swallowed(statement))
     await nothing_happened(checkpointer, holder)
 
 
-async def test_transact_own_after_the_store_has_committed_often(checkpointer: SqliteCheckpointer, holder: Pass) -> None:
-    """[CKP-TRANSACT-OWN] Statements that the store keeps prepared are no way out, whatever it has run before."""
+async def test_transact_own_after_the_store_has_committed_often(
+    checkpointer: SqliteCheckpointer, holder: Pass
+) -> None:
+    """[CKP-TRANSACT-OWN] Statements that the store keeps prepared are no way out, whatever it has
+    run before.
+    """
     for number in range(5):
         await checkpointer.supply("v", f"k{number}", number)
         for statement in ("COMMIT", "BEGIN IMMEDIATE", "ROLLBACK"):
@@ -211,7 +251,9 @@ async def test_transact_own_after_the_store_has_committed_often(checkpointer: Sq
 async def test_transact_own_goes_no_further_once_its_transaction_was_rolled_back(
     checkpointer: SqliteCheckpointer, holder: Pass
 ) -> None:
-    """[CKP-TRANSACT-OWN] After INSERT OR ROLLBACK the next statement would commit by itself: it is refused."""
+    """[CKP-TRANSACT-OWN] After INSERT OR ROLLBACK the next statement would commit by itself: it is
+    refused.
+    """
     ran: list[str] = []
 
     def effect(cursor: EffectCursor) -> None:
@@ -253,8 +295,12 @@ async def test_transact_own_has_no_connection(
     await nothing_happened(checkpointer, holder)
 
 
-async def test_transact_own_cursor_ends_with_the_effect(checkpointer: SqliteCheckpointer, holder: Pass) -> None:
-    """[CKP-TRANSACT-OWN] A cursor that was kept is of no use in the next effect, which runs in the same thread."""
+async def test_transact_own_cursor_ends_with_the_effect(
+    checkpointer: SqliteCheckpointer, holder: Pass
+) -> None:
+    """[CKP-TRANSACT-OWN] A cursor that was kept is of no use in the next effect, which runs in the
+    same thread.
+    """
     kept: list[EffectCursor] = []
 
     def keep(cursor: EffectCursor) -> None:
@@ -270,14 +316,18 @@ async def test_transact_own_cursor_ends_with_the_effect(checkpointer: SqliteChec
     assert await reserved(checkpointer) == 0
 
 
-async def test_transact_cursor_is_a_plain_one_otherwise(checkpointer: SqliteCheckpointer, holder: Pass) -> None:
+async def test_transact_cursor_is_a_plain_one_otherwise(
+    checkpointer: SqliteCheckpointer, holder: Pass
+) -> None:
     """It fetches, iterates, runs many rows and makes tables, as any cursor."""
 
     def effect(cursor: EffectCursor) -> object:
         cursor.execute("CREATE TABLE line (n INTEGER, name TEXT)")
         cursor.executemany("INSERT INTO line VALUES (?, ?)", [(1, "a"), (2, "b")])
         changed = cursor.rowcount
-        named: list[tuple[int]] = cursor.execute("SELECT n FROM line WHERE name = :name", {"name": "b"}).fetchall()
+        named: list[tuple[int]] = cursor.execute(
+            "SELECT n FROM line WHERE name = :name", {"name": "b"}
+        ).fetchall()
         names: list[str] = [row[0] for row in cursor.execute("SELECT name FROM line ORDER BY n")]
         some: list[tuple[int]] = cursor.execute("SELECT n FROM line").fetchmany(1)
         return [changed, named, names, some]
@@ -286,11 +336,17 @@ async def test_transact_cursor_is_a_plain_one_otherwise(checkpointer: SqliteChec
 
 
 @pytest.mark.parametrize("fetch", ["__next__", "fetchone", "fetchmany", "fetchall"])
-async def test_transact_own_notes_what_fails_while_it_fetches(checkpointer: SqliteCheckpointer, holder: Pass, fetch: str) -> None:
-    """[CKP-TRANSACT-OWN] A query that fails at its second row is as little a record when that is swallowed."""
+async def test_transact_own_notes_what_fails_while_it_fetches(
+    checkpointer: SqliteCheckpointer, holder: Pass, fetch: str
+) -> None:
+    """[CKP-TRANSACT-OWN] A query that fails at its second row is as little a record when that is
+    swallowed.
+    """
 
     def effect(cursor: EffectCursor) -> int:
-        rows = cursor.execute("SELECT json(value) FROM (SELECT '1' AS value UNION ALL SELECT 'no json')")
+        rows = cursor.execute(
+            "SELECT json(value) FROM (SELECT '1' AS value UNION ALL SELECT 'no json')"
+        )
         try:
             for _ in range(3):
                 getattr(rows, fetch)()
@@ -321,7 +377,9 @@ async def test_transact_refuses_what_is_no_function(
 async def test_transact_refuses_a_call_of_its_own_store(
     durable: SqliteDurable, checkpointer: SqliteCheckpointer, holder: Pass
 ) -> None:
-    """Case 111: an effect that calls the store it runs in would wait for itself; it is refused, and everything rolled back."""
+    """Case 111: an effect that calls the store it runs in would wait for itself; it is refused, and
+    everything rolled back.
+    """
 
     def effect(cursor: EffectCursor) -> None:
         reserve(cursor)
@@ -332,8 +390,12 @@ async def test_transact_refuses_a_call_of_its_own_store(
     await nothing_happened(checkpointer, holder)
 
 
-async def test_transact_runs_in_the_caller_s_context(checkpointer: SqliteCheckpointer, holder: Pass) -> None:
-    """What the caller has set for its task is seen by the effect, and what the effect sets is not seen outside."""
+async def test_transact_runs_in_the_caller_s_context(
+    checkpointer: SqliteCheckpointer, holder: Pass
+) -> None:
+    """What the caller has set for its task is seen by the effect, and what the effect sets is not
+    seen outside.
+    """
     trace = contextvars.ContextVar("trace", default="none")
     trace.set("outside")
 
@@ -346,8 +408,12 @@ async def test_transact_runs_in_the_caller_s_context(checkpointer: SqliteCheckpo
     assert trace.get() == "outside"
 
 
-async def test_transact_keeps_its_commit_when_its_caller_is_cancelled(checkpointer: SqliteCheckpointer, holder: Pass) -> None:
-    """[CKP-TRANSACT-ATOMIC] Cancelled while the effect runs: it lands whole, and the next pass finds it."""
+async def test_transact_keeps_its_commit_when_its_caller_is_cancelled(
+    checkpointer: SqliteCheckpointer, holder: Pass
+) -> None:
+    """[CKP-TRANSACT-ATOMIC] Cancelled while the effect runs: it lands whole, and the next pass
+    finds it.
+    """
     loop = asyncio.get_running_loop()
     running = asyncio.Event()
 
@@ -363,7 +429,8 @@ async def test_transact_keeps_its_commit_when_its_caller_is_cancelled(checkpoint
     task.cancel()
     with pytest.raises(asyncio.CancelledError):
         await task
-    assert await checkpointer.renew(holder, LONG)  # a write comes after it, and a read would not wait
+    # a write comes after it, and a read would not wait
+    assert await checkpointer.renew(holder, LONG)
     assert await checkpointer.load("w") == {"k": 1}
     assert await reserved(checkpointer) == 1
 
@@ -371,15 +438,26 @@ async def test_transact_keeps_its_commit_when_its_caller_is_cancelled(checkpoint
 async def test_transact_has_a_transaction_of_its_own(
     checkpointer: SqliteCheckpointer, holder: Pass, statements: list[str]
 ) -> None:
-    """Neighbours that wait beside it are in another commit: an effect that rolls back takes nobody along."""
+    """Neighbours that wait beside it are in another commit: an effect that rolls back takes nobody
+    along.
+    """
 
     def effect(cursor: EffectCursor) -> None:
         cursor.execute("INSERT OR ROLLBACK INTO stock VALUES ('piano', 1)")
 
     async with asyncio.TaskGroup() as group:
-        beside = [group.create_task(checkpointer.record(holder, f"k{number}", number)) for number in range(20)]
-        failing = [asyncio.create_task(checkpointer.transact(holder, f"e{number}", effect)) for number in range(5)]
-        beside += [group.create_task(checkpointer.record(holder, f"l{number}", number)) for number in range(20)]
+        beside = [
+            group.create_task(checkpointer.record(holder, f"k{number}", number))
+            for number in range(20)
+        ]
+        failing = [
+            asyncio.create_task(checkpointer.transact(holder, f"e{number}", effect))
+            for number in range(5)
+        ]
+        beside += [
+            group.create_task(checkpointer.record(holder, f"l{number}", number))
+            for number in range(20)
+        ]
     for task in failing:
         with pytest.raises(sqlite3.IntegrityError):
             await task

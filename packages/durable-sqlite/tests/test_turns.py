@@ -40,7 +40,7 @@ def verbs(statements: Sequence[str]) -> list[str]:
     return [statement.split()[0] for statement in statements]
 
 
-# ---------------------------------------------------------------------------------------------------------------- ends
+# --------------------------------------------------------------------------------------------- ends
 
 
 async def test_keep_renews_the_claim_then_the_delivery(
@@ -61,9 +61,11 @@ async def test_keep_renews_the_claim_then_the_delivery(
     assert await durable.renew(new) == new
 
 
-async def test_finish_is_one_commit_and_final(durable: SqliteDurable, statements: list[str]) -> None:
-    """[DUR-FINISH] [DUR-TURN-FENCED] It records, releases and answers, whatever arrived meanwhile; a repeat gets the same
-    answer.
+async def test_finish_is_one_commit_and_final(
+    durable: SqliteDurable, statements: list[str]
+) -> None:
+    """[DUR-FINISH] [DUR-TURN-FENCED] It records, releases and answers, whatever arrived meanwhile;
+    a repeat gets the same answer.
     """
     turn = await started(durable)
     await durable.deliver("w", "late")
@@ -91,7 +93,9 @@ async def test_finish_refused_writes_nothing(durable: SqliteDurable) -> None:
 
 
 async def test_finish_with_an_outcome_that_was_supplied(durable: SqliteDurable) -> None:
-    """[DUR-FINISH] The first writer wins: the pass learns the outcome that is there, and the workflow is finished."""
+    """[DUR-FINISH] The first writer wins: the pass learns the outcome that is there, and the
+    workflow is finished.
+    """
     turn = await started(durable)
     await durable.checkpointer.supply("w", OUTCOME, "supplied")
     assert await durable.finish(turn, "own") == Recorded("supplied", False)
@@ -99,8 +103,12 @@ async def test_finish_with_an_outcome_that_was_supplied(durable: SqliteDurable) 
     assert (await durable.workflows())[0].held_until is None
 
 
-async def test_turn_fenced_changes_neither_half(durable: SqliteDurable, hasty: SqliteDurable) -> None:
-    """[DUR-TURN-FENCED] The turn of a superseded pass ends nothing: not the new claim, not the new delivery."""
+async def test_turn_fenced_changes_neither_half(
+    durable: SqliteDurable, hasty: SqliteDurable
+) -> None:
+    """[DUR-TURN-FENCED] The turn of a superseded pass ends nothing: not the new claim, not the new
+    delivery.
+    """
     await hasty.arrive("w", "input", 1)
     old = await begun(hasty)
     new = await begun(durable)
@@ -120,7 +128,9 @@ async def test_turn_fenced_changes_neither_half(durable: SqliteDurable, hasty: S
 
 
 async def test_turn_fenced_after_another_end(durable: SqliteDurable) -> None:
-    """[DUR-TURN-FENCED] A `finish` after a `pause` of the same turn is fenced; every other repeat changes nothing."""
+    """[DUR-TURN-FENCED] A `finish` after a `pause` of the same turn is fenced; every other repeat
+    changes nothing.
+    """
     turn = await started(durable)
     await durable.pause(turn, None)
     with pytest.raises(Fenced):
@@ -132,7 +142,9 @@ async def test_turn_fenced_after_another_end(durable: SqliteDurable) -> None:
 
 
 async def test_turn_fenced_answers_while_its_receipt_is_current(durable: SqliteDurable) -> None:
-    """[DUR-TURN-FENCED] A pass that lost only its claim answers its delivery and leaves the new claim alone."""
+    """[DUR-TURN-FENCED] A pass that lost only its claim answers its delivery and leaves the new
+    claim alone.
+    """
     turn = await started(durable)
     await durable.checkpointer.release(turn.holder)
     rival = await durable.checkpointer.claim("w", LONG, LONG)
@@ -144,8 +156,8 @@ async def test_turn_fenced_answers_while_its_receipt_is_current(durable: SqliteD
 
 
 async def test_pause_until_and_for_good(durable: SqliteDurable, statements: list[str]) -> None:
-    """[DUR-PAUSE] With a due time it comes back then, counts begun again; without one only a wakeup brings it back, a newer one
-    at once.
+    """[DUR-PAUSE] With a due time it comes back then, counts begun again; without one only a wakeup
+    brings it back, a newer one at once.
     """
     turn = await started(durable)
     due = await durable.scheduler.now() + MOMENT
@@ -166,8 +178,12 @@ async def test_pause_until_and_for_good(durable: SqliteDurable, statements: list
         await durable.pause(turn, datetime(2030, 1, 1))
 
 
-async def test_fail_comes_back_or_is_given_up(durable: SqliteDurable, statements: list[str]) -> None:
-    """[DUR-FAIL] One attempt more after the delay; without one it is given up with its reason, which is its result."""
+async def test_fail_comes_back_or_is_given_up(
+    durable: SqliteDurable, statements: list[str]
+) -> None:
+    """[DUR-FAIL] One attempt more after the delay; without one it is given up with its reason,
+    which is its result.
+    """
     turn = await started(durable)
     await durable.fail(turn, "first", MOMENT)
     turn = await begun(durable)
@@ -191,7 +207,9 @@ async def test_fail_comes_back_or_is_given_up(durable: SqliteDurable, statements
 
 
 async def test_hand_back_leaves_the_counts(durable: SqliteDurable, hasty: SqliteDurable) -> None:
-    """[DUR-HAND-BACK] After a lapse and a failure the counts are what they were, at once or later."""
+    """[DUR-HAND-BACK] After a lapse and a failure the counts are what they were, at once or
+    later.
+    """
     await hasty.arrive("w", "input", 1)
     await begun(hasty)
     turn = await begun(durable)
@@ -201,11 +219,13 @@ async def test_hand_back_leaves_the_counts(durable: SqliteDurable, hasty: Sqlite
         assert (turn.delivery.attempt, turn.delivery.lapses) == (2, 1)
 
 
-# -------------------------------------------------------------------------------------------------------------- result
+# ------------------------------------------------------------------------------------------- result
 
 
 async def test_result_and_watch(durable: SqliteDurable, other: SqliteDurable) -> None:
-    """[DUR-RESULT] `watch` returns when the workflow ends, is failed, or the wait is over; any store sees the result."""
+    """[DUR-RESULT] `watch` returns when the workflow ends, is failed, or the wait is over; any
+    store sees the result.
+    """
     await durable.watch("nobody", MOMENT)
     turn = await started(durable)
     assert await durable.result("w") is None
@@ -213,7 +233,11 @@ async def test_result_and_watch(durable: SqliteDurable, other: SqliteDurable) ->
         async with asyncio.timeout(60), asyncio.TaskGroup() as group:
             watching = group.create_task(store.watch("w", LONG))
             await asyncio.sleep(0)
-            await (durable.finish(turn, 1) if store is durable else durable.fail(await started(durable, "v"), "why", None))
+            await (
+                durable.finish(turn, 1)
+                if store is durable
+                else durable.fail(await started(durable, "v"), "why", None)
+            )
             if store is other:
                 watching.cancel()
         assert await store.result("w") == Finished(1)
@@ -222,8 +246,12 @@ async def test_result_and_watch(durable: SqliteDurable, other: SqliteDurable) ->
     assert await other.result("v") == Failed("why")
 
 
-async def test_an_outcome_that_is_supplied_is_met_at_once(durable: SqliteDurable, statements: list[str]) -> None:
-    """[DUR-BEGIN] [DUR-RESULT] It ends the wait of who watches, and of a wakeup that waits for the claim of the pass at work."""
+async def test_an_outcome_that_is_supplied_is_met_at_once(
+    durable: SqliteDurable, statements: list[str]
+) -> None:
+    """[DUR-BEGIN] [DUR-RESULT] It ends the wait of who watches, and of a wakeup that waits for the
+    claim of the pass at work.
+    """
     holder = await durable.checkpointer.claim("w", LONG, LONG)
     assert holder is not None
     await durable.scheduler.make_due("w")
@@ -246,11 +274,13 @@ async def test_watch_hears_of_another_store(durable: SqliteDurable, other: Sqlit
         await durable.finish(turn, 1)
 
 
-# -------------------------------------------------------------------------------------------------------- construction
+# ------------------------------------------------------------------------------------- construction
 
 
 async def test_co_commit_refuses_halves_that_do_not_share(tmp_path: Path) -> None:
-    """[DUR-CO-COMMIT] Case 29: two files, and two connections to one file, are refused; so is what is no connection."""
+    """[DUR-CO-COMMIT] Case 29: two files, and two connections to one file, are refused; so is what
+    is no connection.
+    """
     one, same, two = (SqliteConnection(tmp_path / name) for name in ("one.db", "one.db", "two.db"))
     for rival in (same, two):
         with pytest.raises(Misconfigured, match="share one SqliteConnection"):
@@ -263,20 +293,34 @@ async def test_co_commit_refuses_halves_that_do_not_share(tmp_path: Path) -> Non
 
 
 async def test_describe_says_what_the_file_is_set_to(path: Path) -> None:
-    """[DUR-DESCRIBE] FULL and EXTRA survive a power cut, NORMAL does not; both connections are set so."""
+    """[DUR-DESCRIBE] FULL and EXTRA survive a power cut, NORMAL does not; both connections are set
+    so.
+    """
     for synchronous, survives in (("FULL", "yes"), ("NORMAL", "no"), ("EXTRA", "yes")):
         async with SqliteDurable.at(path, synchronous=synchronous) as durable:  # type: ignore[arg-type] # pyright: ignore[reportArgumentType]
             said = await durable.describe()
-            assert (said.product, said.survives_kill, said.survives_power_cut, said.survives_failover) == (
+            assert (
+                said.product,
+                said.survives_kill,
+                said.survives_power_cut,
+                said.survives_failover,
+            ) == (
                 "SQLite",
                 "yes",
                 survives,
                 "no",
             )
-            assert (said.transacts, said.undoes, said.interleaves, said.co_commits, said.joins, said.lists) == (
-                (True, True, False, True, True, True)
+            assert (
+                said.transacts,
+                said.undoes,
+                said.interleaves,
+                said.co_commits,
+                said.joins,
+                said.lists,
+            ) == ((True, True, False, True, True, True))
+            assert (
+                said == await durable.checkpointer.describe() == await durable.scheduler.describe()
             )
-            assert said == await durable.checkpointer.describe() == await durable.scheduler.describe()
             connection = durable.checkpointer.connection
             for ask in (connection.read, connection.alone):
                 level = await ask(lambda tx: tx.execute("PRAGMA synchronous").fetchall()[0][0])

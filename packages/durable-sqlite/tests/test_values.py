@@ -49,7 +49,9 @@ class Wrong:
         return encoded
 
 
-def with_codec(durable: SqliteDurable, codec: CheckpointCodec[str] | CheckpointCodec[bytes]) -> SqliteDurable:
+def with_codec(
+    durable: SqliteDurable, codec: CheckpointCodec[str] | CheckpointCodec[bytes]
+) -> SqliteDurable:
     connection = durable.checkpointer.connection
     return SqliteDurable(SqliteCheckpointer(connection, codec=codec), SqliteScheduler(connection))
 
@@ -100,7 +102,9 @@ async def through_everything(durable: SqliteDurable, value: object) -> list[obje
     ],
 )
 async def test_values_come_back_type_for_type(durable: SqliteDurable, value: object) -> None:
-    """Cases 61 and 132: through every method, equal and of the same type; nothing is taken for "no result yet"."""
+    """Cases 61 and 132: through every method, equal and of the same type; nothing is taken for "no
+    result yet".
+    """
     for found in await through_everything(durable, value):
         assert repr(found) == repr(value)
 
@@ -113,11 +117,25 @@ async def test_values_with_nul_and_many_digits(durable: SqliteDurable) -> None:
 
 @pytest.mark.parametrize(
     "value",
-    [float("nan"), float("inf"), [{"a": float("-inf")}], {1: "a"}, {"a", "b"}, b"bytes", object(), "x\ud83d", {"\udc97": 1}],
+    [
+        float("nan"),
+        float("inf"),
+        [{"a": float("-inf")}],
+        {1: "a"},
+        {"a", "b"},
+        b"bytes",
+        object(),
+        "x\ud83d",
+        {"\udc97": 1},
+    ],
     ids=range(9),
 )
-async def test_values_that_are_refused_leave_everything_usable(durable: SqliteDurable, value: object) -> None:
-    """Cases 53, 56 and 60: refused by name before anything is written, and the next call on the same pass works."""
+async def test_values_that_are_refused_leave_everything_usable(
+    durable: SqliteDurable, value: object
+) -> None:
+    """Cases 53, 56 and 60: refused by name before anything is written, and the next call on the
+    same pass works.
+    """
     checkpointer = durable.checkpointer
     holder = await checkpointer.claim("w", LONG, LONG)
     assert holder is not None
@@ -171,7 +189,9 @@ async def test_codec_that_was_replaced_cannot_read_the_old(durable: SqliteDurabl
 
 @pytest.mark.parametrize("value", ["x\ud83d", "a\0b"])
 async def test_codec_that_gives_what_no_column_holds(durable: SqliteDurable, value: str) -> None:
-    """Cases 58 and 60: a codec that lets bad text through is refused by name, and the connection works on."""
+    """Cases 58 and 60: a codec that lets bad text through is refused by name, and the connection
+    works on.
+    """
     own = with_codec(durable, Raw())
     with pytest.raises(NotEncodable):
         await own.checkpointer.supply("w", "k", value)
@@ -197,8 +217,12 @@ class Unreadable:
 
 
 async def test_codec_that_cannot_read_what_it_writes(path: Path) -> None:
-    """[CKP-RECORD-REFUSED] The value is refused before it is written: else the workflow could never be loaded again."""
+    """[CKP-RECORD-REFUSED] The value is refused before it is written: else the workflow could never
+    be loaded again.
+    """
     async with SqliteDurable.at(path, codec=Unreadable()) as durable:
-        with pytest.raises(NotEncodable, match="cannot be decoded: ValueError: cannot read <value>"):
+        with pytest.raises(
+            NotEncodable, match="cannot be decoded: ValueError: cannot read <value>"
+        ):
             await durable.checkpointer.supply("w", "k", 7)
         assert await durable.checkpointer.load("w") == {}

@@ -1,1 +1,4 @@
-"""AI agents as durable workflows. There is one module for each framework, and an extra that installs it."""
+"""AI agents as durable workflows.
+
+There is one module for each framework, and an extra that installs it.
+"""

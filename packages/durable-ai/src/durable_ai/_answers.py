@@ -15,16 +15,18 @@ class CutOff(ConnectionError):
 
     def __init__(self) -> None:
         super().__init__(
-            "the model's stream ended without a finish reason, so its answer may be cut off, and is not recorded. For a provider "
-            "that never sends one, write Durability(requires_finish_reason=False)"
+            "the model's stream ended without a finish reason, so its answer may be cut off, and "
+            "is not recorded. For a provider that never sends one, write "
+            "Durability(requires_finish_reason=False)"
         )
 
 
 class Answers:
     """The answers of the model in one run of an agent.
 
-    A malformed answer is recorded like any other, because the body may catch the error and go on. If it makes the pass fail, it
-    is rejected, and the next pass asks under another key: `…/model`, then `…/model, attempt 2`.
+    A malformed answer is recorded like any other, because the body may catch the error and go on.
+    If it makes the pass fail, it is rejected, and the next pass asks under another key: `…/model`,
+    then `…/model, attempt 2`.
     """
 
     def __init__(self, run: Run[Never]) -> None:
@@ -35,7 +37,9 @@ class Answers:
 
     @property
     def suffix(self) -> str:
-        """Ends the keys of what follows from the last answer: the new answer may reuse the ids of the rejected one's calls."""
+        """Ends the keys of what follows from the last answer: the new answer may reuse the ids of
+        the rejected one's calls.
+        """
         return "" if self._attempt == 1 else f", attempt {self._attempt}"
 
     async def key_for(self, name: str) -> str:
@@ -43,7 +47,8 @@ class Answers:
         self._last = None
         self._attempt = 1
         while (key := name + self.suffix) in self._run.rejections:
-            await self._run.step(key, _is_recorded, returns=object)  # so that the engine does not miss it
+            # so that the engine does not miss it
+            await self._run.step(key, _is_recorded, returns=object)
             self._attempt += 1
         return key
 
@@ -53,7 +58,10 @@ class Answers:
         self._calls.clear()
 
     def acts_on(self, call: str) -> None:
-        """Notes that a call of the last answer begins. Then the answer stays: after another, the tool would act twice."""
+        """Notes that a call of the last answer begins.
+
+        Then the answer stays: after another, the tool would act twice.
+        """
         self._calls.add(call)
 
     def refused(self, call: str) -> None:

@@ -1,6 +1,7 @@
 """Which classes hold data, and how to read and make their instances without running their code.
 
-A record names a class, but nothing is imported or called because of that: the class must be loaded already, and hold data.
+A record names a class, but nothing is imported or called because of that: the class must be loaded
+already, and hold data.
 """
 
 from __future__ import annotations
@@ -22,24 +23,37 @@ _NO_STATE = frozenset({"__dict__", "__weakref__", "__orig_class__"})
 
 
 class UnknownClass(DurableError):
-    """A record names a class that this process has not loaded. It is retried, because another worker may have the class."""
+    """A record names a class that this process has not loaded.
+
+    It is retried, because another worker may have the class.
+    """
 
     def __init__(self, name: str) -> None:
         super().__init__(
-            f"a record holds an instance of {name}, and no such class of data is loaded: define it at the top of a module that "
-            "the worker imports, and keep its name while workflows are under way"
+            f"a record holds an instance of {name}, and no such class of data is loaded: define "
+            "it at the top of a module that the worker imports, and keep its name while "
+            "workflows are under way"
         )
 
 
 def is_data(kind: type[Any]) -> bool:
-    """Says whether instances are their attributes and nothing more: dataclasses, models and the application's plain classes."""
-    if dataclasses.is_dataclass(kind) or issubclass(kind, BaseModel) or kind is SimpleNamespace or _is_struct(kind):
+    """Says whether instances are their attributes and nothing more: dataclasses, models and the
+    application's plain classes.
+    """
+    if (
+        dataclasses.is_dataclass(kind)
+        or issubclass(kind, BaseModel)
+        or kind is SimpleNamespace
+        or _is_struct(kind)
+    ):
         return not hasattr(kind, "__del__")
     return is_plain_class(kind) and not is_installed(kind)
 
 
 def is_plain_class(kind: type[Any]) -> bool:
-    """Says whether it is an ordinary class outside the standard library, and no connection, file or function."""
+    """Says whether it is an ordinary class outside the standard library, and no connection, file or
+    function.
+    """
     if package_of(kind) in sys.stdlib_module_names or package_of(kind) == "durable_core":
         return False
     if cast("object", kind.__new__) is not object.__new__:
@@ -69,7 +83,10 @@ def name_of(kind: type[Any]) -> str:
 
 
 def find_class(name: str) -> type[Any]:
-    """Returns the loaded class of this name, if it is an enum, a named tuple or a class of data. Raises: `UnknownClass`."""
+    """Returns the loaded class of this name, if it is an enum, a named tuple or a class of data.
+
+    Raises: `UnknownClass`.
+    """
     for kind in _loaded_classes(name):
         if issubclass(kind, Enum) or is_named_tuple(kind) or is_data(kind):
             return kind
@@ -84,7 +101,8 @@ def _loaded_classes(name: str) -> Iterator[type[Any]]:
         found = getattr(found, "__dict__", {}).get(part)
     if isinstance(found, type):
         yield found
-    # A class in a function and a generic model are in no module. A script is `__main__` in one process, and not in another.
+    # A class in a function and a generic model are in no module. A script is `__main__` in one
+    # process, and not in another.
     same_name = [kind for kind in _all_classes() if kind.__qualname__ == qualified]
     yield from (kind for kind in reversed(same_name) if kind.__module__ == module)
     yield from (kind for kind in reversed(same_name) if "__main__" in (module, kind.__module__))
@@ -131,7 +149,10 @@ def delete_attribute(instance: object, name: str) -> None:
 
 
 def make_instance(kind: type[Any], attributes: Mapping[str, object]) -> object:
-    """Returns an instance with these attributes. A field that the class has gained since they were recorded has its default."""
+    """Returns an instance with these attributes.
+
+    A field that the class has gained since they were recorded has its default.
+    """
     if kind is SimpleNamespace or _is_struct(kind):
         return kind(**attributes)
     instance = object.__new__(kind)
@@ -145,12 +166,18 @@ def _missing_defaults(kind: type[Any], attributes: Mapping[str, object]) -> dict
     if issubclass(kind, BaseModel):
         for name, info in kind.model_fields.items():
             if name not in attributes and not info.is_required():
-                defaults[name] = info.get_default(call_default_factory=True, validated_data=dict(attributes))
+                defaults[name] = info.get_default(
+                    call_default_factory=True, validated_data=dict(attributes)
+                )
     elif dataclasses.is_dataclass(kind):
         for field in dataclasses.fields(kind):
             if field.name not in attributes and field.default_factory is not dataclasses.MISSING:
                 defaults[field.name] = field.default_factory()
-            elif field.name not in attributes and field.default is not dataclasses.MISSING and field.init:
+            elif (
+                field.name not in attributes
+                and field.default is not dataclasses.MISSING
+                and field.init
+            ):
                 defaults[field.name] = field.default
     return defaults
 
@@ -167,4 +194,8 @@ def _slots_of(instance: object) -> dict[str, MemberDescriptorType]:
 @lru_cache(maxsize=1024)
 def _slots_of_class(kind: type[Any]) -> dict[str, MemberDescriptorType]:
     members = (member for base in reversed(kind.__mro__) for member in vars(base).items())
-    return {name: slot for name, slot in members if isinstance(slot, MemberDescriptorType) and name not in _NO_STATE}
+    return {
+        name: slot
+        for name, slot in members
+        if isinstance(slot, MemberDescriptorType) and name not in _NO_STATE
+    }

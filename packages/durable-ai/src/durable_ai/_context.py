@@ -1,4 +1,5 @@
-"""Records what a step changes in an agent's context, and makes the same changes when the step is replayed.
+"""Records what a step changes in an agent's context, and makes the same changes when the step is
+replayed.
 
 The changes are part of the step's own record, so a crash cannot separate them from its result.
 """
@@ -13,14 +14,25 @@ from contextlib import ExitStack, contextmanager, suppress
 from typing import Any, Never, NotRequired, TypeAlias, TypedDict, TypeVar  # noqa: TID251 # a record is what an adapter made
 
 from durable_ai._exact import is_scalar
-from durable_ai._snapshots import MAX_PARTS, Change, Differences, Snapshot, TooLarge, fits, holders_of, make_change, snapshot_of
+from durable_ai._snapshots import (
+    MAX_PARTS,
+    Change,
+    Differences,
+    Snapshot,
+    TooLarge,
+    fits,
+    holders_of,
+    make_change,
+    snapshot_of,
+)
 from durable_core.errors import DurableError
 from durable_core.events import log
 from durable_core.run import Run
 
 T = TypeVar("T")
 
-_TURNS_TO_BEGIN = 3  # turns of the event loop in which the other calls of a model's answer reach their steps
+# turns of the event loop in which the other calls of a model's answer reach their steps
+_TURNS_TO_BEGIN = 3
 _SECONDS_TO_BEGIN = 1.0  # how long those steps get to be replayed, or to begin
 _MAX_HELD = 1_024
 
@@ -68,7 +80,9 @@ async def watched_step(
             value = await effect()
             found = {name: watch.collect(key) for name, watch in active.items()}
         has_run = True
-        return write(value, {name: changes for name, changes in found.items() if changes is not None})
+        return write(
+            value, {name: changes for name, changes in found.items() if changes is not None}
+        )
 
     with ExitStack() as stack:
         for watch in active.values():
@@ -82,7 +96,10 @@ async def watched_step(
 
 
 class Watch:
-    """Watches one object during one pass. Steps that run at the same time share it: each records what is new when it ends."""
+    """Watches one object during one pass.
+
+    Steps that run at the same time share it: each records what is new when it ends.
+    """
 
     def __init__(self, run: Run[Never], root: object) -> None:
         self._run = run
@@ -108,11 +125,14 @@ class Watch:
             self._decide(key)
 
     async def wait_for_replays(self, key: str) -> None:
-        """Lets the recorded steps beside this one make their changes first: they ended before this one runs again."""
+        """Lets the recorded steps beside this one make their changes first: they ended before this
+        one runs again.
+        """
         self._decide(key)
         for _ in range(_TURNS_TO_BEGIN):
             await asyncio.sleep(0)
-        with suppress(TimeoutError):  # the other step may be held back until this one ends, as when the workflow is cancelled
+        # the other step may be held back until this one ends, as when the workflow is cancelled
+        with suppress(TimeoutError):
             async with asyncio.timeout(_SECONDS_TO_BEGIN):
                 await self._all_decided.wait()
 
@@ -135,7 +155,9 @@ class Watch:
             self._running.remove(key)
 
     def collect(self, key: str) -> Changes | None:
-        """Returns what has changed since it was last asked, or since the first of the running steps began."""
+        """Returns what has changed since it was last asked, or since the first of the running steps
+        began.
+        """
         before, self._last = self._last, self._snapshot(key)
         if before is None or self._last is None:
             return None
@@ -145,7 +167,11 @@ class Watch:
         if not found.changes:
             return None
         _changed.claim(found.holders, self._run)
-        return Changes(changes=found.changes, beside=self._first) if self._has_overlapped else Changes(changes=found.changes)
+        return (
+            Changes(changes=found.changes, beside=self._first)
+            if self._has_overlapped
+            else Changes(changes=found.changes)
+        )
 
     def _snapshot(self, key: str) -> Snapshot | None:
         if self._is_too_large:
@@ -158,7 +184,10 @@ class Watch:
             return None
 
     def _warn(self, key: str, reason: str) -> None:
-        said = "%s: what step %r changes in its context or state is not recorded, and is gone after a wait or a crash: %s"
+        said = (
+            "%s: what step %r changes in its context or state is not recorded, and is gone after "
+            "a wait or a crash: %s"
+        )
         log.warning(said, self._run.workflow, key, reason)
 
     def replay(self, key: str, recorded: Changes) -> None:
@@ -172,15 +201,16 @@ class Watch:
                 self._make(change, only_if_it_fits=False)
             except LookupError:
                 raise DurableError(
-                    f"step {key!r} of workflow {self._run.workflow!r} changed {change['at']} in its context or state, which has "
-                    "no such part on this pass: give the agent the same context on every pass"
+                    f"step {key!r} of workflow {self._run.workflow!r} changed {change['at']} in "
+                    "its context or state, which has no such part on this pass: give the agent "
+                    "the same context on every pass"
                 ) from None
 
     def _replay_in_any_order(self, changes: list[Change], beside: str) -> None:
         """Makes each change once the object is as that change found it.
 
-        Steps that ran together need not return in the order in which they ended. And a hook that ran meanwhile makes its own
-        changes again, so those in the record never fit.
+        Steps that ran together need not return in the order in which they ended. And a hook that
+        ran meanwhile makes its own changes again, so those in the record never fit.
         """
         self._waiting = changes + (self._waiting if beside == self._waiting_beside else [])
         self._waiting_beside = beside
@@ -196,7 +226,10 @@ class Watch:
             return False
 
     def _make(self, change: Change, *, only_if_it_fits: bool) -> bool:
-        """Makes a change, and returns whether it is dealt with. An object that outlives passes is left as it is."""
+        """Makes a change, and returns whether it is dealt with.
+
+        An object that outlives passes is left as it is.
+        """
         holders: list[object] = []
         for holder in holders_of(self._root, change):
             if _changed.by_another_pass(holder, self._run):
@@ -213,7 +246,8 @@ _watches: weakref.WeakValueDictionary[tuple[int, int], Watch] = weakref.WeakValu
 
 
 def watch_of(run: Run[Never], context: object) -> Watch | None:
-    """Returns the watch that the agents of a pass share for a context, or `None` for one that cannot change.
+    """Returns the watch that the agents of a pass share for a context, or `None` for one that
+    cannot change.
 
     Keep it for as long as the agent runs.
     """
@@ -225,13 +259,16 @@ def watch_of(run: Run[Never], context: object) -> Watch | None:
 class _Changed:
     """The objects that passes have changed in this process.
 
-    One that a second pass meets was not made by the body: it is the application's, such as a cache. It has the changes already,
-    and perhaps later ones of other workflows, which a replay must not undo.
+    One that a second pass meets was not made by the body: it is the application's, such as a cache.
+    It has the changes already, and perhaps later ones of other workflows, which a replay must not
+    undo.
     """
 
     def __init__(self) -> None:
-        self._passes: dict[int, weakref.ref[Run[Never]]] = {}  # the first pass that changed an object, by the object's id
-        self._held: OrderedDict[int, object] = OrderedDict()  # lists and dicts have no weak references; this keeps their ids
+        # the first pass that changed an object, by the object's id
+        self._passes: dict[int, weakref.ref[Run[Never]]] = {}
+        # lists and dicts have no weak references; this keeps their ids
+        self._held: OrderedDict[int, object] = OrderedDict()
 
     def claim(self, holders: Iterable[object], run: Run[Never]) -> None:
         """Notes that a pass has changed these objects."""

@@ -1,6 +1,8 @@
-"""The exact form of a value: JSON from which the value comes back type for type, without any annotation.
+"""The exact form of a value: JSON from which the value comes back type for type, without any
+annotation.
 
-A value that JSON has stands for itself. Any other is a list that begins with a tag, such as `["tuple", [1, 2]]`.
+A value that JSON has stands for itself. Any other is a list that begins with a tag, such as
+`["tuple", [1, 2]]`.
 """
 
 from __future__ import annotations
@@ -24,17 +26,29 @@ from zoneinfo import ZoneInfo
 from pydantic import AnyHttpUrl, AnyUrl, HttpUrl
 from pydantic_core import TzInfo
 
-from durable_ai._classes import attributes_of, find_class, is_data, is_named_tuple, make_instance, name_of
+from durable_ai._classes import (
+    attributes_of,
+    find_class,
+    is_data,
+    is_named_tuple,
+    make_instance,
+    name_of,
+)
 
 NOTE = "durable:exact"
-"""The key under which a record holds what its plain form lacks. Workers that do not know it use the plain form."""
+"""The key under which a record holds what its plain form lacks.
+
+Workers that do not know it use the plain form.
+"""
 
 _MAX_DEPTH = 50  # each level takes up to three in JSON, of which the codec allows 200
 _MAX_BITS = 10_000  # the codec refuses integers of more than 4 300 digits
 
 _COLLECTIONS: dict[str, type[Any]] = {kind.__name__: kind for kind in (list, tuple, set, frozenset)}
 _MAPPINGS: dict[str, type[Any]] = {kind.__name__: kind for kind in (dict, OrderedDict, Counter)}
-_FACTORIES: dict[str, type[Any]] = {kind.__name__: kind for kind in (list, set, dict, int, float, str)}
+_FACTORIES: dict[str, type[Any]] = {
+    kind.__name__: kind for kind in (list, set, dict, int, float, str)
+}
 _BINARY: dict[str, type[Any]] = {kind.__name__: kind for kind in (bytes, bytearray)}
 _FROM_TEXT: dict[str, type[Any]] = {
     kind.__name__: kind
@@ -47,11 +61,16 @@ _MOMENTS: dict[str, type[datetime | time]] = {"datetime": datetime, "time": time
 
 
 class NoExactForm(Exception):
-    """The value, or a part of it, is not data: a connection, a function, a secret, something that contains itself."""
+    """The value, or a part of it, is not data: a connection, a function, a secret, something that
+    contains itself.
+    """
 
 
 class Forms:
-    """Converts values to their exact forms and back. A subclass can add forms for the types of a framework."""
+    """Converts values to their exact forms and back.
+
+    A subclass can add forms for the types of a framework.
+    """
 
     def __init__(self) -> None:
         self._find_class = cache(find_class)  # to find one that is in no module takes milliseconds
@@ -93,7 +112,9 @@ class Forms:
             case ["object", str(name), pairs]:
                 return make_instance(self._find_class(name), self._dict_of(pairs))
             case [str(tag), str(text), zone, fold] if tag in _MOMENTS:
-                return _MOMENTS[tag].fromisoformat(text).replace(tzinfo=self.value_of(zone), fold=fold)
+                return (
+                    _MOMENTS[tag].fromisoformat(text).replace(tzinfo=self.value_of(zone), fold=fold)
+                )
             case [str(tag), *parts]:
                 return self.value_of_other(tag, parts)
             case _:
@@ -145,7 +166,8 @@ _SIMPLE: dict[str, Callable[..., object]] = {
 def is_scalar(value: object) -> bool:
     """Says whether it is a text, a number, a bool or `None` that every store can hold."""
     if type(value) is str:
-        return value.isascii() or value.encode(errors="replace").decode() == value  # no lone surrogate
+        # no lone surrogate
+        return value.isascii() or value.encode(errors="replace").decode() == value
     if type(value) is int:
         return value.bit_length() < _MAX_BITS
     if type(value) is float:
@@ -159,7 +181,9 @@ def is_plain(value: Any, depth: int = 20) -> bool:
     if kind is list:
         return depth > 0 and all(is_plain(part, depth - 1) for part in value)
     if kind is dict:
-        return depth > 0 and all(type(key) is str and is_scalar(key) and is_plain(value[key], depth - 1) for key in value)
+        return depth > 0 and all(
+            type(key) is str and is_scalar(key) and is_plain(value[key], depth - 1) for key in value
+        )
     return is_scalar(value)
 
 
@@ -187,7 +211,8 @@ def _arguments_of_zone(zone: ZoneInfo) -> list[object]:
     return [zone.key]
 
 
-_ARGUMENTS: dict[type, Callable[[Any], Iterable[object]]] = {  # what the functions in `_SIMPLE` take
+# what the functions in `_SIMPLE` take
+_ARGUMENTS: dict[type, Callable[[Any], Iterable[object]]] = {
     int: lambda number: [hex(number)],
     str: lambda text: [json.dumps(text)],
     date: lambda day: [day.isoformat()],

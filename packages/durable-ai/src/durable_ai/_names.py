@@ -1,7 +1,8 @@
 """How the steps of an agent are called.
 
-A name must be the same on every pass, whatever ended first. So it says what a step does, in which run of which agent, at which
-turn; the calls of a tool have the id that the model gave them, which is recorded with its answer.
+A name must be the same on every pass, whatever ended first. So it says what a step does, in which
+run of which agent, at which turn; the calls of a tool have the id that the model gave them, which
+is recorded with its answer.
 """
 
 from __future__ import annotations
@@ -42,33 +43,44 @@ class Names:
         self._given: dict[str, ref[Task]] = {}
 
     def of_run(self, agent: str, asked: bytes, to_name_it: str) -> str:
-        """Returns a name for a run of an agent that depends on what it is asked, and not on when it begins.
+        """Returns a name for a run of an agent that depends on what it is asked, and not on when it
+        begins.
 
-        The same question again gets a number. Only one branch of the body can count them: two would race.
+        The same question again gets a number. Only one branch of the body can count them: two would
+        race.
         """
         name = f"{agent}-{hashlib.sha256(asked).hexdigest()[:8]}"
         task = cast(Task, asyncio.current_task())  # a body runs in one
         first, count = self._runs.get(name, (ref(task), 0))
         if first() is not task:
             raise Misconfigured(
-                f"two branches of a workflow ask agent {agent!r} the same, and nobody could say on the next pass which is which: "
-                f"give each run a name of its own, {to_name_it}"
+                f"two branches of a workflow ask agent {agent!r} the same, and nobody could say "
+                f"on the next pass which is which: give each run a name of its own, {to_name_it}"
             )
         self._runs[name] = first, count + 1
         return name if count == 0 else f"{name}.{count + 1}"
 
     def of_branch(self, name: str) -> str:
-        """Returns a name that the application gave to a run. Two branches that had it would take each other's answers."""
+        """Returns a name that the application gave to a run.
+
+        Two branches that had it would take each other's answers.
+        """
         task = cast(Task, asyncio.current_task())
         if self._given.setdefault(name, ref(task))() is not task:
-            raise Misconfigured(f"two branches of a workflow have a run of an agent named {name!r}: give each a name of its own")
+            raise Misconfigured(
+                f"two branches of a workflow have a run of an agent named {name!r}: give each a "
+                "name of its own"
+            )
         return name
 
     @contextmanager
     def step(self, name: str) -> Generator[str]:
-        """Gives the key of a step. What is done again after it was done gets a number; what failed keeps its key.
+        """Gives the key of a step.
 
-        So the answer of a second model that stood in for the first is what the first one gives on the next pass.
+        What is done again after it was done gets a number; what failed keeps its key.
+
+        So the answer of a second model that stood in for the first is what the first one gives on
+        the next pass.
         """
         count = self._done[name]
         yield name if count == 0 else f"{name}.{count + 1}"
@@ -82,7 +94,10 @@ _tool: ContextVar[tuple[object, str]] = ContextVar("durable_tool", default=(None
 
 
 def calls_tool(call: object, key: str) -> None:
-    """Notes which call of a tool an effect is, and its idempotency key. The effect is a task, and what it notes ends with it."""
+    """Notes which call of a tool an effect is, and its idempotency key.
+
+    The effect is a task, and what it notes ends with it.
+    """
     _tool.set((call, key))
 
 
@@ -94,8 +109,9 @@ def key_of_call(call: object) -> str:
     if running.get() is None:
         return token_hex(32)  # outside a workflow nothing runs again
     missing = Misconfigured(
-        "this tool has no idempotency key, because it is no step of its own: it runs in the body of the workflow, or an agent "
-        "calls it that runs inside another step. Make a key with `run.idempotency_key(...)` in the body, and hand it to the tool"
+        "this tool has no idempotency key, because it is no step of its own: it runs in the body "
+        "of the workflow, or an agent calls it that runs inside another step. Make a key with "
+        "`run.idempotency_key(...)` in the body, and hand it to the tool"
     )
     log.warning("%s", missing)  # a framework may tell the model alone
     raise missing

@@ -1,6 +1,8 @@
-"""How values of LangGraph are recorded: as they are where JSON has them, and else as LangGraph itself keeps them.
+"""How values of LangGraph are recorded: as they are where JSON has them, and else as LangGraph
+itself keeps them.
 
-LangGraph's own form turns a tuple into a list, and a time zone into an offset. So a step records the exact form beside it.
+LangGraph's own form turns a tuple into a list, and a time zone into an offset. So a step records
+the exact form beside it.
 """
 
 from __future__ import annotations
@@ -24,20 +26,32 @@ from durable_ai._classes import UnknownClass, is_data, is_named_tuple
 from durable_ai._exact import Forms, NoExactForm, is_plain
 
 _NAME_A_CLASS = (
-    *(jsonplus.EXT_CONSTRUCTOR_SINGLE_ARG, jsonplus.EXT_CONSTRUCTOR_POS_ARGS, jsonplus.EXT_CONSTRUCTOR_KW_ARGS),
+    *(
+        jsonplus.EXT_CONSTRUCTOR_SINGLE_ARG,
+        jsonplus.EXT_CONSTRUCTOR_POS_ARGS,
+        jsonplus.EXT_CONSTRUCTOR_KW_ARGS,
+    ),
     *(jsonplus.EXT_PYDANTIC_V1, jsonplus.EXT_PYDANTIC_V2),
 )
 
 
 class DataSerializer(JsonPlusSerializer):
-    """LangGraph's serializer for data only. By default LangGraph's own imports and calls whatever a record names."""
+    """LangGraph's serializer for data only.
+
+    By default LangGraph's own imports and calls whatever a record names.
+    """
 
     def loads_typed(self, data: tuple[str, bytes]) -> Any:
         """Returns the value. Raises: `UnknownClass`."""
         kind, held = data
-        if kind != "msgpack" or self._allowed_msgpack_modules is not True:  # in strict mode LangGraph has a list of its own
+        # in strict mode LangGraph has a list of its own
+        if kind != "msgpack" or self._allowed_msgpack_modules is not True:
             return super().loads_typed(data)
-        allowed = [(module, name) for module, name in _classes_in(held) - SAFE_MSGPACK_TYPES if _holds_data(module, name)]
+        allowed = [
+            (module, name)
+            for module, name in _classes_in(held) - SAFE_MSGPACK_TYPES
+            if _holds_data(module, name)
+        ]
         return JsonPlusSerializer(allowed_msgpack_modules=allowed).loads_typed(data)
 
 
@@ -56,13 +70,21 @@ def _classes_in(held: bytes) -> set[tuple[str, ...]]:
 
 
 def _holds_data(module: str, name: str) -> bool:
-    """Says whether it is one of the kinds of classes that LangGraph's serializer writes. For any other it returns the fields."""
+    """Says whether it is one of the kinds of classes that LangGraph's serializer writes.
+
+    For any other it returns the fields.
+    """
     if module not in sys.modules:
         raise UnknownClass(f"{module}:{name}")
     kind = vars(sys.modules[module]).get(name)
     if not isinstance(kind, type):
         return False
-    if is_data(kind) or is_named_tuple(kind) or hasattr(kind, "__fields__") or hasattr(kind, "get_secret_value"):
+    if (
+        is_data(kind)
+        or is_named_tuple(kind)
+        or hasattr(kind, "__fields__")
+        or hasattr(kind, "get_secret_value")
+    ):
         return True
     return issubclass(kind, Enum | PurePath | set | frozenset | deque)
 
@@ -77,7 +99,9 @@ def serialized(value: object, serde: SerializerProtocol) -> list[object]:
 
 
 def packed(value: object, serde: SerializerProtocol = SERDE) -> list[object]:
-    """Returns the value alone in a list, or the two parts that the serializer makes of it and then its exact form."""
+    """Returns the value alone in a list, or the two parts that the serializer makes of it and then
+    its exact form.
+    """
     if is_plain(value):
         return [value]
     if isinstance(value, bytes):

@@ -1,6 +1,7 @@
 """Tells the worker what an error of a model's provider means: whether to retry, and when.
 
-The exception keeps its type, so that fallbacks, retry policies and `except` clauses work as they do outside a workflow.
+The exception keeps its type, so that fallbacks, retry policies and `except` clauses work as they do
+outside a workflow.
 """
 
 from __future__ import annotations
@@ -16,12 +17,24 @@ from typing import Any, cast  # noqa: TID251 # each provider has its own excepti
 
 from durable_ai._classes import package_of
 
-_WORTH_A_RETRY = frozenset({HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.CONFLICT, HTTPStatus.TOO_MANY_REQUESTS})
+_WORTH_A_RETRY = frozenset(
+    {HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.CONFLICT, HTTPStatus.TOO_MANY_REQUESTS}
+)
 
-# The packages whose errors come from a provider wherever they are raised. Others, such as httpx, also reach the application's own
-# services, where a 404 may well pass.
+# The packages whose errors come from a provider wherever they are raised. Others, such as httpx,
+# also reach the application's own services, where a 404 may well pass.
 _PROVIDERS = (
-    *("openai", "anthropic", "mistralai", "cohere", "groq", "ollama", "litellm", "together", "fireworks"),
+    *(
+        "openai",
+        "anthropic",
+        "mistralai",
+        "cohere",
+        "groq",
+        "ollama",
+        "litellm",
+        "together",
+        "fireworks",
+    ),
     *("cerebras", "huggingface_hub", "any_llm", "pydantic_ai"),
 )
 _CALLS_A_MODEL = "langchain_core.language_models"
@@ -29,10 +42,12 @@ _CALLS_A_MODEL = "langchain_core.language_models"
 
 @contextmanager
 def classified(*, from_model: bool = False) -> Generator[None]:
-    """Marks a provider's error on its way out: 4xx is final except 408, 409 and 429, and `Retry-After` delays the retry.
+    """Marks a provider's error on its way out: 4xx is final except 408, 409 and 429, and
+    `Retry-After` delays the retry.
 
     Args:
-        from_model: Whether the block only calls a model, so that every HTTP error in it is the provider's.
+        from_model: Whether the block only calls a model, so that every HTTP error in it is the
+            provider's.
     """
     try:
         yield
@@ -49,7 +64,12 @@ def _classify(error: BaseException, from_model: bool) -> None:
     causes = list(_causes(error))
     from_provider = from_model or any(map(_is_of_provider, causes))
     statuses = [status for status in map(_status_of, causes) if status is not None]
-    if from_provider and statuses and 400 <= statuses[0] < 500 and statuses[0] not in _WORTH_A_RETRY:
+    if (
+        from_provider
+        and statuses
+        and 400 <= statuses[0] < 500
+        and statuses[0] not in _WORTH_A_RETRY
+    ):
         vars(error)["durable_final"] = True
     delays = [delay for delay in map(_retry_after, causes) if delay is not None]
     if delays and getattr(error, "retry_after", None) is None:
@@ -58,7 +78,9 @@ def _classify(error: BaseException, from_model: bool) -> None:
 
 
 def _causes(error: BaseException) -> Iterator[BaseException]:
-    """Yields the exception and those that it was raised from: frameworks wrap the errors of tools and clients."""
+    """Yields the exception and those that it was raised from: frameworks wrap the errors of tools
+    and clients.
+    """
     seen: set[int] = set()
     cause: BaseException | None = error
     while cause is not None and id(cause) not in seen:
@@ -68,9 +90,14 @@ def _causes(error: BaseException) -> Iterator[BaseException]:
 
 
 def _is_of_provider(error: BaseException) -> bool:
-    if any(package_of(kind) in _PROVIDERS or kind.__module__.startswith("google.genai") for kind in type(error).__mro__):
+    if any(
+        package_of(kind) in _PROVIDERS or kind.__module__.startswith("google.genai")
+        for kind in type(error).__mro__
+    ):
         return True
-    modules = (str(frame.f_globals.get("__name__")) for frame, _ in traceback.walk_tb(error.__traceback__))
+    modules = (
+        str(frame.f_globals.get("__name__")) for frame, _ in traceback.walk_tb(error.__traceback__)
+    )
     return any(module.startswith(_CALLS_A_MODEL) for module in modules)
 
 
@@ -79,7 +106,9 @@ def _status_of(error: BaseException) -> int | None:
     places = [(error, "status_code"), (response, "status_code"), (error, "status"), (error, "code")]
     statuses = [getattr(holder, name, None) for holder, name in places]
     statuses.append(_botocore_metadata(response).get("HTTPStatusCode"))
-    return next((status for status in statuses if isinstance(status, int) and 400 <= status < 600), None)
+    return next(
+        (status for status in statuses if isinstance(status, int) and 400 <= status < 600), None
+    )
 
 
 def _retry_after(error: BaseException) -> float | None:
@@ -108,4 +137,8 @@ def _positive(given: str | float) -> float | None:
 
 
 def _botocore_metadata(response: object) -> dict[str, Any]:
-    return cast("dict[str, Any]", response).get("ResponseMetadata", {}) if isinstance(response, dict) else {}
+    return (
+        cast("dict[str, Any]", response).get("ResponseMetadata", {})
+        if isinstance(response, dict)
+        else {}
+    )

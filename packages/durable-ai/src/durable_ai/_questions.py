@@ -14,21 +14,24 @@ from durable_core import Store, status, tell
 from durable_core.parsing import Parser
 from durable_core.run import Run
 
-_WORDS = {"yes": True, "true": True, "no": False, "false": False}  # nobody refuses a tool for the reason "yes"
+# nobody refuses a tool for the reason "yes"
+_WORDS = {"yes": True, "true": True, "no": False, "false": False}
 _ASKED = "/asked"  # under the key of the answer, what an agent asks
 ANSWER = "/answer"  # behind the name of a graph's step, its answer
 
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """What a workflow waits to be told: answer it with `await answer(store, workflow, question.key, True)`.
+    """What a workflow waits to be told: answer it with
+    `await answer(store, workflow, question.key, True)`.
 
     `kind` says what is asked, and so what an answer is:
 
-    - "approval": whether a tool may be called, with these `arguments`. `True` allows it; `False` refuses it, and so does a text,
-      which the model is told.
+    - "approval": whether a tool may be called, with these `arguments`. `True` allows it; `False`
+      refuses it, and so does a text, which the model is told.
     - "result": what a tool gave that is run elsewhere.
-    - "interrupt": whatever a graph of LangGraph asks. `tool` is its step, and `arguments` what it gave to `interrupt`.
+    - "interrupt": whatever a graph of LangGraph asks. `tool` is its step, and `arguments` what it
+      gave to `interrupt`.
     """
 
     key: str
@@ -47,7 +50,10 @@ async def ask(
     tells: bool,
     waits: bool | timedelta,
 ) -> object:
-    """Returns what somebody answers, or that nobody did, where there is a time limit. The workflow is suspended meanwhile."""
+    """Returns what somebody answers, or that nobody did, where there is a time limit.
+
+    The workflow is suspended meanwhile.
+    """
     with names_of(run).step(f"{name}/{kind}") as key:
 
         async def question() -> object:
@@ -63,7 +69,9 @@ async def ask(
             answer = await run.awaiting(key, wanted)
         else:
             limit = cast("timedelta", waits)  # or something else, which is refused there
-            answer = await run.awaiting(key, wanted, timeout=limit, default=f"nobody answered within {limit}")
+            answer = await run.awaiting(
+                key, wanted, timeout=limit, default=f"nobody answered within {limit}"
+            )
         if kind == "approval" and isinstance(answer, str):
             return _WORDS.get(answer.strip().lower(), answer)
         return answer
@@ -79,8 +87,11 @@ async def together(answers: Iterable[Coroutine[Any, Any, object]]) -> list[objec
     return [task.result() for task in tasks]
 
 
-async def questions(store: Store, workflow: str, *, wait: timedelta = timedelta(0)) -> list[Question]:
-    """Returns what the agents and graphs of a workflow ask people, once all else that it does has ended.
+async def questions(
+    store: Store, workflow: str, *, wait: timedelta = timedelta(0)
+) -> list[Question]:
+    """Returns what the agents and graphs of a workflow ask people, once all else that it does has
+    ended.
 
     With `wait` it waits so long for a question. There is none once the workflow has ended.
     """
@@ -91,7 +102,11 @@ async def questions(store: Store, workflow: str, *, wait: timedelta = timedelta(
             return []
         keys = [wait.key for wait in found.waiting] if found is not None else []
         records = await store.checkpointer.load(workflow) if keys else {}
-        asked = [question for key in keys if key not in records and (question := _question(key, records)) is not None]
+        asked = [
+            question
+            for key in keys
+            if key not in records and (question := _question(key, records)) is not None
+        ]
         if asked or time.monotonic() >= until:
             return asked
         await asyncio.sleep(0.1)  # no store can say when a workflow begins to wait
@@ -107,7 +122,9 @@ def _question(key: str, records: Mapping[str, Any]) -> Question | None:
             return Question(key, "interrupt", step, plain)
         case {"interrupt": parts, **rest}:
             from durable_ai._classes import UnknownClass
-            from durable_ai._packed import unpacked  # only a graph asks so, and its process has LangGraph
+
+            # only a graph asks so, and its process has LangGraph
+            from durable_ai._packed import unpacked
 
             try:
                 return Question(key, "interrupt", step, unpacked(parts))

@@ -24,7 +24,9 @@ from durable_ai._exact import NoExactForm, form_of, is_same_form, is_scalar, val
 MAX_ENTRIES = 10_000  # of one container; a longer one is taken for a cache or a catalog
 MAX_PARTS = 100_000  # of a whole snapshot
 _MAX_DEPTH = 30
-_FRAMEWORKS = frozenset({"agents", "openai", "pydantic", "pydantic_ai", "langgraph", "langchain_core"})
+_FRAMEWORKS = frozenset(
+    {"agents", "openai", "pydantic", "pydantic_ai", "langgraph", "langchain_core"}
+)
 
 Shape: TypeAlias = Literal["mapping", "sequence", "attributes", "contents", "too long", "opaque"]
 
@@ -50,7 +52,8 @@ class Snapshot:
     value: Any
     shape: Shape
     parts: dict[Any, Snapshot]
-    copy: object = None  # the contents of a set, deque or bytearray, or the length of what is too long
+    # the contents of a set, deque or bytearray, or the length of what is too long
+    copy: object = None
 
     def digest(self) -> str:
         """Returns a short text that is the same for equal snapshots, in any process."""
@@ -60,7 +63,10 @@ class Snapshot:
 
 
 def snapshot_of(root: object) -> Snapshot:
-    """Returns a snapshot. It does not look into connections, clients and the like. Raises: `TooLarge`."""
+    """Returns a snapshot.
+
+    It does not look into connections, clients and the like. Raises: `TooLarge`.
+    """
     count = 0
     around: set[int] = set()
 
@@ -94,7 +100,11 @@ def _shape_of(value: object) -> Shape:
         return "sequence"
     if kind in (set, deque, bytearray):
         return "contents"
-    if package_of(kind) in _FRAMEWORKS and dataclasses.is_dataclass(kind) and hasattr(kind, "__aenter__"):
+    if (
+        package_of(kind) in _FRAMEWORKS
+        and dataclasses.is_dataclass(kind)
+        and hasattr(kind, "__aenter__")
+    ):
         return "opaque"  # an agent, a model or a toolset
     if is_data(kind) or (is_plain_class(kind) and package_of(kind) not in _FRAMEWORKS):
         return "attributes"
@@ -110,7 +120,8 @@ def _parts_of(value: Any, shape: Shape) -> dict[Any, object]:
         return {}
     attributes = attributes_of(value)
     kind: type = value.__class__
-    if is_installed(kind) and not is_data(kind):  # it may be a library's, whose private state is its own business
+    # it may be a library's, whose private state is its own business
+    if is_installed(kind) and not is_data(kind):
         return {name: part for name, part in attributes.items() if not name.startswith("_")}
     return attributes
 
@@ -130,7 +141,8 @@ class Differences:
 
     def __init__(self, before: Snapshot, after: Snapshot) -> None:
         self.changes: list[Change] = []
-        self.holders: list[object] = []  # the objects that were changed, and those that lead to them
+        # the objects that were changed, and those that lead to them
+        self.holders: list[object] = []
         self.lost: list[str] = []  # the changes that cannot be recorded, in words
         self._compare(before, after, [])
 
@@ -152,7 +164,9 @@ class Differences:
     def _compare_items(self, before: Snapshot, after: Snapshot, path: list[object]) -> None:
         items = [part.value for part in after.parts.values()]
         kept = len(before.parts)
-        if kept > len(items) or not all(_is_kept(part.value, items[index]) for index, part in before.parts.items()):
+        if kept > len(items) or not all(
+            _is_kept(part.value, items[index]) for index, part in before.parts.items()
+        ):
             self._add(Change(do="fill", at=path, value=items, was=before.digest()))
             return
         for index, part in before.parts.items():
@@ -199,7 +213,10 @@ def _is_kept(old: object, new: object) -> bool:
 
 
 def holders_of(root: object, change: Change) -> Iterator[Any]:
-    """Yields the objects that lead to a change; the last is the one to change. Raises: `LookupError` where the path ends."""
+    """Yields the objects that lead to a change; the last is the one to change.
+
+    Raises: `LookupError` where the path ends.
+    """
     path = change["at"] if change["do"] in ("extend", "fill") else change["at"][:-1]
     holder = root
     yield holder
@@ -221,7 +238,10 @@ def fits(holder: Any, change: Change) -> bool:
 
 
 def make_change(holder: Any, change: Change) -> None:
-    """Makes a change to the object that `holders_of` has found. Raises: `LookupError` if the object is of another kind."""
+    """Makes a change to the object that `holders_of` has found.
+
+    Raises: `LookupError` if the object is of another kind.
+    """
     shape, value = _shape_of(holder), value_of(change.get("value"))
     key = value_of(change["at"][-1]) if change["at"] else None
     match change["do"], shape:
@@ -246,7 +266,10 @@ def make_change(holder: Any, change: Change) -> None:
 
 
 def _insert(items: list[object], index: int, new: list[object]) -> None:
-    """Inserts items into a list. A hook may have added some while the step ran: those are there already, and stay single."""
+    """Inserts items into a list.
+
+    A hook may have added some while the step ran: those are there already, and stay single.
+    """
     later = items[index:]
     for item in new:
         if item in later:

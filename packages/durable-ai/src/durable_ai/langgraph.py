@@ -1,4 +1,6 @@
-"""LangGraph: `run_graph` runs a graph in the body of a workflow, and makes each of its nodes a step."""
+"""LangGraph: `run_graph` runs a graph in the body of a workflow, and makes each of its nodes a
+step.
+"""
 
 # What LangGraph exports is typed in part.
 # pyright: reportMissingTypeStubs=false, reportTypedDictNotRequiredAccess=false, reportUnknownMemberType=false
@@ -16,8 +18,18 @@ from functools import partial, wraps
 from typing import Any, Never, TypeAlias, cast  # noqa: TID251 # their signatures have `Any`
 
 from langchain_core.runnables import Runnable, RunnableConfig
-from langchain_core.runnables.config import merge_configs, patch_config, run_in_executor, set_config_context
-from langgraph._internal._constants import CONFIG_KEY_CALL, CONFIG_KEY_READ, CONFIG_KEY_RUNTIME, PREVIOUS
+from langchain_core.runnables.config import (
+    merge_configs,
+    patch_config,
+    run_in_executor,
+    set_config_context,
+)
+from langgraph._internal._constants import (
+    CONFIG_KEY_CALL,
+    CONFIG_KEY_READ,
+    CONFIG_KEY_RUNTIME,
+    PREVIOUS,
+)
 from langgraph.checkpoint.base import BaseCheckpointSaver
 from langgraph.checkpoint.memory import InMemorySaver
 from langgraph.config import get_config
@@ -57,19 +69,26 @@ async def run_graph(
 ) -> Any:
     """Runs a graph in the body of a workflow, and returns what `graph.ainvoke` returns.
 
-    Each node is a step: what it wrote, and where the graph goes on from it, is recorded under `name`, the number of LangGraph's
-    own step, and the name of the node, as in `refund/2/look_up`. Of an `@entrypoint` each `@task` is a step. Without a `name` the
-    graph's own is taken; two runs of one graph in a workflow need two. `metadata={"durable": {…}}` of a node are options of
+    Each node is a step: what it wrote, and where the graph goes on from it, is recorded under
+    `name`, the number of LangGraph's own step, and the name of the node, as in `refund/2/look_up`.
+    Of an `@entrypoint` each `@task` is a step. Without a `name` the graph's own is taken; two runs
+    of one graph in a workflow need two. `metadata={"durable": {…}}` of a node are options of
     `run.step`.
 
-    `interrupt` suspends the workflow until somebody answers, see `questions`. With `answers=bool` only yes and no are taken, and
-    anything else is refused where it is given. What a node gives to LangGraph's stream writer is told.
+    `interrupt` suspends the workflow until somebody answers, see `questions`. With `answers=bool`
+    only yes and no are taken, and anything else is refused where it is given. What a node gives to
+    LangGraph's stream writer is told.
     """
     if (run := current_run()) is None:
-        raise Misconfigured("`run_graph` is for the body of a workflow: elsewhere call `graph.ainvoke`")
+        raise Misconfigured(
+            "`run_graph` is for the body of a workflow: elsewhere call `graph.ainvoke`"
+        )
     steps = _Steps(run, answers)
-    durable = steps.of(graph, name or (next(iter(graph.nodes)) if _is_function(graph) else graph.get_name()))
-    durable.checkpointer = InMemorySaver()  # LangGraph wants one for `interrupt`; what lasts are the records of the workflow
+    durable = steps.of(
+        graph, name or (next(iter(graph.nodes)) if _is_function(graph) else graph.get_name())
+    )
+    # LangGraph wants one for `interrupt`; what lasts are the records of the workflow
+    durable.checkpointer = InMemorySaver()
     config = merge_configs(config, {"configurable": {"thread_id": run.workflow}})
     while True:
         ended = await durable.ainvoke(value, config, context=context, durability="exit")
@@ -84,7 +103,8 @@ class _Steps:
     def __init__(self, run: Run[Never], answers: Parser[object]) -> None:
         self._run, self._answers = run, answers
         self._context: Watch | None = None
-        self.asked: dict[str, str] = {}  # the key of the answer, by the id that LangGraph gives the question
+        # the key of the answer, by the id that LangGraph gives the question
+        self.asked: dict[str, str] = {}
         self._done: Counter[str] = Counter()
         self._channels: dict[str, object] = {}  # of the graph and its subgraphs
         self.serde = SERDE
@@ -92,28 +112,46 @@ class _Steps:
     def of(self, graph: _Graph, name: str) -> _Graph:
         """Returns a copy of the graph whose nodes are steps."""
         if isinstance(graph.checkpointer, BaseCheckpointSaver):
-            raise Misconfigured(f"{name!r} has a checkpointer: compile it without one, the workflow's records take its place")
+            raise Misconfigured(
+                f"{name!r} has a checkpointer: compile it without one, the workflow's records "
+                "take its place"
+            )
         if graph.interrupt_before_nodes or graph.interrupt_after_nodes:
-            raise Misconfigured(f"{name!r} stops before or after a node: call `interrupt` in a node instead")
+            raise Misconfigured(
+                f"{name!r} stops before or after a node: call `interrupt` in a node instead"
+            )
         if allowed := graph._serde_allowlist:  # pyright: ignore[reportPrivateUsage] # the types of its state, in LangGraph's strict mode
             self.serde = self.serde.with_msgpack_allowlist(allowed)
         self._channels = {**graph.channels, **self._channels}
         durable = copy.copy(graph)
-        durable.nodes, durable.stream_eager = {}, False  # which would have a task wait that no branch wakes
+        # which would have a task wait that no branch wakes
+        durable.nodes, durable.stream_eager = {}, False
         for key, node in graph.nodes.items():
             if getattr(node, "error_handler_node", None):
-                raise Misconfigured(f"node {key!r} of {name!r} has an error handler: catch the error in the node instead")
+                raise Misconfigured(
+                    f"node {key!r} of {name!r} has an error handler: catch the error in the node "
+                    "instead"
+                )
             durable.nodes[key] = copy.copy(node)
-            durable.nodes[key].node = (_Function if _is_function(graph) else _Node)(self, graph, name, node)
+            durable.nodes[key].node = (_Function if _is_function(graph) else _Node)(
+                self, graph, name, node
+            )
         return durable
 
     async def record(
-        self, key: str, work: Callable[[], Awaitable[list[Any]]], config: RunnableConfig, given: object = None, **options: Any
+        self,
+        key: str,
+        work: Callable[[], Awaitable[list[Any]]],
+        config: RunnableConfig,
+        given: object = None,
+        **options: Any,
     ) -> list[Any]:
-        """Returns what the work gave, or raises the question that it asked or the command that it gave to the graph above.
+        """Returns what the work gave, or raises the question that it asked or the command that it
+        gave to the graph above.
 
-        What was done and is done again, because it was answered, gets a number; what failed keeps its key. What the work
-        changes inside the context, or inside the values that it is `given`, is recorded with its result.
+        What was done and is done again, because it was answered, gets a number; what failed keeps
+        its key. What the work changes inside the context, or inside the values that it is `given`,
+        is recorded with its result.
         """
         count = self._done[key]
         numbered = key if count == 0 else f"{key}.{count + 1}"
@@ -128,15 +166,22 @@ class _Steps:
                 questions = asked.args[0]
                 if [one.id for one in questions] != [_question(None, config).args[0][0].id]:
                     raise Misconfigured(
-                        f"{numbered!r} calls a graph that asks something: add that graph as a node, or its answers would be lost"
+                        f"{numbered!r} calls a graph that asks something: add that graph as a "
+                        "node, or its answers would be lost"
                     ) from asked
                 question = questions[0].value
                 parts = packed(question, self.serde)
-                return {"interrupt": parts} if len(parts) == 1 else {"interrupt": parts, "text": str(question)}
+                return (
+                    {"interrupt": parts}
+                    if len(parts) == 1
+                    else {"interrupt": parts, "text": str(question)}
+                )
 
         self._context = watch_of(self._run, config["configurable"][CONFIG_KEY_RUNTIME].context)
         watches = {"context": self._context, "state": Watch(self._run, _values_in(given))}
-        record = await watched_step(self._run, numbered, effect, watches, write=_with_changes, read=_changes_in, **options)
+        record = await watched_step(
+            self._run, numbered, effect, watches, write=_with_changes, read=_changes_in, **options
+        )
         self._done[key] += 1
         match record:
             case {"command": list(parts)}:
@@ -149,14 +194,21 @@ class _Steps:
                 return cast("list[Any]", record[:-1] if _changes_in(record) else record)
 
     def _with_message_ids(self, command: Command[Any]) -> Command[Any]:
-        """Gives the messages of a hand-off their ids. The graph above would give them other ones on each pass."""
+        """Gives the messages of a hand-off their ids.
+
+        The graph above would give them other ones on each pass.
+        """
         writes = list(command._update_as_tuples())  # pyright: ignore[reportPrivateUsage]
         ensure_message_ids(self._channels, writes)
-        return replace(command, update=dict(writes)) if isinstance(command.update, dict) else command
+        return (
+            replace(command, update=dict(writes)) if isinstance(command.update, dict) else command
+        )
 
     async def answers(self, questions: Sequence[Interrupt]) -> dict[str, object]:
         """Waits until somebody has answered all questions."""
-        given = await together(self._run.awaiting(self.asked[one.id], self._answers) for one in questions)
+        given = await together(
+            self._run.awaiting(self.asked[one.id], self._answers) for one in questions
+        )
         return dict(zip((one.id for one in questions), given, strict=True))
 
 
@@ -170,12 +222,17 @@ class _Node(Runnable[Any, Any]):
         """Is never called, as `run_graph` is asynchronous."""
         raise NotImplementedError
 
-    async def ainvoke(self, input: Any, config: RunnableConfig | None = None, **kwargs: Any) -> None:
+    async def ainvoke(
+        self, input: Any, config: RunnableConfig | None = None, **kwargs: Any
+    ) -> None:
         """Leaves what the node wrote where LangGraph looks for it."""
         assert config is not None
         node, place = self._node, config["metadata"]
-        numbers = [str(part) for part in place["langgraph_path"] if type(part) is int]  # of a `Send`
-        key = "/".join([self._name, str(place["langgraph_step"]), place["langgraph_node"], *numbers])
+        # of a `Send`
+        numbers = [str(part) for part in place["langgraph_path"] if type(part) is int]
+        key = "/".join(
+            [self._name, str(place["langgraph_step"]), place["langgraph_node"], *numbers]
+        )
         if place["langgraph_node"] == START:
             key = f"{self._name}/input"
         if isinstance(node.bound, Pregel):
@@ -188,18 +245,27 @@ class _Node(Runnable[Any, Any]):
 
         async def work() -> list[Any]:
             await _ran(node, input, config)
-            ensure_message_ids(self._channels, written)  # a later node may remove a message by its id
+            # a later node may remove a message by its id
+            ensure_message_ids(self._channels, written)
             return [[channel, *packed(value, self._steps.serde)] for channel, value in written]
 
-        recorded = await self._steps.record(key, work, config, input, **(node.metadata or {}).get("durable", {}))
+        recorded = await self._steps.record(
+            key, work, config, input, **(node.metadata or {}).get("durable", {})
+        )
         written.clear()
-        written.extend((channel, unpacked(parts, self._steps.serde)) for channel, *parts in recorded if channel != NOTE)
+        written.extend(
+            (channel, unpacked(parts, self._steps.serde))
+            for channel, *parts in recorded
+            if channel != NOTE
+        )
 
 
 class _Function(_Node):
     """Calls the function of an `@entrypoint`, whose tasks are steps."""
 
-    async def ainvoke(self, input: Any, config: RunnableConfig | None = None, **kwargs: Any) -> None:
+    async def ainvoke(
+        self, input: Any, config: RunnableConfig | None = None, **kwargs: Any
+    ) -> None:
         """Runs the function again on each pass, as LangGraph does it too."""
         assert config is not None
         call, calls = config["configurable"][CONFIG_KEY_CALL], Counter[str]()
@@ -207,15 +273,22 @@ class _Function(_Node):
         def call_step(function: Callable[..., Any], arguments: Any, **options: Any) -> Any:
             key = f"{self._name}/{function.__name__}"
             calls[key] += 1
-            given = call(self._step(function, key if calls[key] == 1 else f"{key} {calls[key]}"), arguments, **options)
+            given = call(
+                self._step(function, key if calls[key] == 1 else f"{key} {calls[key]}"),
+                arguments,
+                **options,
+            )
             if not asyncio.isfuture(given):
                 return given  # the function runs in a thread
             branch = asyncio.ensure_future(_from_branch(given))
-            branch.add_done_callback(lambda ended: ended.cancelled() or ended.exception())  # also where nobody asks for it
+            # also where nobody asks for it
+            branch.add_done_callback(lambda ended: ended.cancelled() or ended.exception())
             return branch
 
         try:
-            await _ran(self._node, input, patch_config(config, configurable={CONFIG_KEY_CALL: call_step}))
+            await _ran(
+                self._node, input, patch_config(config, configurable={CONFIG_KEY_CALL: call_step})
+            )
         except GraphInterrupt as asked:
             if any(one.id in self._steps.asked for one in asked.args[0]):
                 raise  # a task asked
@@ -226,28 +299,40 @@ class _Function(_Node):
         async def step(*args: Any, **kwargs: Any) -> Any:
             async def work() -> list[Any]:
                 called = partial(function, *args, **kwargs)
-                given = await (called() if inspect.iscoroutinefunction(function) else run_in_executor(None, called))
+                given = await (
+                    called()
+                    if inspect.iscoroutinefunction(function)
+                    else run_in_executor(None, called)
+                )
                 return packed(given, self._steps.serde)
 
-            return unpacked(await self._steps.record(key, work, get_config(), [args, kwargs]), self._steps.serde)
+            return unpacked(
+                await self._steps.record(key, work, get_config(), [args, kwargs]), self._steps.serde
+            )
 
         return step
 
 
 def _values_in(state: Any) -> object:
-    """Returns the values of a state in a dict of their own: LangGraph ignores what a node assigns to the state itself."""
+    """Returns the values of a state in a dict of their own: LangGraph ignores what a node assigns
+    to the state itself.
+    """
     if isinstance(state, dict):
         return state.copy()
     return attributes_of(state) if is_data(type(state)) else state
 
 
 def _with_changes(result: Any, changes: AllChanges) -> object:
-    """Returns the record of a step. In a list the changes look like a write to a channel that the graph does not have."""
+    """Returns the record of a step.
+
+    In a list the changes look like a write to a channel that the graph does not have.
+    """
     if not changes:
         return result
     if isinstance(result, dict):
         return result | {NOTE: changes}
-    return [*(result or [[NOTE, None]]), [NOTE, changes]]  # never first: there a task's result is, which could be anything
+    # never first: there a task's result is, which could be anything
+    return [*(result or [[NOTE, None]]), [NOTE, changes]]
 
 
 def _changes_in(record: object) -> AllChanges:
@@ -261,7 +346,9 @@ def _changes_in(record: object) -> AllChanges:
 
 
 async def _from_branch(given: asyncio.Future[Any]) -> Any:
-    """Waits for a future in a way that the run knows as waiting for another branch: it has to tell that from the network."""
+    """Waits for a future in a way that the run knows as waiting for another branch: it has to tell
+    that from the network.
+    """
     done = asyncio.Event()
     given.add_done_callback(lambda _: done.set())
     try:

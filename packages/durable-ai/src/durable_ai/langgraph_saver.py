@@ -1,4 +1,6 @@
-"""LangGraph: `DurableSaver` keeps the threads of a graph in a store, also where no workflow runs it."""
+"""LangGraph: `DurableSaver` keeps the threads of a graph in a store, also where no workflow runs
+it.
+"""
 
 # LangGraph's configs have these keys, whatever the type says.
 # pyright: reportTypedDictNotRequiredAccess=false
@@ -32,30 +34,38 @@ __all__ = ["DurableSaver", "Overtaken"]
 
 E = TypeVar("E")
 
-_SEEN = "__durable_seen"  # in a config: a checkpoint, and how many others had it as their parent when it was read
-_NO_TASK = "00000000-0000-0000-0000-000000000000"  # writes by who calls the graph: each time all that there are
+# in a config: a checkpoint, and how many others had it as their parent when it was read
+_SEEN = "__durable_seen"
+# writes by who calls the graph: each time all that there are
+_NO_TASK = "00000000-0000-0000-0000-000000000000"
 
 
 class Overtaken(DurableError):
-    """Another run has gone on from the same checkpoint, and was first. Nothing of this run's next checkpoint was saved."""
+    """Another run has gone on from the same checkpoint, and was first.
+
+    Nothing of this run's next checkpoint was saved.
+    """
 
 
 class DurableSaver(BaseCheckpointSaver[str], Generic[E]):
-    """A checkpointer of LangGraph over a store: `builder.compile(checkpointer=DurableSaver(store))`.
+    """A checkpointer of LangGraph over a store:
+    `builder.compile(checkpointer=DurableSaver(store))`.
 
-    It is for `ainvoke` and `astream`. Nobody starts a run again that a crash has ended: for that call `run_graph` in a workflow,
-    which needs no checkpointer.
+    It is for `ainvoke` and `astream`. Nobody starts a run again that a crash has ended: for that
+    call `run_graph` in a workflow, which needs no checkpointer.
 
-    Of two runs that go on from one checkpoint the first to save the next one has the thread, and the other ends with `Overtaken`:
-    so a run that everybody took for dead cannot undo what came after it. Who names an old checkpoint in the config may leave it
-    in another direction, as always.
+    Of two runs that go on from one checkpoint the first to save the next one has the thread, and
+    the other ends with `Overtaken`: so a run that everybody took for dead cannot undo what came
+    after it. Who names an old checkpoint in the config may leave it in another direction, as
+    always.
 
     A thread is the workflow `langgraph/` and its id. It is read as a whole when a run begins.
 
     Args:
         store: Where the threads are kept.
-        serde: A serializer of LangGraph, such as `EncryptedSerializer`. It gets all values and metadata; the names of threads,
-            channels and tasks are stored as they are. The default reads only instances of loaded classes that hold data.
+        serde: A serializer of LangGraph, such as `EncryptedSerializer`. It gets all values and
+            metadata; the names of threads, channels and tasks are stored as they are. The default
+            reads only instances of loaded classes that hold data.
     """
 
     def __init__(self, store: Durable[E], *, serde: SerializerProtocol | None = None) -> None:
@@ -69,10 +79,16 @@ class DurableSaver(BaseCheckpointSaver[str], Generic[E]):
 
     def get_tuple(self, config: RunnableConfig) -> NoReturn:
         """Refuses what is not asynchronous."""
-        raise Misconfigured("DurableSaver is asynchronous: call `ainvoke` or `astream` of the graph")
+        raise Misconfigured(
+            "DurableSaver is asynchronous: call `ainvoke` or `astream` of the graph"
+        )
 
     async def aput(
-        self, config: RunnableConfig, checkpoint: Checkpoint, metadata: CheckpointMetadata, new_versions: ChannelVersions
+        self,
+        config: RunnableConfig,
+        checkpoint: Checkpoint,
+        metadata: CheckpointMetadata,
+        new_versions: ChannelVersions,
     ) -> RunnableConfig:
         """Saves a checkpoint. Raises: `Overtaken`."""
         place = config["configurable"]
@@ -83,20 +99,32 @@ class DurableSaver(BaseCheckpointSaver[str], Generic[E]):
             "checkpoint": self._packed({**checkpoint, "channel_values": {}}),
             "metadata": self._packed(get_checkpoint_metadata(config, metadata)),
             "versions": self._packed(new_versions),
-            "values": {channel: self._packed(values[channel]) for channel in new_versions if channel in values},
+            "values": {
+                channel: self._packed(values[channel])
+                for channel in new_versions
+                if channel in values
+            },
         }
         if parent is None and metadata.get("step") != -1:
-            turn = checkpoint["id"]  # several may stand alone; of first ones, as a run has it, there is one
+            # several may stand alone; of first ones, as a run has it, there is one
+            turn = checkpoint["id"]
         else:
             seen, count = place.get(_SEEN, ("", 0))
             turn = f"{parent or ''} {count if seen == parent else 0}"
         key = f"after {place['checkpoint_ns']} {turn}"
         if not (await self._store.supply(_workflow(config), key, record)).first:
-            raise Overtaken(f"thread {place['thread_id']!r} has gone on in another run: begin again from its latest checkpoint")
+            raise Overtaken(
+                f"thread {place['thread_id']!r} has gone on in another run: begin again from its "
+                "latest checkpoint"
+            )
         return _config(config, checkpoint["id"])
 
     async def aput_writes(
-        self, config: RunnableConfig, writes: Sequence[tuple[str, Any]], task_id: str, task_path: str = ""
+        self,
+        config: RunnableConfig,
+        writes: Sequence[tuple[str, Any]],
+        task_id: str,
+        task_path: str = "",
     ) -> None:
         """Saves what a task wrote, in one record."""
         place = config["configurable"]
@@ -123,21 +151,30 @@ class DurableSaver(BaseCheckpointSaver[str], Generic[E]):
     ) -> AsyncIterator[CheckpointTuple]:
         """Gives the checkpoints of a thread, the newest first."""
         if config is None:
-            raise Misconfigured("DurableSaver lists one thread at a time: give a config with its `thread_id`")
+            raise Misconfigured(
+                "DurableSaver lists one thread at a time: give a config with its `thread_id`"
+            )
         thread = await self._thread(config)
         for one in thread.saver.list(config, filter=filter, before=before, limit=limit):
             yield thread.seen(one)
 
-    async def aget_delta_channel_history(self, *, config: RunnableConfig, channels: Sequence[str]) -> Mapping[str, Any]:
+    async def aget_delta_channel_history(
+        self, *, config: RunnableConfig, channels: Sequence[str]
+    ) -> Mapping[str, Any]:
         """Returns what was written to the channels since they were last saved whole."""
-        return (await self._thread(config)).saver.get_delta_channel_history(config=config, channels=channels)
+        return (await self._thread(config)).saver.get_delta_channel_history(
+            config=config, channels=channels
+        )
 
     async def adelete_thread(self, thread_id: str) -> None:
         """Forgets a thread. A run that is under way cannot bring it back."""
         await self._store.discard(_workflow({"configurable": {"thread_id": thread_id}}))
 
     def _packed(self, value: object) -> list[object]:
-        """Returns a value as it is recorded. The application's serializer gets every value, because it may encrypt them."""
+        """Returns a value as it is recorded.
+
+        The application's serializer gets every value, because it may encrypt them.
+        """
         if is_plain(value) and not self._has_own_serde:
             return [value]
         return serialized(value, self.serde)
@@ -150,7 +187,9 @@ class DurableSaver(BaseCheckpointSaver[str], Generic[E]):
 
 
 class _Thread:
-    """A thread that was loaded, as LangGraph's own saver in memory has it: that one knows how to find and to list."""
+    """A thread that was loaded, as LangGraph's own saver in memory has it: that one knows how to
+    find and to list.
+    """
 
     def __init__(self, serde: SerializerProtocol) -> None:
         self.saver, self._serde = InMemorySaver(serde=_Lazy(serde)), serde
@@ -164,7 +203,10 @@ class _Thread:
         place = {"thread_id": config["configurable"]["thread_id"], "checkpoint_ns": space}
         if "writes" in record:
             task = space, record["of"], record["task"]
-            if any(channel not in WRITES_IDX_MAP for channel, *_ in record["writes"]) and record["task"] != _NO_TASK:
+            if (
+                any(channel not in WRITES_IDX_MAP for channel, *_ in record["writes"])
+                and record["task"] != _NO_TASK
+            ):
                 if task in self._finished:
                     return  # two runs did the same: what they wrote is never mixed
                 self._finished.add(task)
@@ -175,25 +217,38 @@ class _Thread:
         parent, checkpoint = record["parent"], unpacked(record["checkpoint"], self._serde)
         if parent is not None and parent not in self.saver.storage[place["thread_id"]][space]:
             return  # by a run that went on after the thread was deleted
-        checkpoint["channel_values"] = {channel: _typed(parts) for channel, parts in record["values"].items()}
+        checkpoint["channel_values"] = {
+            channel: _typed(parts) for channel, parts in record["values"].items()
+        }
         at = RunnableConfig(configurable={**place, "checkpoint_id": parent})
-        self.saver.put(at, checkpoint, unpacked(record["metadata"], self._serde), unpacked(record["versions"], self._serde))
+        self.saver.put(
+            at,
+            checkpoint,
+            unpacked(record["metadata"], self._serde),
+            unpacked(record["versions"], self._serde),
+        )
         self._children[space, parent] += 1
         self._latest[space] = checkpoint["id"]
 
     def tuple(self, config: RunnableConfig) -> CheckpointTuple | None:
-        """Returns the checkpoint that the config names, or the last one, whatever the clocks said that gave them their ids."""
+        """Returns the checkpoint that the config names, or the last one, whatever the clocks said
+        that gave them their ids.
+        """
         place = config["configurable"]
         checkpoint = place.get("checkpoint_id") or self._latest.get(place.get("checkpoint_ns", ""))
         found = self.saver.get_tuple(_config(config, checkpoint)) if checkpoint else None
         return None if found is None else self.seen(found)
 
     def seen(self, found: CheckpointTuple) -> CheckpointTuple:
-        """Notes in the config how many have gone on from here: who does so now is the next one, and not in their way."""
+        """Notes in the config how many have gone on from here: who does so now is the next one, and
+        not in their way.
+        """
         place = found.config["configurable"]
         count = self._children[place["checkpoint_ns"], place["checkpoint_id"]]
         if count:
-            found = found._replace(config={"configurable": {**place, _SEEN: (place["checkpoint_id"], count)}})
+            found = found._replace(
+                config={"configurable": {**place, _SEEN: (place["checkpoint_id"], count)}}
+            )
         return found
 
 
@@ -224,7 +279,11 @@ def _typed(parts: list[Any]) -> object:
 
 def _config(config: RunnableConfig, checkpoint: str) -> RunnableConfig:
     place = config["configurable"]
-    named = {"thread_id": place["thread_id"], "checkpoint_ns": place.get("checkpoint_ns", ""), "checkpoint_id": checkpoint}
+    named = {
+        "thread_id": place["thread_id"],
+        "checkpoint_ns": place.get("checkpoint_ns", ""),
+        "checkpoint_id": checkpoint,
+    }
     return {"configurable": named}
 
 

@@ -1,4 +1,6 @@
-"""OpenAI Agents SDK: `Runner.run` runs agents that survive a crash when the body of a workflow calls it."""
+"""OpenAI Agents SDK: `Runner.run` runs agents that survive a crash when the body of a workflow
+calls it.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +33,15 @@ from durable_ai._provider_errors import classified
 from durable_ai._questions import Question, questions
 from durable_core.current import current_run
 
-__all__ = ["NON_RETRYABLE_ERRORS", "Durability", "Question", "Runner", "StepOptions", "idempotency_key", "questions"]
+__all__ = [
+    "NON_RETRYABLE_ERRORS",
+    "Durability",
+    "Question",
+    "Runner",
+    "StepOptions",
+    "idempotency_key",
+    "questions",
+]
 
 NON_RETRYABLE_ERRORS = (
     InputGuardrailTripwireTriggered,
@@ -42,12 +52,15 @@ NON_RETRYABLE_ERRORS = (
 )
 """The SDK's own errors, for `Worker(..., give_up_on=NON_RETRYABLE_ERRORS)`.
 
-With it a malformed answer is asked for again only by `revive`. A request that the provider refuses is final without it.
+With it a malformed answer is asked for again only by `revive`. A request that the provider refuses
+is final without it.
 """
 
 
 class _Runner(AgentRunner):
-    """Runs agents in the body of a workflow so that they survive a crash, and elsewhere as the SDK does."""
+    """Runs agents in the body of a workflow so that they survive a crash, and elsewhere as the SDK
+    does.
+    """
 
     def __init__(self, sdk: AgentRunner) -> None:
         self._sdk = sdk
@@ -63,8 +76,12 @@ class _Runner(AgentRunner):
             try:
                 result = await self._sdk.run(begun.agent(starting_agent), input, **options)
                 while result.interruptions and begun.config.waits is not False:
-                    options = {name: value for name, value in options.items() if name in _OF_EACH_PART}
-                    result = await self._sdk.run(begun.agent(starting_agent), await begun.answered(result), **options)
+                    options = {
+                        name: value for name, value in options.items() if name in _OF_EACH_PART
+                    }
+                    result = await self._sdk.run(
+                        begun.agent(starting_agent), await begun.answered(result), **options
+                    )
                 restore_agents(result)
                 return result
             finally:
@@ -75,7 +92,9 @@ class _Runner(AgentRunner):
     def run_sync(self, starting_agent: Agent[Any], input: Any, **options: Any) -> RunResult:
         return self._sdk.run_sync(starting_agent, input, **options)
 
-    def run_streamed(self, starting_agent: Agent[Any], input: Any, **options: Any) -> RunResultStreaming:
+    def run_streamed(
+        self, starting_agent: Agent[Any], input: Any, **options: Any
+    ) -> RunResultStreaming:
         if (run := current_run()) is None:
             keep_outer_answer()
             return self._sdk.run_streamed(starting_agent, input, **options)
@@ -101,10 +120,12 @@ _OF_EACH_PART = {"context", "hooks", "run_config", "error_handlers", "session"}
 
 
 def idempotency_key(context: ToolContext[Any]) -> str:
-    """Returns 64 characters for the call of a tool: the same when it runs again after a crash, and others for each other call.
+    """Returns 64 characters for the call of a tool: the same when it runs again after a crash, and
+    others for each other call.
 
-    Give it to a service that takes such a key, and the service does once what it is asked twice. What the model calls again is
-    another call: make the tool with `failure_error_function=None`, or the model is told of an error, and not the worker.
+    Give it to a service that takes such a key, and the service does once what it is asked twice.
+    What the model calls again is another call: make the tool with `failure_error_function=None`, or
+    the model is told of an error, and not the worker.
 
     Raises: `Misconfigured` where the tool is no step of its own.
     """

@@ -1,4 +1,6 @@
-"""Pydantic AI: an agent with the capability `Durability` survives a crash when the body of a workflow runs it."""
+"""Pydantic AI: an agent with the capability `Durability` survives a crash when the body of a
+workflow runs it.
+"""
 
 from __future__ import annotations
 
@@ -11,9 +13,21 @@ from functools import partial
 from typing import Any, ClassVar, Literal, Never, cast  # noqa: TID251 # their signatures have `Any`
 
 from pydantic import JsonValue
-from pydantic_ai import AgentRunResult, DeferredToolRequests, DeferredToolResults, RunContext, ToolDenied, models
+from pydantic_ai import (
+    AgentRunResult,
+    DeferredToolRequests,
+    DeferredToolResults,
+    RunContext,
+    ToolDenied,
+    models,
+)
 from pydantic_ai.agent import EventStreamHandler
-from pydantic_ai.capabilities import CapabilityOrdering, HandleDeferredToolCalls, WrapNodeRunHandler, WrapRunHandler
+from pydantic_ai.capabilities import (
+    CapabilityOrdering,
+    HandleDeferredToolCalls,
+    WrapNodeRunHandler,
+    WrapRunHandler,
+)
 from pydantic_ai.durable_exec import (
     JSON_CODEC,
     BaseDurabilityCapability,
@@ -25,7 +39,14 @@ from pydantic_ai.durable_exec import (
     replay_scope,
 )
 from pydantic_ai.exceptions import UnexpectedModelBehavior
-from pydantic_ai.messages import AgentStreamEvent, PartDeltaEvent, PartStartEvent, TextPart, TextPartDelta, ToolCallPart
+from pydantic_ai.messages import (
+    AgentStreamEvent,
+    PartDeltaEvent,
+    PartStartEvent,
+    TextPart,
+    TextPartDelta,
+    ToolCallPart,
+)
 from pydantic_ai.models import Model
 from pydantic_ai.tools import AgentDepsT
 from pydantic_core import to_json, to_jsonable_python
@@ -41,25 +62,36 @@ from durable_core.current import current_run
 from durable_core.errors import GiveUp, Interruption, Misconfigured
 from durable_core.run import Run
 
-__all__ = ["Durability", "Question", "StepOptions", "fail", "idempotency_key", "questions", "resolve"]
+__all__ = [
+    "Durability",
+    "Question",
+    "StepOptions",
+    "fail",
+    "idempotency_key",
+    "questions",
+    "resolve",
+]
 
 
 class Durability(BaseDurabilityCapability[AgentDepsT]):
-    """Makes each model call and each tool call of an agent a step of the workflow whose body runs it.
+    """Makes each model call and each tool call of an agent a step of the workflow whose body runs
+    it.
 
-    `Agent(..., name="support", capabilities=[Durability()])`, and in the body `await agent.run(...)`. Outside a workflow, and
-    inside a step, the agent runs as it does without this.
+    `Agent(..., name="support", capabilities=[Durability()])`, and in the body `await
+    agent.run(...)`. Outside a workflow, and inside a step, the agent runs as it does without this.
 
-    A tool that requires approval suspends the workflow until somebody answers, see `questions`. With `waits=timedelta(days=2)` it
-    is refused when nobody answered by then, and the model is told. With `waits=False` the run ends with `DeferredToolRequests`,
-    as it does outside a workflow.
+    A tool that requires approval suspends the workflow until somebody answers, see `questions`.
+    With `waits=timedelta(days=2)` it is refused when nobody answered by then, and the model is
+    told. With `waits=False` the run ends with `DeferredToolRequests`, as it does outside a
+    workflow.
 
-    With `tells=True` the agent's text is told while the model writes it, `{"text": "…"}`, and so is each tool call,
-    `{"tool": "look_up", "arguments": {…}}`, and each call that waits, `{"question": {"key": …}}`. `durable_core.told` reads them.
-    An answer that broke off is told again from its beginning, under the same step and with a higher token.
+    With `tells=True` the agent's text is told while the model writes it, `{"text": "…"}`, and so is
+    each tool call, `{"tool": "look_up", "arguments": {…}}`, and each call that waits,
+    `{"question": {"key": …}}`. `durable_core.told` reads them. An answer that broke off is told
+    again from its beginning, under the same step and with a higher token.
 
-    A Chat Completions stream that ends without a finish reason counts as cut off, and is retried. For a provider that never sends
-    one, pass `requires_finish_reason=False`.
+    A Chat Completions stream that ends without a finish reason counts as cut off, and is retried.
+    For a provider that never sends one, pass `requires_finish_reason=False`.
     """
 
     engine_spec: ClassVar[DurabilityEngineSpec] = DurabilityEngineSpec(
@@ -68,7 +100,11 @@ class Durability(BaseDurabilityCapability[AgentDepsT]):
         durable_container_noun="workflow",
         codec=JSON_CODEC,
         serialization_failure=lambda error: GiveUp(f"a step gave what cannot be recorded: {error}"),
-        toolset_lifecycles={"function": "enter-always", "mcp": "enter-in-durable-unit", "dynamic": "enter-never"},
+        toolset_lifecycles={
+            "function": "enter-always",
+            "mcp": "enter-in-durable-unit",
+            "dynamic": "enter-never",
+        },
         unsupported_runtime_toolset_kinds=frozenset({"function", "mcp", "dynamic"}),
         tool_config_key="durable",
         control_flow_error_types=(Interruption,),
@@ -86,9 +122,14 @@ class Durability(BaseDurabilityCapability[AgentDepsT]):
     ) -> None:
         if tells and event_stream_handler is not None:
             raise Misconfigured(
-                "an agent has one handler of its events: leave out `tells`, and call `durable_core.tell` in yours"
+                "an agent has one handler of its events: leave out `tells`, and call "
+                "`durable_core.tell` in yours"
             )
-        super().__init__(name=name, models=models, event_stream_handler=_tell_text if tells else event_stream_handler)
+        super().__init__(
+            name=name,
+            models=models,
+            event_stream_handler=_tell_text if tells else event_stream_handler,
+        )
         self._waits, self._tells = waits, tells
         self._requires_finish_reason = requires_finish_reason
 
@@ -104,7 +145,9 @@ class Durability(BaseDurabilityCapability[AgentDepsT]):
 
     def get_durable_operation_backend(self) -> Steps:
         """Returns what makes steps of operations."""
-        return Steps(self.name, tells=self._tells, requires_finish_reason=self._requires_finish_reason)
+        return Steps(
+            self.name, tells=self._tells, requires_finish_reason=self._requires_finish_reason
+        )
 
     def _model_stream_event_handler(self) -> EventStreamHandler[AgentDepsT]:
         return collecting(super()._model_stream_event_handler())
@@ -116,7 +159,8 @@ class Durability(BaseDurabilityCapability[AgentDepsT]):
         if current_run() is None:
             return None
         raise Misconfigured(
-            "this release of pydantic-ai does not say what a run is asked: give each run a name, agent.run(..., run_id=...)"
+            "this release of pydantic-ai does not say what a run is asked: give each run a name, "
+            "agent.run(..., run_id=...)"
         )
 
     async def _get_default_run_id_for_inputs(self, get_inputs: Callable[[], Any]) -> str | None:
@@ -124,11 +168,16 @@ class Durability(BaseDurabilityCapability[AgentDepsT]):
             return None
         inputs = get_inputs()
         # No id of the workflow may be in it, or a fork would do everything again.
-        before = [(run_id or "").removeprefix(f"{run.workflow}:") for run_id, _ in inputs["message_history_ids"]]
+        before = [
+            (run_id or "").removeprefix(f"{run.workflow}:")
+            for run_id, _ in inputs["message_history_ids"]
+        ]
         within, place = _place.get()
         if within is not run:
             place = None  # a tool of another workflow has started the worker that runs this one
-        asked = to_json([place, inputs["prompt"], before], fallback=lambda value: type(value).__name__)
+        asked = to_json(
+            [place, inputs["prompt"], before], fallback=lambda value: type(value).__name__
+        )
         name = names_of(run).of_run(self.name, asked, "agent.run(..., run_id=...)")
         return f"{run.workflow}:{name}"
 
@@ -138,23 +187,37 @@ class Durability(BaseDurabilityCapability[AgentDepsT]):
 
     # What a run does beside its steps
 
-    async def wrap_run(self, ctx: RunContext[AgentDepsT], *, handler: WrapRunHandler) -> AgentRunResult[Any]:
-        """Runs the agent so that its waits are the workflow's, and replayed steps leave no trace in the telemetry."""
+    async def wrap_run(
+        self, ctx: RunContext[AgentDepsT], *, handler: WrapRunHandler
+    ) -> AgentRunResult[Any]:
+        """Runs the agent so that its waits are the workflow's, and replayed steps leave no trace in
+        the telemetry.
+        """
         if (run := current_run()) is None:
             with classified():  # it may be inside a step
                 return await handler()
         agent_run = agent_run_of(run, ctx)
         name = _agent_run.set(names_of(run).of_branch(name_of_run(run, ctx)))
         try:
-            with replay_scope(), external_event_scope(_Waiter()), agent_run.answers.rejected_on(UnexpectedModelBehavior):
+            with (
+                replay_scope(),
+                external_event_scope(_Waiter()),
+                agent_run.answers.rejected_on(UnexpectedModelBehavior),
+            ):
                 return await super().wrap_run(ctx, handler=handler)
         finally:
             _agent_run.reset(name)
 
-    async def wrap_node_run(self, ctx: RunContext[AgentDepsT], *, node: Any, handler: WrapNodeRunHandler[AgentDepsT]) -> Any:
-        """Notes which part of the run goes on: an agent that summarises its history, or checks its output, is named after it."""
+    async def wrap_node_run(
+        self, ctx: RunContext[AgentDepsT], *, node: Any, handler: WrapNodeRunHandler[AgentDepsT]
+    ) -> Any:
+        """Notes which part of the run goes on: an agent that summarises its history, or checks its
+        output, is named after it.
+        """
         run = current_run()
-        place = None if run is None else f"{name_of_run(run, ctx)}/{ctx.run_step}/{type(node).__name__}"
+        place = (
+            None if run is None else f"{name_of_run(run, ctx)}/{ctx.run_step}/{type(node).__name__}"
+        )
         within = _place.set((run, place))
         try:
             return await handler(node)
@@ -162,7 +225,13 @@ class Durability(BaseDurabilityCapability[AgentDepsT]):
             _place.reset(within)
 
     async def wrap_tool_execute(
-        self, ctx: RunContext[AgentDepsT], *, call: ToolCallPart, handler: Any, args: Any, **rest: Any
+        self,
+        ctx: RunContext[AgentDepsT],
+        *,
+        call: ToolCallPart,
+        handler: Any,
+        args: Any,
+        **rest: Any,
     ) -> Any:
         """Notes which tool call runs: an agent that it runs is named after it."""
         run = current_run()
@@ -192,29 +261,52 @@ class Durability(BaseDurabilityCapability[AgentDepsT]):
             [self._answer(run, ctx, "approval", call) for call in requests.approvals]
             + [self._answer(run, ctx, "result", call) for call in requests.calls]
         )
-        given = {call.tool_call_id: answer for call, answer in zip([*requests.approvals, *requests.calls], answers, strict=True)}
+        given = {
+            call.tool_call_id: answer
+            for call, answer in zip([*requests.approvals, *requests.calls], answers, strict=True)
+        }
         return requests.build_results(
-            approvals={call.tool_call_id: _approval(given[call.tool_call_id]) for call in requests.approvals},
+            approvals={
+                call.tool_call_id: _approval(given[call.tool_call_id])
+                for call in requests.approvals
+            },
             calls={call.tool_call_id: given[call.tool_call_id] for call in requests.calls},
         )
 
     async def _answer(
-        self, run: Run[Never], ctx: RunContext[Any], kind: Literal["approval", "result"], call: ToolCallPart
+        self,
+        run: Run[Never],
+        ctx: RunContext[Any],
+        kind: Literal["approval", "result"],
+        call: ToolCallPart,
     ) -> object:
         suffix = agent_run_of(run, ctx).answers.suffix
-        name = f"{name_of_run(run, ctx)}/{ctx.run_step}/{call.tool_name}/{call.tool_call_id}{suffix}"
-        return await ask(run, name, kind, call.tool_name, call.args_as_dict(), tells=self._tells, waits=self._waits)
+        name = (
+            f"{name_of_run(run, ctx)}/{ctx.run_step}/{call.tool_name}/{call.tool_call_id}{suffix}"
+        )
+        return await ask(
+            run,
+            name,
+            kind,
+            call.tool_name,
+            call.args_as_dict(),
+            tells=self._tells,
+            waits=self._waits,
+        )
 
 
 _agent_run: ContextVar[str] = ContextVar("durable_agent_run")
-_place: ContextVar[tuple[Run[Never] | None, str | None]] = ContextVar("durable_place", default=(None, None))
+_place: ContextVar[tuple[Run[Never] | None, str | None]] = ContextVar(
+    "durable_place", default=(None, None)
+)
 
 
 def idempotency_key(ctx: RunContext[Any]) -> str:
-    """Returns 64 characters for the call of a tool: the same when it runs again after a crash, and others for each other call.
+    """Returns 64 characters for the call of a tool: the same when it runs again after a crash, and
+    others for each other call.
 
-    Give it to a service that takes such a key, and the service does once what it is asked twice. What the model calls again,
-    after a `ModelRetry` or a `timeout`, is another call.
+    Give it to a service that takes such a key, and the service does once what it is asked twice.
+    What the model calls again, after a `ModelRetry` or a `timeout`, is another call.
 
     Raises: `Misconfigured` where the tool is no step of its own.
     """
@@ -224,7 +316,10 @@ def idempotency_key(ctx: RunContext[Any]) -> str:
 async def _tell_text(ctx: RunContext[Any], events: AsyncIterable[AgentStreamEvent]) -> None:
     async for event in events:
         match event:
-            case PartStartEvent(part=TextPart(content=text)) | PartDeltaEvent(delta=TextPartDelta(content_delta=text)) if text:
+            case (
+                PartStartEvent(part=TextPart(content=text))
+                | PartDeltaEvent(delta=TextPartDelta(content_delta=text))
+            ) if text:
                 tell({"text": text})
             case _:
                 pass
@@ -238,13 +333,20 @@ def _approval(answer: object) -> bool | ToolDenied:
 
 
 class _Waiter(ExternalEventWaiter):
-    """Waits for what Pydantic AI calls an external event. Its token is the workflow's id and the key of the answer."""
+    """Waits for what Pydantic AI calls an external event.
 
-    async def wait(self, name: str, *, ask: Callable[[str], Awaitable[JsonValue]], timeout: timedelta | None) -> JsonValue:
+    Its token is the workflow's id and the key of the answer.
+    """
+
+    async def wait(
+        self, name: str, *, ask: Callable[[str], Awaitable[JsonValue]], timeout: timedelta | None
+    ) -> JsonValue:
         run = required_run()
         with names_of(run).step(f"{_agent_run.get()}/{name}") as key:
             token = json.dumps([run.workflow, key])
-            if (answer := await run.step(f"{key}/ask", partial(_asked, ask, token), returns=object)) is not None:
+            if (
+                answer := await run.step(f"{key}/ask", partial(_asked, ask, token), returns=object)
+            ) is not None:
                 return cast("JsonValue", answer)
             if timeout is None:
                 event = await run.awaiting(key, dict[str, object])
@@ -261,7 +363,9 @@ async def _asked(ask: Callable[[str], Awaitable[JsonValue]], token: str) -> obje
 
 
 async def resolve(client: Client, token: str, payload: object) -> bool:
-    """Answers a wait of an agent whose handler was given this token; returns whether it was the first answer."""
+    """Answers a wait of an agent whose handler was given this token; returns whether it was the
+    first answer.
+    """
     return await _resolve(client, token, {"payload": to_jsonable_python(payload, by_alias=True)})
 
 
@@ -279,10 +383,11 @@ async def _resolve(client: Client, token: str, event: dict[str, object]) -> bool
 
 
 class _Allowed:
-    """Says whether a model may be asked: never in the body of a workflow, where nobody would record its answer.
+    """Says whether a model may be asked: never in the body of a workflow, where nobody would record
+    its answer.
 
-    Each model that costs something looks at this setting of Pydantic AI before it is asked. Nothing else tells of an agent that
-    lacks `Durability`.
+    Each model that costs something looks at this setting of Pydantic AI before it is asked. Nothing
+    else tells of an agent that lacks `Durability`.
     """
 
     def __init__(self, elsewhere: object) -> None:
@@ -291,8 +396,9 @@ class _Allowed:
     def __bool__(self) -> bool:
         if current_run() is not None:
             raise Misconfigured(
-                "a model is asked in the body of a workflow, and its answer would not be saved: make the agent with "
-                "`Agent(..., capabilities=[Durability()])`, or ask the model in a step"
+                "a model is asked in the body of a workflow, and its answer would not be saved: "
+                "make the agent with `Agent(..., capabilities=[Durability()])`, or ask the model "
+                "in a step"
             )
         return bool(self._elsewhere)
 

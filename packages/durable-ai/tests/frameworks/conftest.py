@@ -1,4 +1,6 @@
-"""What the tests of all frameworks share: a provider on loopback, and a workflow that is replayed."""
+"""What the tests of all frameworks share: a provider on loopback, and a workflow that is
+replayed.
+"""
 
 import json
 from collections.abc import Iterator
@@ -15,17 +17,26 @@ from durable_core import Run, Worker, answer, start, status
 
 
 class Provider(BaseHTTPRequestHandler):
-    """Gives the answers in `server.answers` one after the other: a status, headers, and a body or a list of events."""
+    """Gives the answers in `server.answers` one after the other: a status, headers, and a body or a
+    list of events.
+    """
 
     def do_POST(self) -> None:
         self.rfile.read(int(self.headers["Content-Length"]))
         code, headers, body = self.server.answers.pop(0)
         is_stream = isinstance(body, list)
         self.send_response(code)
-        for name, value in {"Content-Type": "text/event-stream" if is_stream else "application/json", **headers}.items():
+        for name, value in {
+            "Content-Type": "text/event-stream" if is_stream else "application/json",
+            **headers,
+        }.items():
             self.send_header(name, value)
         self.end_headers()
-        text = "".join(f"data: {json.dumps(event)}\n\n" for event in body) if is_stream else json.dumps(body)
+        text = (
+            "".join(f"data: {json.dumps(event)}\n\n" for event in body)
+            if is_stream
+            else json.dumps(body)
+        )
         self.wfile.write(text.encode())
 
     def log_message(self, *args) -> None:
@@ -45,7 +56,9 @@ async def provider(server, monkeypatch):
     """The server, with no answers yet, and with a `client` of OpenAI's that asks it."""
     monkeypatch.setenv("no_proxy", "127.0.0.1")
     server.answers = []
-    async with AsyncOpenAI(base_url=f"http://127.0.0.1:{server.server_port}", api_key="none", max_retries=0) as server.client:
+    async with AsyncOpenAI(
+        base_url=f"http://127.0.0.1:{server.server_port}", api_key="none", max_retries=0
+    ) as server.client:
         yield server
 
 
@@ -56,7 +69,9 @@ def no_exporter() -> None:
 
 @pytest.fixture
 def passes():
-    """Runs a function in a workflow and approves all that it asks; returns what it gave first, and what it gave on replay."""
+    """Runs a function in a workflow and approves all that it asks; returns what it gave first, and
+    what it gave on replay.
+    """
 
     async def first_and_replayed(function) -> list[object]:
         given = []

@@ -1,4 +1,6 @@
-"""What runs at the same time, or inside another run, is kept apart; and how the answer of a model may end."""
+"""What runs at the same time, or inside another run, is kept apart; and how the answer of a model
+may end.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +15,12 @@ from agents import Agent, GuardrailFunctionOutput, InputGuardrail, Model, Usage,
 from agents import ModelResponse as SDKResponse
 from agents.testing import ScriptedModel, assistant_message, function_call
 from openai import RateLimitError
-from openai.types.responses import Response, ResponseCompletedEvent, ResponseIncompleteEvent, ResponseOutputItemDoneEvent
+from openai.types.responses import (
+    Response,
+    ResponseCompletedEvent,
+    ResponseIncompleteEvent,
+    ResponseOutputItemDoneEvent,
+)
 from pydantic_ai import Agent as PydanticAgent
 from pydantic_ai import ModelHTTPError
 from pydantic_ai.messages import ModelResponse, TextPart
@@ -38,24 +45,34 @@ class Streaming(Model):
 
     async def stream_response(self, *args: Any, **rest: Any) -> AsyncIterator[Any]:
         item = assistant_message("half an answ")
-        yield ResponseOutputItemDoneEvent(item=item, output_index=0, sequence_number=0, type="response.output_item.done")
+        yield ResponseOutputItemDoneEvent(
+            item=item, output_index=0, sequence_number=0, type="response.output_item.done"
+        )
         settings: Any = {"parallel_tool_calls": True, "tool_choice": "auto", "tools": []}
-        whole = Response(id="r", created_at=0, model="m", object="response", output=self.output, **settings)
+        whole = Response(
+            id="r", created_at=0, model="m", object="response", output=self.output, **settings
+        )
         yield self.kind(response=whole, sequence_number=1, type=self.type)
 
 
 @pytest.mark.parametrize(
     "model",
     [
-        Streaming(ResponseIncompleteEvent, "response.incomplete", [assistant_message("half an answ")]),
+        Streaming(
+            ResponseIncompleteEvent, "response.incomplete", [assistant_message("half an answ")]
+        ),
         Streaming(ResponseCompletedEvent, "response.completed", []),
     ],
 )
 async def test_an_answer_that_is_told_counts_however_its_stream_ends(model: Model) -> None:
-    """At the limit of tokens, or with what was said only in the events before: another try would bring the same."""
+    """At the limit of tokens, or with what was said only in the events before: another try would
+    bring the same.
+    """
 
     async def body(run: Run) -> str:
-        done = await Runner.run(Agent("a", model=model), "hi", max_turns=2, run_config=Durability(tells=True))
+        done = await Runner.run(
+            Agent("a", model=model), "hi", max_turns=2, run_config=Durability(tells=True)
+        )
         return str(done.final_output)
 
     assert (await crash_everywhere(body)).value == "half an answ"
@@ -70,7 +87,9 @@ async def test_two_guardrails_of_one_name_keep_their_answers() -> None:
 
         return InputGuardrail(check)
 
-    agent = Agent("a", model=Streaming(ResponseCompletedEvent, "response.completed", [assistant_message("x")]))
+    agent = Agent(
+        "a", model=Streaming(ResponseCompletedEvent, "response.completed", [assistant_message("x")])
+    )
     agent.input_guardrails = [guardrail("first"), guardrail("second")]
 
     async def body(run: Run) -> list[str]:
@@ -81,12 +100,16 @@ async def test_two_guardrails_of_one_name_keep_their_answers() -> None:
 
 
 async def with_pydantic_ai(question: str) -> None:
-    await PydanticAgent(TestModel(), name="a", capabilities=[pydantic_ai.Durability()]).run(question, run_id="same")
+    await PydanticAgent(TestModel(), name="a", capabilities=[pydantic_ai.Durability()]).run(
+        question, run_id="same"
+    )
 
 
 async def with_openai(question: str) -> None:
     model = Streaming(ResponseCompletedEvent, "response.completed", [assistant_message("x")])
-    await Runner.run(Agent("a", model=model), question, run_config=Durability(name="same", tells=True))
+    await Runner.run(
+        Agent("a", model=model), question, run_config=Durability(name="same", tells=True)
+    )
 
 
 @pytest.mark.parametrize("ask", [with_pydantic_ai, with_openai])
@@ -122,7 +145,9 @@ async def test_a_worker_that_a_tool_has_started_names_steps_as_any_other(kind: s
         if kind == "openai":
             await Runner.run(Agent("small", model=Actor()), "hi")
         else:
-            await PydanticAgent(FunctionModel(play), name="small", capabilities=[pydantic_ai.Durability()]).run("hi")
+            await PydanticAgent(
+                FunctionModel(play), name="small", capabilities=[pydantic_ai.Durability()]
+            ).run("hi")
         await run.awaiting("go", bool)
 
     async with MemoryDurable() as durable:
@@ -134,10 +159,14 @@ async def test_a_worker_that_a_tool_has_started_names_steps_as_any_other(kind: s
 
         async def outer(run: Run) -> None:
             if kind == "openai":
-                model = ScriptedModel([[function_call("spawn", {}, call_id="s")], [assistant_message("done")]])
+                model = ScriptedModel(
+                    [[function_call("spawn", {}, call_id="s")], [assistant_message("done")]]
+                )
                 await Runner.run(Agent("big", model=model, tools=[function_tool(spawn)]), "go")
             else:
-                await PydanticAgent(TestModel(), name="big", tools=[spawn], capabilities=[pydantic_ai.Durability()]).run("go")
+                await PydanticAgent(
+                    TestModel(), name="big", tools=[spawn], capabilities=[pydantic_ai.Durability()]
+                ).run("go")
 
         await start(durable, "outer/1")
         await Worker(durable).settle({"outer": outer})
@@ -152,7 +181,9 @@ async def test_a_busy_model_is_not_asked_before_the_time_that_it_names(kind: str
 
     class Busy(Model):
         async def get_response(self, *args: Any, **rest: Any) -> Any:
-            answer = httpx2.Response(429, headers={"retry-after": "20"}, request=httpx2.Request("POST", "http://model"))
+            answer = httpx2.Response(
+                429, headers={"retry-after": "20"}, request=httpx2.Request("POST", "http://model")
+            )
             raise RateLimitError("busy", response=answer, body=None)
 
         def stream_response(self, *args: Any, **rest: Any) -> Any:
@@ -165,7 +196,9 @@ async def test_a_busy_model_is_not_asked_before_the_time_that_it_names(kind: str
         if kind == "openai":
             await Runner.run(Agent("a", model=Busy()), "hi")
         else:
-            await PydanticAgent(FunctionModel(busy), name="a", capabilities=[pydantic_ai.Durability()]).run("hi")
+            await PydanticAgent(
+                FunctionModel(busy), name="a", capabilities=[pydantic_ai.Durability()]
+            ).run("hi")
 
     events: list[Event] = []
     async with MemoryDurable() as durable:

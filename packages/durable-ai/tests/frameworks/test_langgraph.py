@@ -41,7 +41,9 @@ class Jokes(TypedDict, total=False):
 
 
 def jokes() -> StateGraph[Jokes]:
-    """One joke for each subject, at the same time; somebody picks the best one, and is asked whether that is sure."""
+    """One joke for each subject, at the same time; somebody picks the best one, and is asked
+    whether that is sure.
+    """
 
     def subjects(state: Jokes) -> Jokes:
         return {"about": ["cats", "dogs"]}
@@ -73,7 +75,9 @@ async def test_nodes_at_the_same_time_and_questions_survive_every_crash() -> Non
     async def body(run: Run) -> object:
         return await run_graph(graph, {"jokes": []})
 
-    survived = await crash_everywhere(body, {"jokes/3/pick/answer": "joke about cats", "jokes/3/pick.2/answer": True})
+    survived = await crash_everywhere(
+        body, {"jokes/3/pick/answer": "joke about cats", "jokes/3/pick.2/answer": True}
+    )
 
     both = ["joke about cats", "joke about dogs"]
     assert survived.value == {"about": ["cats", "dogs"], "jokes": both, "best": "joke about cats"}
@@ -100,7 +104,10 @@ async def test_a_question_is_answered_with_one_call() -> None:
 
     async with MemoryDurable() as durable:
         await start(durable, "jokes/1")
-        for question, said in ((["joke about cats", "joke about dogs"], "neither"), ({"sure": "neither"}, True)):
+        for question, said in (
+            (["joke about cats", "joke about dogs"], "neither"),
+            ({"sure": "neither"}, True),
+        ):
             await Worker(durable).settle({"jokes": body})
             (asked,) = await questions(durable, "jokes/1")
             assert (asked.kind, asked.arguments) == ("interrupt", question)
@@ -123,7 +130,13 @@ async def test_a_yes_or_no_decides_where_a_graph_goes_on() -> None:
     def pay(state: Money) -> Money:
         return {"said": "paid"}
 
-    graph = StateGraph(Money).add_node(approve).add_node(pay).add_edge(START, "approve").compile(name="money")
+    graph = (
+        StateGraph(Money)
+        .add_node(approve)
+        .add_node(pay)
+        .add_edge(START, "approve")
+        .compile(name="money")
+    )
 
     async def money(run: Run) -> str:
         return str((await run_graph(graph, {"said": "refused"}, answers=bool))["said"])
@@ -140,7 +153,9 @@ async def test_a_yes_or_no_decides_where_a_graph_goes_on() -> None:
 
 
 async def test_the_steps_of_an_entrypoint_are_its_tasks() -> None:
-    """LangGraph's functional interface: tasks at the same time, one that asks, and a function that asks."""
+    """LangGraph's functional interface: tasks at the same time, one that asks, and a function that
+    asks.
+    """
 
     @task
     async def write(about: str) -> HumanMessage:
@@ -164,7 +179,13 @@ async def test_the_steps_of_an_entrypoint_are_its_tasks() -> None:
     survived = await crash_everywhere(body, answers)
 
     assert survived.value == ["Pets", "about cats, about dogs"]
-    assert set(survived.keys) >= {"essay/write", "essay/write 2", "essay/question", "essay/approve", "essay/approve.2"}
+    assert set(survived.keys) >= {
+        "essay/write",
+        "essay/write 2",
+        "essay/question",
+        "essay/approve",
+        "essay/approve.2",
+    }
 
 
 async def test_a_task_that_a_node_calls_is_part_of_the_node() -> None:
@@ -240,22 +261,40 @@ async def test_the_nodes_of_a_graph_in_a_graph_are_steps() -> None:
 
 
 async def test_an_agent_keeps_its_messages_and_its_way() -> None:
-    """A loop of a model and its tools. The way on is chosen once, and messages can be removed by the ids that they were given."""
+    """A loop of a model and its tools.
+
+    The way on is chosen once, and messages can be removed by the ids that they were given.
+    """
     chosen: list[str] = []
 
     async def model(state: MessagesState) -> dict[str, Any]:
         last = state["messages"][-1]
         if isinstance(last, ToolMessage):
-            return {"messages": [*[RemoveMessage(str(old.id)) for old in state["messages"]], AIMessage(f"it is {last.content}")]}
-        return {"messages": [AIMessage("", tool_calls=[{"name": "weather", "args": {"city": "Oslo"}, "id": "a"}])]}
+            return {
+                "messages": [
+                    *[RemoveMessage(str(old.id)) for old in state["messages"]],
+                    AIMessage(f"it is {last.content}"),
+                ]
+            }
+        return {
+            "messages": [
+                AIMessage("", tool_calls=[{"name": "weather", "args": {"city": "Oslo"}, "id": "a"}])
+            ]
+        }
 
     def tools(state: MessagesState) -> dict[str, Any]:
         last = state["messages"][-1]
         assert isinstance(last, AIMessage)
-        return {"messages": [{"role": "tool", "content": "cold", "tool_call_id": call["id"]} for call in last.tool_calls]}
+        return {
+            "messages": [
+                {"role": "tool", "content": "cold", "tool_call_id": call["id"]}
+                for call in last.tool_calls
+            ]
+        }
 
     def way(state: MessagesState) -> str:
-        chosen.append("tools" if not chosen else END)  # as a model might, it says something else the next time
+        # as a model might, it says something else the next time
+        chosen.append("tools" if not chosen else END)
         return chosen[-1]
 
     builder = StateGraph(MessagesState)
@@ -272,7 +311,13 @@ async def test_an_agent_keeps_its_messages_and_its_way() -> None:
 
     survived = await crash_everywhere(body)
     assert survived.value == ["it is cold"]
-    assert survived.keys == ("input", "agent/input", "agent/1/model", "agent/2/tools", "agent/3/model")
+    assert survived.keys == (
+        "input",
+        "agent/input",
+        "agent/1/model",
+        "agent/2/tools",
+        "agent/3/model",
+    )
 
 
 async def test_retries_are_those_of_langgraph_and_then_of_the_worker() -> None:
@@ -307,7 +352,9 @@ async def test_retries_are_those_of_langgraph_and_then_of_the_worker() -> None:
         assert await result(durable, "trip/1") == Finished({"done": ["steady", "flaky"]})
         entries = [entry async for entry in told(durable, "trip/1")]
     assert ran == ["steady", "flaky", "flaky", "flaky", "flaky"]
-    assert [(entry.step, entry.value) for entry in entries] == [("trip/2/flaky", {"try": n}) for n in (2, 3, 4, 5)]
+    assert [(entry.step, entry.value) for entry in entries] == [
+        ("trip/2/flaky", {"try": n}) for n in (2, 3, 4, 5)
+    ]
 
 
 async def test_the_options_of_a_step_stand_in_the_metadata_of_a_node() -> None:
@@ -387,10 +434,16 @@ async def test_two_runs_of_a_graph_have_two_names() -> None:
 
     async def body(run: Run) -> list[object]:
         async with asyncio.TaskGroup() as group:
-            runs = [group.create_task(run_graph(graph, {"jokes": []}, name=name)) for name in ("a", "b")]
+            runs = [
+                group.create_task(run_graph(graph, {"jokes": []}, name=name)) for name in ("a", "b")
+            ]
         return [one.result()["best"] for one in runs]
 
-    answers = {f"{name}/3/pick{ask}": value for name in "ab" for ask, value in (("/answer", name), (".2/answer", True))}
+    answers = {
+        f"{name}/3/pick{ask}": value
+        for name in "ab"
+        for ask, value in (("/answer", name), (".2/answer", True))
+    }
     assert (await crash_everywhere(body, answers)).value == ["a", "b"]
 
 
@@ -420,12 +473,21 @@ async def test_a_state_holds_types_of_the_application_and_two_nodes_ask_at_once(
         return {"said": [f"on {interrupt('day?')} at {interrupt('time?')}"]}
 
     builder = StateGraph(Visit).add_node(choose).add_node(by).add_node(when)
-    graph = builder.add_edge(START, "choose").add_edge("choose", "by").add_edge("choose", "when").compile(name="visit")
+    graph = (
+        builder.add_edge(START, "choose")
+        .add_edge("choose", "by")
+        .add_edge("choose", "when")
+        .compile(name="visit")
+    )
 
     async def body(run: Run) -> object:
         return (await run_graph(graph, {"said": []}))["said"]
 
-    answers = {"visit/2/by/answer": "train", "visit/2/when/answer": "Monday", "visit/2/when.2/answer": "ten"}
+    answers = {
+        "visit/2/by/answer": "train",
+        "visit/2/when/answer": "Monday",
+        "visit/2/when.2/answer": "ten",
+    }
     assert (await crash_everywhere(body, answers)).value == ["to Oslo by train", "on Monday at ten"]
 
 

@@ -1,4 +1,6 @@
-"""`DurableSaver` passes LangGraph's own conformance suite on every store, and what that suite does not ask."""
+"""`DurableSaver` passes LangGraph's own conformance suite on every store, and what that suite does
+not ask.
+"""
 
 # What LangGraph exports is typed in part.
 # pyright: reportMissingTypeStubs=false, reportTypedDictNotRequiredAccess=false, reportUnknownMemberType=false
@@ -40,7 +42,12 @@ SUPPORT = Path(__file__).parent / "support"
 THREAD: RunnableConfig = {"configurable": {"thread_id": "1", "checkpoint_ns": ""}}
 
 
-@pytest.fixture(params=["sqlite", *(pytest.param(server, marks=pytest.mark.slow) for server in ("postgres", "redis"))])
+@pytest.fixture(
+    params=[
+        "sqlite",
+        *(pytest.param(server, marks=pytest.mark.slow) for server in ("postgres", "redis")),
+    ]
+)
 async def store(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Durable[Any]]:
     """Each store, on a real server."""
     match request.param:
@@ -68,7 +75,9 @@ async def test_the_suite_of_langgraph_passes_with_all_that_is_declared(store: Du
     report = await validate(saver)
 
     declared = {name: result.failures for name, result in report.results.items() if result.detected}
-    assert declared == {name: [] for name in ("put", "put_writes", "get_tuple", "list", "delete_thread")}
+    assert declared == {
+        name: [] for name in ("put", "put_writes", "get_tuple", "list", "delete_thread")
+    }
 
 
 class Count(TypedDict):
@@ -96,9 +105,13 @@ def counting(saver: DurableSaver[Any], pause: Pause | None = None) -> Any:
     async def second(state: Count) -> Count:
         return {"seen": [-state["seen"][-1]]}
 
-    return (StateGraph(Count).add_node(first).add_node(second).add_edge(START, "first").add_edge("first", "second")).compile(
-        checkpointer=saver
-    )
+    return (
+        StateGraph(Count)
+        .add_node(first)
+        .add_node(second)
+        .add_edge(START, "first")
+        .add_edge("first", "second")
+    ).compile(checkpointer=saver)
 
 
 class Together(DurableSaver[Any]):
@@ -116,7 +129,9 @@ class Together(DurableSaver[Any]):
 
 @pytest.mark.parametrize("begun", [False, True])
 async def test_of_two_runs_at_once_one_has_the_thread(store: Durable[Any], begun: bool) -> None:
-    """LangGraph's own savers keep the checkpoints of both, and the thread goes on from one: the other is lost in silence."""
+    """LangGraph's own savers keep the checkpoints of both, and the thread goes on from one: the
+    other is lost in silence.
+    """
     plain, gate = counting(DurableSaver(store)), asyncio.Barrier(2)
     if begun:
         await plain.ainvoke({"seen": [1]}, THREAD)
@@ -133,9 +148,13 @@ async def test_of_two_runs_at_once_one_has_the_thread(store: Durable[Any], begun
 
 
 async def test_a_run_that_was_taken_for_dead_cannot_write(store: Durable[Any]) -> None:
-    """It stands still in a node; another one goes on from its last checkpoint, and it ends with an error."""
+    """It stands still in a node; another one goes on from its last checkpoint, and it ends with an
+    error.
+    """
     pause = Pause()
-    still = asyncio.create_task(counting(DurableSaver(store), pause).ainvoke({"seen": [1]}, THREAD, durability="sync"))
+    still = asyncio.create_task(
+        counting(DurableSaver(store), pause).ainvoke({"seen": [1]}, THREAD, durability="sync")
+    )
     await pause.reached.wait()
 
     graph = counting(DurableSaver(store))
@@ -148,9 +167,13 @@ async def test_a_run_that_was_taken_for_dead_cannot_write(store: Durable[Any]) -
 
 
 async def test_a_deleted_thread_stays_deleted(store: Durable[Any]) -> None:
-    """Also when a run of it was still under way: what is left of its state would look like a whole one."""
+    """Also when a run of it was still under way: what is left of its state would look like a whole
+    one.
+    """
     pause = Pause()
-    still = asyncio.create_task(counting(DurableSaver(store), pause).ainvoke({"seen": [1]}, THREAD, durability="sync"))
+    still = asyncio.create_task(
+        counting(DurableSaver(store), pause).ainvoke({"seen": [1]}, THREAD, durability="sync")
+    )
     await pause.reached.wait()
     await DurableSaver(store).adelete_thread("1")
     pause.over.set()
@@ -173,7 +196,9 @@ async def test_an_old_checkpoint_may_be_left_in_other_directions(store: Durable[
 
 
 async def test_writes_come_in_the_order_of_their_tasks(store: Durable[Any]) -> None:
-    """Not in that in which the tasks ended; and of two runs of one task the first to end counts, as a whole."""
+    """Not in that in which the tasks ended; and of two runs of one task the first to end counts, as
+    a whole.
+    """
     saver = DurableSaver(store)
     config = await saver.aput(THREAD, empty_checkpoint(), {"step": -1}, {})
     await saver.aput_writes(config, [("a", 3)], "first", "~2")
@@ -186,9 +211,13 @@ async def test_writes_come_in_the_order_of_their_tasks(store: Durable[Any]) -> N
 
 
 async def test_a_clock_that_was_set_back_hides_no_checkpoint(store: Durable[Any]) -> None:
-    """LangGraph takes the ids of checkpoints from the clock; the last one is the one that was saved last."""
+    """LangGraph takes the ids of checkpoints from the clock; the last one is the one that was saved
+    last.
+    """
     saver = DurableSaver(store)
-    later, sooner = sorted((empty_checkpoint(), empty_checkpoint()), key=lambda one: one["id"], reverse=True)
+    later, sooner = sorted(
+        (empty_checkpoint(), empty_checkpoint()), key=lambda one: one["id"], reverse=True
+    )
     config = await saver.aput(THREAD, later, {"step": -1}, {})
     await saver.aput(config, sooner, {"step": 0}, {})
 
@@ -215,8 +244,13 @@ async def test_a_question_waits_in_the_thread(store: Durable[Any]) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("how", "workflow"), [("workflow", "graph/1"), ("thread", "langgraph/1")])
-def test_a_killed_process_repeats_the_node_that_was_under_way(tmp_path: Path, how: str, workflow: str) -> None:
-    """Not the one beside it. `kill -9` comes after the checkpoint was saved, and before the slower node's writes were."""
+def test_a_killed_process_repeats_the_node_that_was_under_way(
+    tmp_path: Path, how: str, workflow: str
+) -> None:
+    """Not the one beside it.
+
+    `kill -9` comes after the checkpoint was saved, and before the slower node's writes were.
+    """
     url, effects = f"sqlite:///{tmp_path}/graph.db", tmp_path / "effects"
 
     async def recorded() -> str:
@@ -226,7 +260,11 @@ def test_a_killed_process_repeats_the_node_that_was_under_way(tmp_path: Path, ho
     command = [sys.executable, str(SUPPORT / "two_at_once.py"), how, url, str(tmp_path)]
     first = subprocess.Popen(command)
     try:
-        while not (effects.exists() and "slow" in effects.read_text() and '"quick"]' in asyncio.run(recorded())):
+        while not (
+            effects.exists()
+            and "slow" in effects.read_text()
+            and '"quick"]' in asyncio.run(recorded())
+        ):
             assert first.poll() is None
             time.sleep(0.05)
     finally:
@@ -249,12 +287,20 @@ async def test_an_encrypting_serializer_gets_every_value() -> None:
         def decrypt(self, ciphername: str, ciphertext: bytes) -> bytes:
             return ciphertext[::-1]
 
-    builder = StateGraph(dict).add_node("write", lambda state: {**state, "note": "secret"}).add_edge(START, "write")
+    builder = (
+        StateGraph(dict)
+        .add_node("write", lambda state: {**state, "note": "secret"})
+        .add_edge(START, "write")
+    )
     config = {"configurable": {"thread_id": "1"}, "metadata": {"patient": "secret"}}
     async with MemoryDurable() as store:
         plain = StateGraph(dict).add_node("write", lambda state: state).add_edge(START, "write")
-        await plain.compile(checkpointer=DurableSaver(store)).ainvoke({"old": 1}, {"configurable": {"thread_id": "1"}})
-        graph = builder.compile(checkpointer=DurableSaver(store, serde=EncryptedSerializer(Cipher())))
+        await plain.compile(checkpointer=DurableSaver(store)).ainvoke(
+            {"old": 1}, {"configurable": {"thread_id": "1"}}
+        )
+        graph = builder.compile(
+            checkpointer=DurableSaver(store, serde=EncryptedSerializer(Cipher()))
+        )
         assert (await graph.aget_state(config)).values == {"old": 1}
         await graph.ainvoke({"asked": "secret"}, config)
 

@@ -34,7 +34,13 @@ from openai.types.responses import ResponseCompletedEvent, ResponseTextDeltaEven
 from pydantic import BaseModel
 
 import durable_sqlite
-from durable_ai.openai_agents import NON_RETRYABLE_ERRORS, Durability, Runner, idempotency_key, questions
+from durable_ai.openai_agents import (
+    NON_RETRYABLE_ERRORS,
+    Durability,
+    Runner,
+    idempotency_key,
+    questions,
+)
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import Messages, crash_everywhere
 from durable_core import Failed, Finished, Retry, Run, Worker, answer, result, start, told
@@ -79,10 +85,14 @@ class Actor(Model):
     def __init__(self, play: Callable[[list[Any]], Sequence[Any]]) -> None:
         self.play = play
 
-    async def get_response(self, system_instructions: Any, input: Any, *args: Any, **rest: Any) -> ModelResponse:
+    async def get_response(
+        self, system_instructions: Any, input: Any, *args: Any, **rest: Any
+    ) -> ModelResponse:
         items = [{"role": "user", "content": input}] if isinstance(input, str) else list(input)
         with generation_span():
-            return ModelResponse(output=list(self.play(items)), usage=Usage(requests=1), response_id=None)
+            return ModelResponse(
+                output=list(self.play(items)), usage=Usage(requests=1), response_id=None
+            )
 
     def stream_response(self, *args: Any, **rest: Any) -> AsyncIterator[Any]:
         raise NotImplementedError
@@ -90,7 +100,11 @@ class Actor(Model):
 
 def texts(items: list[Any]) -> list[str]:
     """What people and models said."""
-    return [part if isinstance(part, str) else part[0]["text"] for item in items if (part := item.get("content"))]
+    return [
+        part if isinstance(part, str) else part[0]["text"]
+        for item in items
+        if (part := item.get("content"))
+    ]
 
 
 def outputs(items: list[Any]) -> list[str]:
@@ -101,7 +115,9 @@ def outputs(items: list[Any]) -> list[str]:
 
 def calling(*calls: Any) -> Actor:
     """A model that calls these tools at once, and then says what they gave."""
-    return Actor(lambda items: [assistant_message(", ".join(said))] if (said := outputs(items)) else calls)
+    return Actor(
+        lambda items: [assistant_message(", ".join(said))] if (said := outputs(items)) else calls
+    )
 
 
 echo = Actor(lambda items: [assistant_message(f"echo of {' and '.join(texts(items))}")])
@@ -134,7 +150,9 @@ async def answered(run: Run) -> str:
 
 
 async def test_an_agent_with_parallel_tools_and_an_approval_survives_every_crash() -> None:
-    """Each model call and each tool call happens once, wherever the process dies; the names are pinned here for good."""
+    """Each model call and each tool call happens once, wherever the process dies; the names are
+    pinned here for good.
+    """
     survived = await crash_everywhere(answered, {APPROVAL: True}, value="help")
 
     assert survived.value == "order 1, order 2, refunded 1"
@@ -150,32 +168,53 @@ async def test_an_agent_with_parallel_tools_and_an_approval_survives_every_crash
     }
 
 
-async def test_an_approval_is_answered_with_one_call_and_leaves_no_spans_of_what_was_replayed(recorder: Recorder) -> None:
-    """The workflow waits meanwhile, and nothing that it did is done again. What it does is one trace, on every pass."""
+async def test_an_approval_is_answered_with_one_call_and_leaves_no_spans_of_what_was_replayed(
+    recorder: Recorder,
+) -> None:
+    """The workflow waits meanwhile, and nothing that it did is done again.
+
+    What it does is one trace, on every pass.
+    """
     async with MemoryDurable() as durable:
         await start(durable, "support/1", "help")
         await Worker(durable).settle({"support": answered})
         (question,) = await questions(durable, "support/1")
-        assert (question.kind, question.tool, question.arguments) == ("approval", "refund", {"order": 1})
+        assert (question.kind, question.tool, question.arguments) == (
+            "approval",
+            "refund",
+            {"order": 1},
+        )
 
         await answer(durable, "support/1", question.key, "not before Monday")
         await Worker(durable).settle({"support": answered})
 
         assert await questions(durable, "support/1") == []
-        assert await result(durable, "support/1", str) == Finished("order 1, order 2, not before Monday")
-    assert sorted(recorder.spans) == ["function look_up", "function look_up", "generation", "generation"]
+        assert await result(durable, "support/1", str) == Finished(
+            "order 1, order 2, not before Monday"
+        )
+    assert sorted(recorder.spans) == [
+        "function look_up",
+        "function look_up",
+        "generation",
+        "generation",
+    ]
     assert len(set(recorder.traces)) == 1
 
 
 @pytest.mark.slow
 async def test_an_agent_hands_off_and_has_agents_as_tools() -> None:
-    """Each has steps of its own, also for an approval inside a tool; what a hand-off does happens once."""
+    """Each has steps of its own, also for an approval inside a tool; what a hand-off does happens
+    once.
+    """
     called: list[str] = []
-    clerk = Agent("clerk", model=calling(function_call("refund", {"order": 1}, call_id="r")), tools=[refund])
+    clerk = Agent(
+        "clerk", model=calling(function_call("refund", {"order": 1}, call_id="r")), tools=[refund]
+    )
     billing = Agent(
         "billing",
         model=calling(
-            function_call("clerk", {"input": "first"}, call_id="a"), function_call("clerk", {"input": "second"}, call_id="b")
+            function_call("clerk", {"input": "first"}, call_id="a"),
+            function_call("clerk", {"input": "second"}, call_id="b"),
         ),
         tools=[clerk.as_tool("clerk", "Pays back.")],
     )
@@ -201,7 +240,9 @@ async def test_an_agent_hands_off_and_has_agents_as_tools() -> None:
         await Worker(durable).settle({"triage": body})
         asked = await questions(durable, "triage/1")
         assert [question.tool for question in asked] == ["refund", "refund"]
-    survived = await crash_everywhere(body, {question.key: True for question in asked}, ignore=[called])
+    survived = await crash_everywhere(
+        body, {question.key: True for question in asked}, ignore=[called]
+    )
     assert survived.value == "refunded 1, refunded 1"
     assert called == ["note"] * 2
 
@@ -215,7 +256,10 @@ async def test_two_runs_of_one_agent_at_once_keep_their_answers() -> None:
         async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(Runner.run(agent, f"page {page}")) for page in range(2)]
             named = [
-                group.create_task(Runner.run(agent, "tea?", run_config=Durability(name=f"tea {number}"))) for number in range(2)
+                group.create_task(
+                    Runner.run(agent, "tea?", run_config=Durability(name=f"tea {number}"))
+                )
+                for number in range(2)
             ]
         return [str(task.result().final_output) for task in tasks + named]
 
@@ -283,7 +327,9 @@ class Torn(SQLiteSession):
 
 
 async def test_what_a_session_writes_is_written_once(tmp_path: Path) -> None:
-    """Also when nobody knows whether a write arrived, as after a crash between it and its record."""
+    """Also when nobody knows whether a write arrived, as after a crash between it and its
+    record.
+    """
     agent = Agent("echo", model=echo)
     said = ["hello", "echo of hello", "hello", "echo of hello and echo of hello and hello"]
 
@@ -298,8 +344,12 @@ async def test_what_a_session_writes_is_written_once(tmp_path: Path) -> None:
     assert (await crash_everywhere(chat(whole))).value == said[-1]
     async with MemoryDurable() as durable:
         await start(durable, "chat/1")
-        async with Worker(durable, retry=Retry(first=timedelta(milliseconds=1))).running({"chat": chat(torn)}):
-            assert await result(durable, "chat/1", str, wait=timedelta(seconds=60)) == Finished(said[-1])
+        async with Worker(durable, retry=Retry(first=timedelta(milliseconds=1))).running(
+            {"chat": chat(torn)}
+        ):
+            assert await result(durable, "chat/1", str, wait=timedelta(seconds=60)) == Finished(
+                said[-1]
+            )
     assert len(torn.lost) == 4
     for session in (whole, torn):
         assert texts(await session.get_items()) == said
@@ -312,7 +362,9 @@ async def test_an_approval_takes_yes_no_or_a_text_and_refuses_the_rest_where_it_
         await start(durable, "support/1", "help")
         await Worker(durable).settle({"support": answered})
         (question,) = await questions(durable, "support/1")
-        with pytest.raises(NotAsked, match="has to be of type bool or str, and was answered with 1"):
+        with pytest.raises(
+            NotAsked, match="has to be of type bool or str, and was answered with 1"
+        ):
             await answer(durable, "support/1", question.key, 1)
         assert [one.key for one in await questions(durable, "support/1")] == [APPROVAL]
 
@@ -321,9 +373,15 @@ async def test_an_approval_that_nobody_gives_in_time_is_refused() -> None:
     """The model is told, and the workflow goes on."""
 
     async def body(run: Run) -> str:
-        return str((await Runner.run(support, "help", run_config=Durability(waits=timedelta(days=2)))).final_output)
+        return str(
+            (
+                await Runner.run(support, "help", run_config=Durability(waits=timedelta(days=2)))
+            ).final_output
+        )
 
-    assert (await crash_everywhere(body)).value == "order 1, order 2, nobody answered within 2 days, 0:00:00"
+    assert (
+        await crash_everywhere(body)
+    ).value == "order 1, order 2, nobody answered within 2 days, 0:00:00"
 
 
 async def test_a_tool_has_an_idempotency_key_that_stays_when_it_runs_again() -> None:
@@ -339,21 +397,37 @@ async def test_a_tool_has_an_idempotency_key_that_stays_when_it_runs_again() -> 
 
     @function_tool(failure_error_function=None)
     async def ask() -> str:
-        return str((await Runner.run(Agent("inner", model=calling(first), tools=[pay]), "go")).final_output)
+        return str(
+            (await Runner.run(Agent("inner", model=calling(first), tools=[pay]), "go")).final_output
+        )
 
-    first, second = (function_call("pay", {"order": order}, call_id=f"pay {order}") for order in (1, 2))
+    first, second = (
+        function_call("pay", {"order": order}, call_id=f"pay {order}") for order in (1, 2)
+    )
 
     async def body(run: Run) -> str:
-        said = str((await Runner.run(Agent("pays", model=calling(first), tools=[pay]), "go")).final_output)
-        return said + str((await Runner.run(Agent("pays too", model=calling(second), tools=[pay]), "go")).final_output)
+        said = str(
+            (await Runner.run(Agent("pays", model=calling(first), tools=[pay]), "go")).final_output
+        )
+        return said + str(
+            (
+                await Runner.run(Agent("pays too", model=calling(second), tools=[pay]), "go")
+            ).final_output
+        )
 
     async def within(run: Run) -> None:
-        await Runner.run(Agent("outer", model=calling(function_call("ask", {}, call_id="a")), tools=[ask]), "go")
+        await Runner.run(
+            Agent("outer", model=calling(function_call("ask", {}, call_id="a")), tools=[ask]), "go"
+        )
 
     async with MemoryDurable() as durable:
         await start(durable, "pays/1")
-        async with Worker(durable, retry=Retry(first=timedelta(milliseconds=1))).running({"pays": body}):
-            assert await result(durable, "pays/1", str, wait=timedelta(seconds=60)) == Finished("paidpaid")
+        async with Worker(durable, retry=Retry(first=timedelta(milliseconds=1))).running(
+            {"pays": body}
+        ):
+            assert await result(durable, "pays/1", str, wait=timedelta(seconds=60)) == Finished(
+                "paidpaid"
+            )
     assert keys[0] == keys[1] != keys[2]
     with pytest.raises(UserError, match="no step of its own"):  # the SDK's, around ours
         await crash_everywhere(within)
@@ -361,8 +435,12 @@ async def test_a_tool_has_an_idempotency_key_that_stays_when_it_runs_again() -> 
 
 @pytest.mark.slow
 async def test_limits_and_errors_are_those_of_the_framework() -> None:
-    """What a tool says of its failure is recorded, a timeout too; `max_turns` holds on every pass."""
-    model = calling(function_call("slow", {}, call_id="a"), function_call("broken", {}, call_id="b"))
+    """What a tool says of its failure is recorded, a timeout too; `max_turns` holds on every
+    pass.
+    """
+    model = calling(
+        function_call("slow", {}, call_id="a"), function_call("broken", {}, call_id="b")
+    )
 
     @function_tool(timeout=0.01)
     async def slow() -> None:
@@ -407,7 +485,11 @@ async def test_the_model_is_told_what_it_is_told_without_a_workflow() -> None:
         return [ToolOutputText(text="a tree")]
 
     tools = [weather, place, picture]
-    agent = Agent("tells", model=calling(*(function_call(tool.name, {}, call_id=tool.name) for tool in tools)), tools=[*tools])
+    agent = Agent(
+        "tells",
+        model=calling(*(function_call(tool.name, {}, call_id=tool.name) for tool in tools)),
+        tools=[*tools],
+    )
 
     async def body(run: Run | None) -> str:
         return str((await Runner.run(agent, "go")).final_output)
@@ -420,7 +502,9 @@ async def test_the_model_is_told_what_it_is_told_without_a_workflow() -> None:
 
 @pytest.mark.slow
 async def test_approvals_can_be_left_to_the_body() -> None:
-    """Then the run ends with `interruptions`, and goes on from its state, as the SDK's documentation shows."""
+    """Then the run ends with `interruptions`, and goes on from its state, as the SDK's
+    documentation shows.
+    """
 
     async def body(run: Run) -> str:
         first = await Runner.run(support, "help", run_config=Durability(waits=False))
@@ -438,7 +522,11 @@ async def test_an_id_that_a_model_repeats_for_another_call_is_the_error_of_the_f
 
     async def body(run: Run) -> str:
         calls = [function_call("look_up", {"order": order}, call_id="a") for order in range(2)]
-        return str((await Runner.run(Agent("repeats", model=calling(*calls), tools=[look_up]), "go")).final_output)
+        return str(
+            (
+                await Runner.run(Agent("repeats", model=calling(*calls), tools=[look_up]), "go")
+            ).final_output
+        )
 
     async with MemoryDurable() as durable:
         await start(durable, "repeats/1")
@@ -449,8 +537,13 @@ async def test_an_id_that_a_model_repeats_for_another_call_is_the_error_of_the_f
 
 
 @pytest.mark.parametrize("streamed", [False, True])
-async def test_words_are_told_while_the_model_writes_and_again_after_it_broke_off(streamed: bool) -> None:
-    """A higher token says that what the step told before is void. `run_streamed` tells them without being asked to."""
+async def test_words_are_told_while_the_model_writes_and_again_after_it_broke_off(
+    streamed: bool,
+) -> None:
+    """A higher token says that what the step told before is void.
+
+    `run_streamed` tells them without being asked to.
+    """
     broken = [True]
 
     class Writer(Model):
@@ -470,7 +563,9 @@ async def test_words_are_told_while_the_model_writes_and_again_after_it_broke_of
                 )
                 if broken.pop() if broken else False:
                     raise ConnectionError("the model went away")
-            async for event in ScriptedModel([[assistant_message("a cup of tea")]]).stream_response(*args, **rest):
+            async for event in ScriptedModel([[assistant_message("a cup of tea")]]).stream_response(
+                *args, **rest
+            ):
                 if isinstance(event, ResponseCompletedEvent):
                     yield event
 
@@ -478,32 +573,48 @@ async def test_words_are_told_while_the_model_writes_and_again_after_it_broke_of
 
     async def body(run: Run) -> str:
         if not streamed:
-            return str((await Runner.run(agent, "tea?", run_config=Durability(tells=True))).final_output)
+            return str(
+                (await Runner.run(agent, "tea?", run_config=Durability(tells=True))).final_output
+            )
         answer = Runner.run_streamed(agent, "tea?")
-        items = [event.name async for event in answer.stream_events() if event.type == "run_item_stream_event"]
+        items = [
+            event.name
+            async for event in answer.stream_events()
+            if event.type == "run_item_stream_event"
+        ]
         assert items == ["message_output_created"]
         return str(answer.final_output)
 
     async with MemoryDurable() as durable:
         await start(durable, "tea/1")
-        async with Worker(durable, retry=Retry(first=timedelta(milliseconds=1))).running({"tea": body}):
-            assert await result(durable, "tea/1", str, wait=timedelta(seconds=60)) == Finished("a cup of tea")
+        async with Worker(durable, retry=Retry(first=timedelta(milliseconds=1))).running(
+            {"tea": body}
+        ):
+            assert await result(durable, "tea/1", str, wait=timedelta(seconds=60)) == Finished(
+                "a cup of tea"
+            )
         entries = [entry async for entry in told(durable, "tea/1")]
 
-    assert [entry.value for entry in entries] == [{"text": text} for text in ("a cup ", "a cup ", "of tea")]
+    assert [entry.value for entry in entries] == [
+        {"text": text} for text in ("a cup ", "a cup ", "of tea")
+    ]
     assert len({entry.step for entry in entries}) == 1
     first, second, third = (entry.token for entry in entries)
     assert first < second == third
 
 
 @pytest.mark.slow
-async def test_a_tool_that_was_killed_before_its_record_is_all_that_another_process_repeats(tmp_path: Path) -> None:
+async def test_a_tool_that_was_killed_before_its_record_is_all_that_another_process_repeats(
+    tmp_path: Path,
+) -> None:
     """With SIGKILL, on a file."""
     url, ledger = f"sqlite:///{tmp_path}/support.db", tmp_path / "ledger"
 
     async def work(*die: str) -> int:
         program = Path(__file__).parent / "support" / "dying_agent.py"
-        process = await asyncio.create_subprocess_exec(sys.executable, str(program), url, str(ledger), *die)
+        process = await asyncio.create_subprocess_exec(
+            sys.executable, str(program), url, str(ledger), *die
+        )
         async with asyncio.timeout(60):
             return await process.wait()
 
@@ -523,7 +634,9 @@ async def test_the_tools_of_an_mcp_server_are_steps() -> None:
     from agents.mcp import MCPServerStdio
 
     program = Path(__file__).parent / "support" / "price_server.py"
-    model = calling(*(function_call("price", {"what": what}, call_id=what) for what in ("tea", "cake")))
+    model = calling(
+        *(function_call("price", {"what": what}, call_id=what) for what in ("tea", "cake"))
+    )
     started: Any = {"command": sys.executable, "args": [str(program)]}
     async with MCPServerStdio(started, name="shop", client_session_timeout_seconds=60) as shop:
         agent = Agent("buyer", model=model, mcp_servers=[shop])
@@ -547,24 +660,41 @@ class Plan(BaseModel):
 
 @pytest.mark.slow
 async def test_research_with_a_plan_and_searches_at_once() -> None:
-    """An example of Temporal's: one agent plans, one searches, several at a time, and one writes."""
-    planner = Agent("planner", output_type=Plan, model=Actor(lambda _: [assistant_message('{"searches": ["tea", "cake"]}')]))
+    """An example of Temporal's: one agent plans, one searches, several at a time, and one
+    writes.
+    """
+    planner = Agent(
+        "planner",
+        output_type=Plan,
+        model=Actor(lambda _: [assistant_message('{"searches": ["tea", "cake"]}')]),
+    )
     searcher, writer = Agent("searcher", model=echo), Agent("writer", model=echo)
 
     async def research(run: Run) -> str:
         plan = (await Runner.run(planner, "snacks")).final_output_as(Plan)
         async with asyncio.TaskGroup() as group:
             found = [group.create_task(Runner.run(searcher, search)) for search in plan.searches]
-        return str((await Runner.run(writer, ", ".join(str(one.result().final_output) for one in found))).final_output)
+        return str(
+            (
+                await Runner.run(writer, ", ".join(str(one.result().final_output) for one in found))
+            ).final_output
+        )
 
     assert (await crash_everywhere(research)).value == "echo of echo of tea, echo of cake"
 
 
 @pytest.mark.slow
 async def test_a_conversation_with_hand_offs() -> None:
-    """An example of Temporal's: customer service. Whoever has the customer goes on with the next message."""
+    """An example of Temporal's: customer service.
+
+    Whoever has the customer goes on with the next message.
+    """
     billing = Agent("billing", model=echo)
-    triage = Agent("triage", model=Actor(lambda _: [function_call("transfer_to_billing", {}, call_id="h")]), handoffs=[billing])
+    triage = Agent(
+        "triage",
+        model=Actor(lambda _: [function_call("transfer_to_billing", {}, call_id="h")]),
+        handoffs=[billing],
+    )
 
     async def service(run: Run) -> list[str]:
         agent: Agent[Any] = triage
@@ -589,7 +719,10 @@ async def test_instructions_may_ask_another_agent_at_each_turn() -> None:
         return str((await Runner.run(Agent("tone", model=echo), "how?")).final_output)
 
     asks = Agent(
-        "support", instructions=instructions, model=calling(function_call("refund", {"order": 1}, call_id="c")), tools=[refund]
+        "support",
+        instructions=instructions,
+        model=calling(function_call("refund", {"order": 1}, call_id="c")),
+        tools=[refund],
     )
 
     async def body(run: Run) -> str:
@@ -602,7 +735,9 @@ async def test_instructions_may_ask_another_agent_at_each_turn() -> None:
 
 
 async def test_what_the_model_calls_again_after_an_error_has_another_idempotency_key() -> None:
-    """The SDK tells the model of errors, unless the tool is made without `failure_error_function`, as the documentation says."""
+    """The SDK tells the model of errors, unless the tool is made without `failure_error_function`,
+    as the documentation says.
+    """
     keys: list[str] = []
 
     @function_tool
@@ -614,10 +749,16 @@ async def test_what_the_model_calls_again_after_an_error_has_another_idempotency
 
     def play(items: list[Any]) -> Sequence[Any]:
         said = outputs(items)
-        return [assistant_message("done")] if "paid" in said else [function_call("pay", {"order": 1}, call_id=f"try {len(said)}")]
+        return (
+            [assistant_message("done")]
+            if "paid" in said
+            else [function_call("pay", {"order": 1}, call_id=f"try {len(said)}")]
+        )
 
     async def body(run: Run) -> str:
-        return str((await Runner.run(Agent("pays", model=Actor(play), tools=[pay]), "go")).final_output)
+        return str(
+            (await Runner.run(Agent("pays", model=Actor(play), tools=[pay]), "go")).final_output
+        )
 
     async with MemoryDurable() as durable:
         await start(durable, "pays/1")

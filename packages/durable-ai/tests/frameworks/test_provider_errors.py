@@ -39,11 +39,17 @@ def chat_model(client):
 
 async def with_openai(client, **options):
     agent = agents.Agent("a", model=agents.OpenAIChatCompletionsModel("mock", client))
-    return (await agents.Runner.run(agent, "hi", run_config=openai_agents.Durability(**options))).final_output
+    return (
+        await agents.Runner.run(agent, "hi", run_config=openai_agents.Durability(**options))
+    ).final_output
 
 
 async def with_pydantic(client, **options):
-    return (await pydantic_ai.Agent(chat_model(client), name="a", capabilities=[Durability(**options)]).run("hi")).output
+    return (
+        await pydantic_ai.Agent(
+            chat_model(client), name="a", capabilities=[Durability(**options)]
+        ).run("hi")
+    ).output
 
 
 async def with_langgraph(client):
@@ -71,9 +77,13 @@ each_framework = pytest.mark.parametrize("ask", [with_openai, with_pydantic, wit
 
 @each_framework
 async def test_4xx_is_final_except_408_409_and_429(provider, ask) -> None:
-    expected = dict.fromkeys([400, 401, 404, 422], "failed") | dict.fromkeys([408, 409, 429, 500, 503], "retrying")
+    expected = dict.fromkeys([400, 401, 404, 422], "failed") | dict.fromkeys(
+        [408, 409, 429, 500, 503], "retrying"
+    )
     provider.answers = [(code, {}, {}) for code in expected]
-    assert {code: (await after_one_pass(lambda: ask(provider.client)))[0] for code in expected} == expected
+    assert {
+        code: (await after_one_pass(lambda: ask(provider.client)))[0] for code in expected
+    } == expected
 
 
 @each_framework
@@ -105,18 +115,33 @@ async def test_a_fallback_is_retried_unless_all_its_models_refused(provider, sec
 
 async def test_a_4xx_of_the_applications_own_service_is_retried() -> None:
     async def look_up(state: dict) -> None:
-        httpx.Response(404, request=httpx.Request("GET", "http://127.0.0.1/order")).raise_for_status()
+        httpx.Response(
+            404, request=httpx.Request("GET", "http://127.0.0.1/order")
+        ).raise_for_status()
 
     assert (await after_one_pass(lambda: run_graph(graph_of(look_up), {})))[0] == "retrying"
 
 
 def chunk(text, finish_reason=None):
-    choice = {"index": 0, "delta": {"role": "assistant", "content": text}, "finish_reason": finish_reason}
-    return {"id": "1", "created": 1, "model": "mock", "object": "chat.completion.chunk", "choices": [choice]}
+    choice = {
+        "index": 0,
+        "delta": {"role": "assistant", "content": text},
+        "finish_reason": finish_reason,
+    }
+    return {
+        "id": "1",
+        "created": 1,
+        "model": "mock",
+        "object": "chat.completion.chunk",
+        "choices": [choice],
+    }
 
 
 async def ended(body, *, attempts=20, revives=0):
-    async with MemoryDurable() as store, Worker(store, retry=Retry(SOON, SOON, attempts)).running({"job": body}):
+    async with (
+        MemoryDurable() as store,
+        Worker(store, retry=Retry(SOON, SOON, attempts)).running({"job": body}),
+    ):
         await start(store, "job/1")
         for _ in range(revives):
             assert isinstance(await result(store, "job/1", wait=LONG), Failed)
@@ -127,8 +152,13 @@ async def ended(body, *, attempts=20, revives=0):
 @pytest.mark.slow
 @pytest.mark.parametrize("ask", [with_openai, with_pydantic])
 @pytest.mark.parametrize(("required", "text"), [(True, "do not pay"), (False, "do")])
-async def test_a_stream_without_a_finish_reason_is_asked_for_again(provider, ask, required, text) -> None:
-    provider.answers = [(200, {}, [chunk("do")]), (200, {}, [chunk("do"), chunk(" not pay", "stop")])]
+async def test_a_stream_without_a_finish_reason_is_asked_for_again(
+    provider, ask, required, text
+) -> None:
+    provider.answers = [
+        (200, {}, [chunk("do")]),
+        (200, {}, [chunk("do"), chunk(" not pay", "stop")]),
+    ]
 
     async def body(run: Run) -> str:
         return await ask(provider.client, tells=True, requires_finish_reason=required)
@@ -147,7 +177,11 @@ def openai_reader(*totals):
     model = ScriptedModel([[assistant_message(json.dumps({"total": total}))] for total in totals])
 
     async def read(run: Run) -> int:
-        return (await agents.Runner.run(agents.Agent("reader", model=model, output_type=Invoice), "total?")).final_output.total
+        return (
+            await agents.Runner.run(
+                agents.Agent("reader", model=model, output_type=Invoice), "total?"
+            )
+        ).final_output.total
 
     return read
 
@@ -156,7 +190,9 @@ def streaming_reader(*totals):
     model = ScriptedModel([[assistant_message(json.dumps({"total": total}))] for total in totals])
 
     async def read(run: Run) -> int:
-        streamed = agents.Runner.run_streamed(agents.Agent("reader", model=model, output_type=Invoice), "total?")
+        streamed = agents.Runner.run_streamed(
+            agents.Agent("reader", model=model, output_type=Invoice), "total?"
+        )
         async for _ in streamed.stream_events():
             pass
         return streamed.final_output.total
@@ -170,7 +206,13 @@ def pydantic_reader(*totals):
     async def play(messages, info) -> ModelResponse:
         return ModelResponse(parts=[ToolCallPart("final_result", {"total": left.pop(0)}, "a")])
 
-    agent = pydantic_ai.Agent(FunctionModel(play), name="reader", output_type=Invoice, retries=0, capabilities=[Durability()])
+    agent = pydantic_ai.Agent(
+        FunctionModel(play),
+        name="reader",
+        output_type=Invoice,
+        retries=0,
+        capabilities=[Durability()],
+    )
 
     async def read(run: Run) -> int:
         return (await agent.run("total?")).output.total
@@ -210,7 +252,9 @@ async def test_a_malformed_answer_that_the_body_caught_is_replayed() -> None:
 
 
 @pytest.mark.parametrize("has_paid", [False, True])
-async def test_malformed_arguments_are_asked_for_again_unless_a_tool_of_that_answer_has_acted(has_paid) -> None:
+async def test_malformed_arguments_are_asked_for_again_unless_a_tool_of_that_answer_has_acted(
+    has_paid,
+) -> None:
     paid = []
 
     @agents.function_tool(failure_error_function=None)
@@ -218,11 +262,16 @@ async def test_malformed_arguments_are_asked_for_again_unless_a_tool_of_that_ans
         paid.append(amount)
         return "paid"
 
-    good, bad = function_call("pay", {"amount": 5}, call_id="a"), function_call("pay", {"amount": "much"}, call_id="b")
+    good, bad = (
+        function_call("pay", {"amount": 5}, call_id="a"),
+        function_call("pay", {"amount": "much"}, call_id="b"),
+    )
     model = ScriptedModel([[good, bad] if has_paid else [bad], [good], [assistant_message("done")]])
 
     async def body(run: Run) -> str:
-        return (await agents.Runner.run(agents.Agent("clerk", model=model, tools=[pay]), "pay")).final_output
+        return (
+            await agents.Runner.run(agents.Agent("clerk", model=model, tools=[pay]), "pay")
+        ).final_output
 
     assert isinstance(await ended(body, attempts=2), Failed if has_paid else Finished)
     assert len(model.calls) == (1 if has_paid else 3)
@@ -237,7 +286,9 @@ async def test_a_call_that_a_tool_refused_is_asked_for_again_under_the_same_id()
             return ModelResponse(parts=[pydantic_ai.TextPart(messages[-1].parts[0].content)])
         return ModelResponse(parts=[ToolCallPart("pay", {"amount": amounts.pop(0)}, "a")])
 
-    agent = pydantic_ai.Agent(FunctionModel(play), name="clerk", retries=0, capabilities=[Durability()])
+    agent = pydantic_ai.Agent(
+        FunctionModel(play), name="clerk", retries=0, capabilities=[Durability()]
+    )
 
     @agent.tool_plain
     async def pay(amount: int) -> str:

@@ -84,10 +84,14 @@ def support() -> Agent[None, str]:
 
 
 async def test_an_agent_with_parallel_tools_and_an_approval_survives_every_crash() -> None:
-    """Each model call and each tool call happens once, wherever the process dies; the names are pinned here for good."""
+    """Each model call and each tool call happens once, wherever the process dies; the names are
+    pinned here for good.
+    """
     body = asking(support())
 
-    survived = await crash_everywhere(body, {"support-2ac15c32/1/refund/c/approval": True}, value="help")
+    survived = await crash_everywhere(
+        body, {"support-2ac15c32/1/refund/c/approval": True}, value="help"
+    )
 
     assert survived.value == "order 1, order 2, refunded 1"
     assert set(survived.keys) >= {
@@ -148,7 +152,9 @@ async def test_the_same_question_from_two_branches_needs_a_name() -> None:
 async def test_a_tool_may_run_another_agent(durable: bool | None) -> None:
     """As one step, or, with `durable=False`, with steps of its own."""
     inner = Agent(FunctionModel(echo), name="inner", capabilities=[Durability()])
-    model = calling(ToolCallPart("ask", {"what": "tea"}, "a"), ToolCallPart("ask", {"what": "tea"}, "b"))
+    model = calling(
+        ToolCallPart("ask", {"what": "tea"}, "a"), ToolCallPart("ask", {"what": "tea"}, "b")
+    )
     outer = Agent(model, name="outer", capabilities=[Durability()])
 
     @outer.tool_plain(durable=durable)
@@ -197,9 +203,15 @@ class Costly(FunctionModel):
 
 
 async def test_an_agent_without_durability_is_refused_in_a_body() -> None:
-    """It ran, and after a crash it began from the start. In a step, and outside a workflow, it may run."""
+    """It ran, and after a crash it began from the start.
+
+    In a step, and outside a workflow, it may run.
+    """
     model = Costly(echo)
-    durable, plain = Agent(model, name="durable", capabilities=[Durability()]), Agent(model, name="plain")
+    durable, plain = (
+        Agent(model, name="durable", capabilities=[Durability()]),
+        Agent(model, name="plain"),
+    )
 
     async def ask() -> str:
         return (await plain.run("tea")).output
@@ -212,9 +224,15 @@ async def test_an_agent_without_durability_is_refused_in_a_body() -> None:
 
     assert await ask() == "echo of tea"
     assert (await crash_everywhere(body)).value == "echo of teaecho of tea"
-    with pytest.raises(Misconfigured, match=r"its answer would not be saved: make the agent with `Agent\(..., capabilities="):
+    with pytest.raises(
+        Misconfigured,
+        match=r"its answer would not be saved: make the agent with `Agent\(..., capabilities=",
+    ):
         await crash_everywhere(unsaved)
-    with override_allow_model_requests(False), pytest.raises(RuntimeError, match="ALLOW_MODEL_REQUESTS is False"):
+    with (
+        override_allow_model_requests(False),
+        pytest.raises(RuntimeError, match="ALLOW_MODEL_REQUESTS is False"),
+    ):
         await ask()
 
 
@@ -226,14 +244,22 @@ async def test_an_approval_is_answered_with_one_call() -> None:
         await start(durable, "support/1", "help")
         await Worker(durable).settle({"support": body})
         (question,) = await questions(durable, "support/1")
-        assert (question.kind, question.tool, question.arguments) == ("approval", "refund", {"order": 1})
+        assert (question.kind, question.tool, question.arguments) == (
+            "approval",
+            "refund",
+            {"order": 1},
+        )
 
         await durable.arrive("support/1", question.key, "not before Monday", asked=True)
-        assert await questions(durable, "support/1") == [], "it has its answer, though no worker has come yet"
+        assert await questions(durable, "support/1") == [], (
+            "it has its answer, though no worker has come yet"
+        )
         await Worker(durable).settle({"support": body})
 
         assert await questions(durable, "support/1") == []
-        assert await result(durable, "support/1", str) == Finished("order 1, order 2, not before Monday")
+        assert await result(durable, "support/1", str) == Finished(
+            "order 1, order 2, not before Monday"
+        )
 
 
 async def test_an_approval_takes_yes_no_or_a_text_and_refuses_the_rest_where_it_is_given() -> None:
@@ -245,23 +271,33 @@ async def test_an_approval_takes_yes_no_or_a_text_and_refuses_the_rest_where_it_
         await Worker(durable).settle({"support": body})
         (question,) = await questions(durable, "support/1")
         for wrong in (1, None, {"approved": True}):
-            with pytest.raises(NotAsked, match="has to be of type bool or str, and was answered with"):
+            with pytest.raises(
+                NotAsked, match="has to be of type bool or str, and was answered with"
+            ):
                 await answer(durable, "support/1", question.key, wrong)
         assert (await answer(durable, "support/1", question.key, False)).first
         await Worker(durable).settle({"support": body})
-        assert await result(durable, "support/1", str) == Finished("order 1, order 2, The tool call was denied.")
+        assert await result(durable, "support/1", str) == Finished(
+            "order 1, order 2, The tool call was denied."
+        )
 
 
 @pytest.mark.parametrize("word", ["Yes", "true"])
 async def test_an_approval_takes_the_word_yes_for_a_yes(word: str) -> None:
     """Nobody means it as the reason of a refusal."""
-    survived = await crash_everywhere(asking(support()), {"support-2ac15c32/1/refund/c/approval": word}, value="help")
+    survived = await crash_everywhere(
+        asking(support()), {"support-2ac15c32/1/refund/c/approval": word}, value="help"
+    )
     assert survived.value == "order 1, order 2, refunded 1"
 
 
 async def test_no_time_at_all_for_an_approval_is_refused() -> None:
     """It is not the same as `waits=False`."""
-    agent = Agent(calling(ToolCallPart("refund", {}, "c")), name="support", capabilities=[Durability(waits=timedelta(0))])
+    agent = Agent(
+        calling(ToolCallPart("refund", {}, "c")),
+        name="support",
+        capabilities=[Durability(waits=timedelta(0))],
+    )
 
     @agent.tool_plain(requires_approval=True)
     async def refund() -> str:
@@ -276,7 +312,11 @@ async def test_no_time_at_all_for_an_approval_is_refused() -> None:
 
 async def test_an_approval_that_nobody_gives_in_time_is_refused() -> None:
     """The model is told, and the workflow goes on."""
-    agent = Agent(calling(ToolCallPart("refund", {}, "c")), name="support", capabilities=[Durability(waits=timedelta(days=2))])
+    agent = Agent(
+        calling(ToolCallPart("refund", {}, "c")),
+        name="support",
+        capabilities=[Durability(waits=timedelta(days=2))],
+    )
 
     @agent.tool_plain(requires_approval=True)
     async def refund() -> str:
@@ -310,8 +350,12 @@ async def test_a_tool_has_an_idempotency_key_that_stays_when_it_runs_again() -> 
 
     async with MemoryDurable() as durable:
         await start(durable, "pays/1")
-        async with Worker(durable, retry=Retry(first=timedelta(milliseconds=1))).running({"pays": body}):
-            assert await result(durable, "pays/1", str, wait=timedelta(seconds=60)) == Finished("paid")
+        async with Worker(durable, retry=Retry(first=timedelta(milliseconds=1))).running(
+            {"pays": body}
+        ):
+            assert await result(durable, "pays/1", str, wait=timedelta(seconds=60)) == Finished(
+                "paid"
+            )
     assert keys[0] == keys[1] != keys[2] == keys[3]
 
     await agent.run("outside of a workflow")
@@ -320,7 +364,9 @@ async def test_a_tool_has_an_idempotency_key_that_stays_when_it_runs_again() -> 
 
 @pytest.mark.parametrize("durable", [None, False])
 async def test_a_tool_that_is_no_step_is_refused_an_idempotency_key(durable: bool | None) -> None:
-    """In an agent that a tool runs as a part of itself, the same call might get another id the next time."""
+    """In an agent that a tool runs as a part of itself, the same call might get another id the next
+    time.
+    """
     inner = Agent(calling(ToolCallPart("pay", {}, "a")), name="inner")
     outer = Agent(calling(ToolCallPart("ask", {}, "a")), name="outer", capabilities=[Durability()])
 
@@ -339,12 +385,21 @@ async def test_a_tool_that_is_no_step_is_refused_an_idempotency_key(durable: boo
         await crash_everywhere(body)
 
 
-@pytest.mark.parametrize(("end", "said"), [(resolve, "refunded 1"), (fail, "No decision on this tool call arrived: gone")])
-async def test_a_handler_with_a_token_is_called_once(end: Callable[..., Awaitable[bool]], said: str) -> None:
-    """`HandleDeferredToolCalls` waits as the workflow does, and its token is answered from anywhere."""
+@pytest.mark.parametrize(
+    ("end", "said"),
+    [(resolve, "refunded 1"), (fail, "No decision on this tool call arrived: gone")],
+)
+async def test_a_handler_with_a_token_is_called_once(
+    end: Callable[..., Awaitable[bool]], said: str
+) -> None:
+    """`HandleDeferredToolCalls` waits as the workflow does, and its token is answered from
+    anywhere.
+    """
     tokens: list[str] = []
 
-    async def ask(ctx: RunContext[object], requests: DeferredToolRequests, token: str) -> DeferredToolResults | None:
+    async def ask(
+        ctx: RunContext[object], requests: DeferredToolRequests, token: str
+    ) -> DeferredToolResults | None:
         tokens.append(token)
         return None
 
@@ -411,7 +466,11 @@ async def test_the_answer_of_a_model_that_stood_in_counts() -> None:
         return ModelResponse(parts=[TextPart("the second")])
 
     other = FunctionModel(second)
-    agent = Agent(FunctionModel(away), name="two", capabilities=[Durability(models={"other": other}), ModelFallback(other)])
+    agent = Agent(
+        FunctionModel(away),
+        name="two",
+        capabilities=[Durability(models={"other": other}), ModelFallback(other)],
+    )
 
     async def body(run: Run) -> str:
         said = (await agent.run("go")).output
@@ -454,7 +513,9 @@ async def test_words_are_told_while_the_model_writes_and_again_after_it_broke_of
             raise ConnectionError("the model went away")
         yield "of tea"
 
-    agent = Agent(FunctionModel(stream_function=stream), name="tea", capabilities=[Durability(tells=True)])
+    agent = Agent(
+        FunctionModel(stream_function=stream), name="tea", capabilities=[Durability(tells=True)]
+    )
 
     async def body(run: Run) -> str:
         return (await agent.run("tea?")).output
@@ -464,7 +525,9 @@ async def test_words_are_told_while_the_model_writes_and_again_after_it_broke_of
         await Worker(durable, retry=Retry(first=timedelta(milliseconds=1))).settle({"tea": body})
         entries = [entry async for entry in told(durable, "tea/1")]
 
-    assert [entry.value for entry in entries] == [{"text": text} for text in ("a cup ", "a cup ", "of tea")]
+    assert [entry.value for entry in entries] == [
+        {"text": text} for text in ("a cup ", "a cup ", "of tea")
+    ]
     assert {entry.step for entry in entries} == {"tea-df8782b4/1/model"}
     first, second, third = (entry.token for entry in entries)
     assert first < second == third
@@ -476,7 +539,9 @@ async def test_an_id_that_a_model_repeats_in_its_next_answer_is_another_call() -
 
     async def add(messages: list[ModelMessage], info: AgentInfo) -> ModelResponse:
         if len(messages) < 5:
-            return ModelResponse(parts=[ToolCallPart("add", {"number": len(messages)}, tool_call_id="same")])
+            return ModelResponse(
+                parts=[ToolCallPart("add", {"number": len(messages)}, tool_call_id="same")]
+            )
         return ModelResponse(parts=[TextPart(f"{texts(messages[2])}, {texts(messages[4])}")])
 
     agent = Agent(FunctionModel(add), name="adds", capabilities=[Durability()])
@@ -493,8 +558,14 @@ async def test_an_id_that_a_model_repeats_in_its_next_answer_is_another_call() -
 
 @pytest.mark.slow
 async def test_a_pause_between_two_polls_of_a_model_holds_no_process() -> None:
-    """Pydantic AI waits so for a provider's background jobs; here a tool that the workflow itself runs does."""
-    agent = Agent(calling(ToolCallPart("nap", {}, tool_call_id="a")), name="sleepy", capabilities=[Durability()])
+    """Pydantic AI waits so for a provider's background jobs; here a tool that the workflow itself
+    runs does.
+    """
+    agent = Agent(
+        calling(ToolCallPart("nap", {}, tool_call_id="a")),
+        name="sleepy",
+        capabilities=[Durability()],
+    )
 
     @agent.tool_plain(durable=False)
     async def nap() -> str:
@@ -511,7 +582,9 @@ async def test_a_pause_between_two_polls_of_a_model_holds_no_process() -> None:
 
 
 async def test_a_fork_goes_on_with_what_the_agents_have_done() -> None:
-    """The names of their steps do not depend on the workflow's id, also where a run continues another one."""
+    """The names of their steps do not depend on the workflow's id, also where a run continues
+    another one.
+    """
     asked: list[str] = []
 
     async def count(messages: list[ModelMessage], info: AgentInfo) -> ModelResponse:
@@ -539,7 +612,9 @@ async def test_a_fork_goes_on_with_what_the_agents_have_done() -> None:
 
 @pytest.mark.slow
 async def test_a_function_that_reads_the_output_can_have_steps() -> None:
-    """It runs again on each pass, as the body does, and what it must do once is a step of the body."""
+    """It runs again on each pass, as the body does, and what it must do once is a step of the
+    body.
+    """
 
     async def book(city: str) -> str:
         run = current_run()
@@ -549,7 +624,12 @@ async def test_a_function_that_reads_the_output_can_have_steps() -> None:
     async def booked(city: str) -> str:
         return f"booked {city}"
 
-    agent = Agent(TestModel(custom_output_args={"city": "Oslo"}), output_type=book, name="trip", capabilities=[Durability()])
+    agent = Agent(
+        TestModel(custom_output_args={"city": "Oslo"}),
+        output_type=book,
+        name="trip",
+        capabilities=[Durability()],
+    )
 
     async def body(run: Run) -> str:
         return (await agent.run("a trip")).output
@@ -573,7 +653,9 @@ async def test_an_agent_may_summarise_before_each_request_of_another() -> None:
     async def refund(order: int) -> str:
         return f"refunded {order}"
 
-    survived = await crash_everywhere(asking(agent), {"support-2ac15c32/1/refund/a/approval": True}, value="help")
+    survived = await crash_everywhere(
+        asking(agent), {"support-2ac15c32/1/refund/a/approval": True}, value="help"
+    )
 
     assert survived.value == "refunded 1"
     assert sum(key.startswith("summary-") for key in survived.keys) == 2

@@ -18,9 +18,15 @@ SERVER = Path(__file__).parent / "support" / "price_server.py"
 async def answer(messages: list[ModelMessage], info: AgentInfo) -> ModelResponse:
     """Ask for two prices at once, and repeat them."""
     if len(messages) == 1:
-        calls = [ToolCallPart("price", {"what": what}, tool_call_id=what) for what in ("tea", "cake")]
+        calls = [
+            ToolCallPart("price", {"what": what}, tool_call_id=what) for what in ("tea", "cake")
+        ]
         return ModelResponse(parts=calls)
-    return ModelResponse(parts=[TextPart(", ".join(str(getattr(part, "content", "")) for part in messages[-1].parts))])
+    return ModelResponse(
+        parts=[
+            TextPart(", ".join(str(getattr(part, "content", "")) for part in messages[-1].parts))
+        ]
+    )
 
 
 @pytest.mark.slow
@@ -29,8 +35,12 @@ async def test_the_tools_of_an_mcp_server_are_steps() -> None:
     from fastmcp.client.transports import StdioTransport
     from pydantic_ai.mcp import MCPToolset
 
-    toolset = MCPToolset[object](StdioTransport(sys.executable, [str(SERVER)]), id="shop", init_timeout=60)
-    agent = Agent(FunctionModel(answer), name="buyer", toolsets=[toolset], capabilities=[Durability()])
+    toolset = MCPToolset[object](
+        StdioTransport(sys.executable, [str(SERVER)]), id="shop", init_timeout=60
+    )
+    agent = Agent(
+        FunctionModel(answer), name="buyer", toolsets=[toolset], capabilities=[Durability()]
+    )
 
     async def body(run: Run) -> str:
         return (await agent.run("go")).output

@@ -1,4 +1,6 @@
-"""An agent or graph gives the same inside a workflow as outside, on the first pass and on replay."""
+"""An agent or graph gives the same inside a workflow as outside, on the first pass and on
+replay.
+"""
 
 import asyncio
 import sys
@@ -67,9 +69,31 @@ class Price:
 VALUES = [
     Page[Stock](items=[Stock(Item="tea", left=3)]),
     {"zoe": 9, "adam": 2},
-    {2: (1, 2.0, True), 1: [Price(Decimal("4.50")), Size.LARGE, Place(1, 2), {3}, UUID(int=1), Path("a/b"), date(2026, 1, 2)]},
-    [datetime(2026, 10, 25, 2, 30, fold=1, tzinfo=ZoneInfo("Europe/Berlin")), datetime(2026, 1, 1, tzinfo=UTC), timedelta(1, 2)],
-    [OrderedDict(b=1, a=2), Counter("tea"), defaultdict(list, a=[1]), deque([1], 5), b"tea", float("inf")],
+    {
+        2: (1, 2.0, True),
+        1: [
+            Price(Decimal("4.50")),
+            Size.LARGE,
+            Place(1, 2),
+            {3},
+            UUID(int=1),
+            Path("a/b"),
+            date(2026, 1, 2),
+        ],
+    },
+    [
+        datetime(2026, 10, 25, 2, 30, fold=1, tzinfo=ZoneInfo("Europe/Berlin")),
+        datetime(2026, 1, 1, tzinfo=UTC),
+        timedelta(1, 2),
+    ],
+    [
+        OrderedDict(b=1, a=2),
+        Counter("tea"),
+        defaultdict(list, a=[1]),
+        deque([1], 5),
+        b"tea",
+        float("inf"),
+    ],
     {NOTE: {"value": "from a web page"}},
 ]
 
@@ -81,11 +105,18 @@ def scripted(*turns) -> ScriptedModel:
 
 
 def graph_of(state, *nodes):
-    return StateGraph(state).add_sequence(nodes).add_edge(START, nodes[0].__name__).compile(name="graph")
+    return (
+        StateGraph(state)
+        .add_sequence(nodes)
+        .add_edge(START, nodes[0].__name__)
+        .compile(name="graph")
+    )
 
 
 async def invoke(graph, value, **options):
-    return await (run_graph(graph, value, **options) if current_run() else graph.ainvoke(value, **options))
+    return await (
+        run_graph(graph, value, **options) if current_run() else graph.ainvoke(value, **options)
+    )
 
 
 # Types and order
@@ -101,10 +132,19 @@ async def test_the_results_of_openai_tools_and_guardrails_keep_their_types(passe
         return agents.GuardrailFunctionOutput(value, False)
 
     async def ask(model):
-        agent = agents.Agent("clerk", model=model, tools=[look], output_guardrails=[agents.OutputGuardrail(check)])
+        agent = agents.Agent(
+            "clerk", model=model, tools=[look], output_guardrails=[agents.OutputGuardrail(check)]
+        )
         done = await Runner.run(agent, "go")
         item = done.new_items[1]
-        return repr([item.output, item.raw_item, done.output_guardrail_results[0].output, done.last_agent is agent])
+        return repr(
+            [
+                item.output,
+                item.raw_item,
+                done.output_guardrail_results[0].output,
+                done.last_agent is agent,
+            ]
+        )
 
     model = scripted("look")
     assert await passes(lambda: ask(model)) == [await ask(scripted("look"))] * 2
@@ -138,7 +178,13 @@ async def test_the_state_of_a_graph_keeps_its_types_and_order(passes, value) -> 
     async def read(state: Seen) -> Seen:
         return {"seen": repr(state["value"])}
 
-    graph = StateGraph(Seen).add_node(write).add_node(read).add_edge(START, "write").compile(name="graph")
+    graph = (
+        StateGraph(Seen)
+        .add_node(write)
+        .add_node(read)
+        .add_edge(START, "write")
+        .compile(name="graph")
+    )
 
     async def ask():
         return repr(await invoke(graph, {"seen": ""}))
@@ -146,7 +192,9 @@ async def test_the_state_of_a_graph_keeps_its_types_and_order(passes, value) -> 
     assert await passes(ask) == [await ask()] * 2
 
 
-async def test_a_result_that_is_no_data_is_recorded_as_the_text_for_the_model(passes, caplog) -> None:
+async def test_a_result_that_is_no_data_is_recorded_as_the_text_for_the_model(
+    passes, caplog
+) -> None:
     @agents.function_tool
     async def look():
         return range(3)
@@ -235,10 +283,16 @@ def openai_clerk():
 def pydantic_clerk():
     async def play(messages, info):
         name = ["choose", "pay", None][len(messages) // 2]
-        part = pydantic_ai.ToolCallPart(name, {}, name) if name else pydantic_ai.TextPart(messages[-1].parts[0].content)
+        part = (
+            pydantic_ai.ToolCallPart(name, {}, name)
+            if name
+            else pydantic_ai.TextPart(messages[-1].parts[0].content)
+        )
         return pydantic_ai.ModelResponse(parts=[part])
 
-    agent = pydantic_ai.Agent(FunctionModel(play), name="clerk", deps_type=Customer, capabilities=[Durability()])
+    agent = pydantic_ai.Agent(
+        FunctionModel(play), name="clerk", deps_type=Customer, capabilities=[Durability()]
+    )
 
     @agent.tool
     async def choose(ctx: pydantic_ai.RunContext[Customer]) -> str:
@@ -264,7 +318,10 @@ def graph_clerk():
 
     async def ask(run=None):
         customer = Customer()
-        return [(await run_graph(graph_of(Seen, choose, pay), {}, context=customer))["seen"], repr(customer)]
+        return [
+            (await run_graph(graph_of(Seen, choose, pay), {}, context=customer))["seen"],
+            repr(customer),
+        ]
 
     return ask
 
@@ -284,7 +341,9 @@ async def test_what_a_tool_changes_in_the_context_survives_every_crash(clerk) ->
     assert (await crash_everywhere(clerk(), answers)).value == [changed()] * 2
 
 
-async def test_hand_offs_guardrails_hooks_and_parallel_tools_change_the_context_once(passes) -> None:
+async def test_hand_offs_guardrails_hooks_and_parallel_tools_change_the_context_once(
+    passes,
+) -> None:
     def tool(name, turns):
         async def note(wrapper: agents.RunContextWrapper[dict]) -> str:
             for _ in range(turns):
@@ -303,17 +362,29 @@ async def test_hand_offs_guardrails_hooks_and_parallel_tools_change_the_context_
         wrapper.context["log"].append("guardrail")
         return agents.GuardrailFunctionOutput(None, False)
 
-    second = agents.Agent("second", model=scripted("a b c"), tools=[tool("a", 300), tool("b", 0), tool("c", 1)])
-    handoff = agents.handoff(second, on_handoff=lambda wrapper: wrapper.context["log"].append("hand-off"))
+    second = agents.Agent(
+        "second", model=scripted("a b c"), tools=[tool("a", 300), tool("b", 0), tool("c", 1)]
+    )
+    handoff = agents.handoff(
+        second, on_handoff=lambda wrapper: wrapper.context["log"].append("hand-off")
+    )
     guardrail = agents.InputGuardrail(check, run_in_parallel=False)
-    first = agents.Agent("first", model=scripted("transfer_to_second"), handoffs=[handoff], input_guardrails=[guardrail])
+    first = agents.Agent(
+        "first",
+        model=scripted("transfer_to_second"),
+        handoffs=[handoff],
+        input_guardrails=[guardrail],
+    )
 
     async def ask():
         context = {"log": [], "tools": 0, "hooks": 0}
         await Runner.run(first, "go", context=context, hooks=Hooks())
         return context
 
-    assert await passes(ask) == [{"log": ["guardrail", "hand-off", "b", "c", "a"], "tools": 3, "hooks": 3}] * 2
+    assert (
+        await passes(ask)
+        == [{"log": ["guardrail", "hand-off", "b", "c", "a"], "tools": 3, "hooks": 3}] * 2
+    )
 
 
 async def test_a_tool_that_runs_again_finds_what_the_tool_beside_it_has_changed() -> None:
@@ -338,7 +409,10 @@ async def test_a_tool_that_runs_again_finds_what_the_tool_beside_it_has_changed(
         await Runner.run(agent, "go", context=customer)
         return customer.count
 
-    async with MemoryDurable() as store, Worker(store, retry=Retry(first=timedelta(milliseconds=1))).running({"job": body}):
+    async with (
+        MemoryDurable() as store,
+        Worker(store, retry=Retry(first=timedelta(milliseconds=1))).running({"job": body}),
+    ):
         await start(store, "job/1")
         assert await result(store, "job/1", wait=timedelta(minutes=1)) == Finished(2)
 
@@ -403,9 +477,17 @@ async def test_the_usage_of_an_agent_in_a_tool_counts_once_on_every_pass(passes)
 
 
 async def test_openai_streams_the_same_events(provider, passes) -> None:
-    message = {"type": "message", "id": "m", "role": "assistant", "content": [{"type": "output_text", "text": "a cup of tea"}]}
+    message = {
+        "type": "message",
+        "id": "m",
+        "role": "assistant",
+        "content": [{"type": "output_text", "text": "a cup of tea"}],
+    }
     response = {"id": "r", "output": [{"type": "of_tomorrow", "id": "t"}, message]}
-    deltas = [{"type": "response.output_text.delta", "item_id": "m", "delta": text} for text in ("a cup", " of", " tea")]
+    deltas = [
+        {"type": "response.output_text.delta", "item_id": "m", "delta": text}
+        for text in ("a cup", " of", " tea")
+    ]
     events = [
         {"type": "response.created", "response": {"id": "r"}},
         *deltas,
@@ -418,7 +500,13 @@ async def test_openai_streams_the_same_events(provider, passes) -> None:
         streamed = Runner.run_streamed(agent, "tea?")
         seen = [event async for event in streamed.stream_events()]
         raw = [event.data for event in seen if event.type == "raw_response_event"]
-        return [[event.type for event in seen], raw, seen[0].new_agent is agent, streamed.final_output, streamed.raw_responses]
+        return [
+            [event.type for event in seen],
+            raw,
+            seen[0].new_agent is agent,
+            streamed.final_output,
+            streamed.raw_responses,
+        ]
 
     assert await passes(ask) == [await ask()] * 2
 
@@ -428,7 +516,9 @@ async def test_pydantic_streams_the_same_events(passes) -> None:
         for text in "a cup", " of", " tea":
             yield text
 
-    agent = pydantic_ai.Agent(FunctionModel(stream_function=write), name="clerk", capabilities=[Durability()])
+    agent = pydantic_ai.Agent(
+        FunctionModel(stream_function=write), name="clerk", capabilities=[Durability()]
+    )
 
     async def ask():
         async with agent.run_stream("tea?") as streamed:
@@ -468,7 +558,11 @@ async def test_a_policy_does_not_approve_arguments_that_it_has_not_seen(passes) 
         pass
 
     async def ask(model):
-        done = await Runner.run(agents.Agent("clerk", model=model, tools=[pay]), "go", run_config=RunOptions(waits=False))
+        done = await Runner.run(
+            agents.Agent("clerk", model=model, tools=[pay]),
+            "go",
+            run_config=RunOptions(waits=False),
+        )
         return len(done.interruptions)
 
     model = scripted("pay")
@@ -482,7 +576,11 @@ async def test_the_failure_of_a_tool_with_an_output_schema_is_told_to_the_model(
 
     async def ask(model):
         try:
-            return (await Runner.run(agents.Agent("clerk", model=model, tools=[look]), "go")).new_items[1].raw_item
+            return (
+                (await Runner.run(agents.Agent("clerk", model=model, tools=[look]), "go"))
+                .new_items[1]
+                .raw_item
+            )
         except agents.UserError as error:
             return str(error)
 
@@ -492,15 +590,30 @@ async def test_the_failure_of_a_tool_with_an_output_schema_is_told_to_the_model(
 
 async def test_the_messages_of_a_hand_off_between_graphs_keep_their_ids(passes) -> None:
     async def hand_off(state: MessagesState) -> Command:
-        return Command(graph=Command.PARENT, update={"messages": [AIMessage("yours"), {"role": "user", "content": "thanks"}]})
+        return Command(
+            graph=Command.PARENT,
+            update={"messages": [AIMessage("yours"), {"role": "user", "content": "thanks"}]},
+        )
 
     async def repeat(state: MessagesState) -> MessagesState:
         return {"messages": state["messages"]}
 
-    builder = StateGraph(MessagesState).add_node("first", graph_of(MessagesState, hand_off)).add_node(repeat)
-    graph = builder.add_edge(START, "first").add_edge(START, "repeat").add_edge("repeat", "again").add_node("again", repeat)
+    builder = (
+        StateGraph(MessagesState)
+        .add_node("first", graph_of(MessagesState, hand_off))
+        .add_node(repeat)
+    )
+    graph = (
+        builder.add_edge(START, "first")
+        .add_edge(START, "repeat")
+        .add_edge("repeat", "again")
+        .add_node("again", repeat)
+    )
 
     async def ask():
-        return [message.content for message in (await invoke(graph.compile(name="team"), {"messages": []}))["messages"]]
+        return [
+            message.content
+            for message in (await invoke(graph.compile(name="team"), {"messages": []}))["messages"]
+        ]
 
     assert await passes(ask) == [await ask()] * 2

@@ -1,4 +1,6 @@
-"""What Pydantic AI's documentation shows of durable agents with other engines, done with ours and crashed everywhere."""
+"""What Pydantic AI's documentation shows of durable agents with other engines, done with ours and
+crashed everywhere.
+"""
 
 import pytest
 from pydantic_ai import Agent, ApprovalRequired, RunContext
@@ -20,14 +22,24 @@ def calls(*parts: ToolCallPart) -> FunctionModel:
     async def play(messages: list[ModelMessage], info: AgentInfo) -> ModelResponse:
         if len(messages) == 1:
             return ModelResponse(parts=parts)
-        return ModelResponse(parts=[TextPart(", ".join(str(getattr(part, "content", "")) for part in messages[-1].parts))])
+        return ModelResponse(
+            parts=[
+                TextPart(
+                    ", ".join(str(getattr(part, "content", "")) for part in messages[-1].parts)
+                )
+            ]
+        )
 
     return FunctionModel(play)
 
 
 async def test_an_agent_with_a_tool() -> None:
     """The first example with each engine; the one with Restate has the tool."""
-    agent = Agent(calls(ToolCallPart("weather", {"city": "Oslo"}, "a")), name="weather", capabilities=[Durability()])
+    agent = Agent(
+        calls(ToolCallPart("weather", {"city": "Oslo"}, "a")),
+        name="weather",
+        capabilities=[Durability()],
+    )
 
     @agent.tool_plain
     async def weather(city: str) -> dict[str, object]:
@@ -58,12 +70,17 @@ async def test_a_conversation_that_lasts() -> None:
                 said.append(done.output)
         return said
 
-    assert (await crash_everywhere(chat, {"after None": Messages("tea?", "with milk?")})).value == ["message 1", "message 2"]
+    assert (await crash_everywhere(chat, {"after None": Messages("tea?", "with milk?")})).value == [
+        "message 1",
+        "message 2",
+    ]
 
 
 async def test_a_tool_that_finds_out_whether_somebody_has_to_approve() -> None:
     """With Restate: only a high claim waits for a person."""
-    model = calls(ToolCallPart("pay", {"amount": 10}, "small"), ToolCallPart("pay", {"amount": 5000}, "large"))
+    model = calls(
+        ToolCallPart("pay", {"amount": 10}, "small"), ToolCallPart("pay", {"amount": 5000}, "large")
+    )
     agent = Agent(model, name="claims", capabilities=[Durability()])
 
     @agent.tool
@@ -75,12 +92,18 @@ async def test_a_tool_that_finds_out_whether_somebody_has_to_approve() -> None:
     async def claims(run: Run) -> str:
         return (await agent.run("pay", run_id="claims")).output
 
-    assert (await crash_everywhere(claims, {"claims/1/pay/large/approval": True})).value == "paid 10, paid 5000"
+    assert (
+        await crash_everywhere(claims, {"claims/1/pay/large/approval": True})
+    ).value == "paid 10, paid 5000"
 
 
 async def test_a_specialist_that_is_a_workflow_of_its_own() -> None:
     """With Restate: another service may run it."""
-    agent = Agent(calls(ToolCallPart("delegate", {"task": "tax"}, "a")), name="router", capabilities=[Durability()])
+    agent = Agent(
+        calls(ToolCallPart("delegate", {"task": "tax"}, "a")),
+        name="router",
+        capabilities=[Durability()],
+    )
 
     @agent.tool_plain(durable=False)
     async def delegate(task: str) -> str:
@@ -97,7 +120,9 @@ async def test_a_specialist_that_is_a_workflow_of_its_own() -> None:
 async def test_options_for_the_steps_of_several_tools() -> None:
     """With Temporal and Prefect: given with the agent, and not with each tool."""
     once = SetToolMetadata[object](tools=["pay"], durable=StepOptions(at_most_once=True))
-    agent = Agent(calls(ToolCallPart("pay", {}, "a")), name="options", capabilities=[Durability(), once])
+    agent = Agent(
+        calls(ToolCallPart("pay", {}, "a")), name="options", capabilities=[Durability(), once]
+    )
 
     @agent.tool_plain
     async def pay() -> str:

@@ -1,4 +1,6 @@
-"""What the OpenAI Agents SDK, Temporal's examples for it and LangGraph's documentation show, done here and crashed everywhere."""
+"""What the OpenAI Agents SDK, Temporal's examples for it and LangGraph's documentation show, done
+here and crashed everywhere.
+"""
 
 # What LangGraph exports is typed in part.
 # pyright: reportMissingTypeStubs=false, reportUnknownMemberType=false, reportUnknownVariableType=false
@@ -38,13 +40,17 @@ async def test_an_agent_writes_until_another_one_is_content() -> None:
     """A loop whose length the judge decides, with an answer that has a type."""
     verdicts = [Verdict(is_good=False, why="too short"), Verdict(is_good=True, why="")]
     writer = Agent("writer", model=says("tea", "tea with milk"))
-    judge = Agent("judge", model=says(*(one.model_dump_json() for one in verdicts)), output_type=Verdict)
+    judge = Agent(
+        "judge", model=says(*(one.model_dump_json() for one in verdicts)), output_type=Verdict
+    )
 
     async def write(run: Run) -> str:
         items: Any = "an outline, please"
         while True:
             written = await Runner.run(writer, items)
-            verdict = cast("Verdict", (await Runner.run(judge, written.to_input_list())).final_output)
+            verdict = cast(
+                "Verdict", (await Runner.run(judge, written.to_input_list())).final_output
+            )
             if verdict.is_good:
                 return str(written.final_output)
             items = [*written.to_input_list(), {"role": "user", "content": verdict.why}]
@@ -60,7 +66,9 @@ async def test_the_best_of_several_answers_to_one_question() -> None:
     async def translate(run: Run) -> str:
         async with asyncio.TaskGroup() as group:
             tries = [
-                group.create_task(Runner.run(translator, "tea", run_config=Durability(name=f"try {number}")))
+                group.create_task(
+                    Runner.run(translator, "tea", run_config=Durability(name=f"try {number}"))
+                )
                 for number in range(3)
             ]
         said = [str(one.result().final_output) for one in tries]
@@ -92,7 +100,11 @@ async def test_who_takes_over_is_told_a_part_and_has_instructions_of_the_moment(
         return f"Speak {context.context}."
 
     def last(data: HandoffInputData) -> HandoffInputData:
-        return data.clone(input_history=data.input_history[-1:] if isinstance(data.input_history, tuple) else "hei")
+        return data.clone(
+            input_history=data.input_history[-1:]
+            if isinstance(data.input_history, tuple)
+            else "hei"
+        )
 
     second = Agent[str]("second", model=says("hei"), instructions=instructions)
     model = ScriptedModel([[function_call("transfer_to_second", {}, call_id="a")]])
@@ -109,7 +121,9 @@ async def test_who_takes_over_is_told_a_part_and_has_instructions_of_the_moment(
 
 
 async def test_a_tool_of_a_graph_asks_before_it_acts() -> None:
-    """`interrupt` in a tool, which LangGraph's own node calls; the person may also change what is sent."""
+    """`interrupt` in a tool, which LangGraph's own node calls; the person may also change what is
+    sent.
+    """
 
     @tool
     def send(text: str) -> str:
@@ -121,14 +135,24 @@ async def test_a_tool_of_a_graph_asks_before_it_acts() -> None:
         last = state["messages"][-1]
         if isinstance(last, ToolMessage):
             return {"messages": [AIMessage(last.content)]}
-        return {"messages": [AIMessage("", tool_calls=[{"name": "send", "args": {"text": "hi"}, "id": "a"}])]}
+        return {
+            "messages": [
+                AIMessage("", tool_calls=[{"name": "send", "args": {"text": "hi"}, "id": "a"}])
+            ]
+        }
 
     builder = StateGraph(MessagesState).add_node(model).add_node("tools", ToolNode([send]))
-    builder.add_edge(START, "model").add_conditional_edges("model", tools_condition).add_edge("tools", "model")
+    builder.add_edge(START, "model").add_conditional_edges("model", tools_condition).add_edge(
+        "tools", "model"
+    )
     graph = builder.compile(name="letters")
 
     async def letters(run: Run) -> str:
-        return str((await run_graph(graph, {"messages": [("user", "write to Ada")]}))["messages"][-1].content)
+        return str(
+            (await run_graph(graph, {"messages": [("user", "write to Ada")]}))["messages"][
+                -1
+            ].content
+        )
 
     answers = {"letters/2/tools/answer": {"action": "send", "text": "Dear Ada"}}
     assert (await crash_everywhere(letters, answers)).value == "sent: Dear Ada"

@@ -4,7 +4,8 @@
     class TestMyStore(Conformance): ...           # a test for every clause of the contract; `harness` says how to open your store
     with servers.postgres() as server: ...        # durable_conformance.servers: real ones, which can be killed
 
-What is here is loaded when it is asked for: the pytest plugin imports this package in every session, and needs none of it.
+What is here is loaded when it is asked for: the pytest plugin imports this package in every
+session, and needs none of it.
 """
 
 from __future__ import annotations
@@ -13,12 +14,31 @@ import importlib
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from durable_conformance.harness import Application, Effects, Harness, Hook, Meter, Opening, Wire
+    from durable_conformance.harness import (
+        Application,
+        Effects,
+        Harness,
+        Hook,
+        Meter,
+        Opening,
+        Wire,
+    )
     from durable_conformance.pytest_class import Conformance
     from durable_conformance.report import Report
     from durable_conformance.run import check
 
-__all__ = ["Application", "Conformance", "Effects", "Harness", "Hook", "Meter", "Opening", "Report", "Wire", "check"]
+__all__ = [
+    "Application",
+    "Conformance",
+    "Effects",
+    "Harness",
+    "Hook",
+    "Meter",
+    "Opening",
+    "Report",
+    "Wire",
+    "check",
+]
 
 _HOMES = {"Conformance": "pytest_class", "Report": "report", "check": "run"}
 

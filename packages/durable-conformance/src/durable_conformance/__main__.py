@@ -31,10 +31,19 @@ def main(arguments: Sequence[str] | None = None) -> int:
     for name in asked.harness:
         try:
             reports.append(
-                check(found(name), gaps=asked.gaps, only=asked.only, long=asked.long or None, seed=asked.seed, told=_dot)
+                check(
+                    found(name),
+                    gaps=asked.gaps,
+                    only=asked.only,
+                    long=asked.long or None,
+                    seed=asked.seed,
+                    told=_dot,
+                )
             )
         except Exception as failure:
-            print(f"\n{name} could not be run: {type(failure).__name__}: {failure}", file=sys.stderr)
+            print(
+                f"\n{name} could not be run: {type(failure).__name__}: {failure}", file=sys.stderr
+            )
             return 2
         print("\n" + terminal(reports[-1]))
     for path, text in ((asked.junit, to_junit(reports)), (asked.markdown, to_markdown(reports))):
@@ -49,15 +58,29 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def _dot(result: Result) -> None:
-    signs = {"held": ".", "broken": "F", "error": "E", "gap": "g", "closed": "C", "not covered": "?", "not applicable": "-"}
+    signs = {
+        "held": ".",
+        "broken": "F",
+        "error": "E",
+        "gap": "g",
+        "closed": "C",
+        "not covered": "?",
+        "not applicable": "-",
+    }
     print(signs[result.verdict], end="", flush=True)
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(prog="python -m durable_conformance", description=__doc__, epilog=_EPILOG)
+    parser = argparse.ArgumentParser(
+        prog="python -m durable_conformance", description=__doc__, epilog=_EPILOG
+    )
     parser.add_argument("harness", nargs="*", help="MODULE:CLASS or path/of/a/file.py:CLASS")
-    parser.add_argument("--gaps", type=Path, help="a TOML file of what the stores are known not to keep, and why")
-    parser.add_argument("--only", default="", help="only the tests whose names, or clauses' ids, contain this")
+    parser.add_argument(
+        "--gaps", type=Path, help="a TOML file of what the stores are known not to keep, and why"
+    )
+    parser.add_argument(
+        "--only", default="", help="only the tests whose names, or clauses' ids, contain this"
+    )
     parser.add_argument("--seed", help="what chance begins with; a failure prints it")
     parser.add_argument("--long", action="store_true", help="take the time of a night")
     parser.add_argument("--list", action="store_true", help="list the tests and what each asks for")

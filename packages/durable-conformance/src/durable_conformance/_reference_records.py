@@ -26,27 +26,36 @@ class Record:
 
 
 class _Log:
-    """What views share. It only grows, and a key that stands at or past a view's length is not there for that view."""
+    """What views share.
+
+    It only grows, and a key that stands at or past a view's length is not there for that view.
+    """
 
     __slots__ = ("index", "items", "onces")
 
     def __init__(self, items: list[Record]) -> None:
         self.items: list[Record] = items
         self.index: dict[str, int] = {record.key: position for position, record in enumerate(items)}
-        self.onces: dict[str, int] = {record.once: position for position, record in enumerate(items) if record.once is not None}
+        self.onces: dict[str, int] = {
+            record.once: position
+            for position, record in enumerate(items)
+            if record.once is not None
+        }
 
 
 class Records(Mapping[str, object]):
     """Every key with its encoding, in first-recorded order.
 
-    A value: nothing changes it, and equal ones hash equal. Growing the latest one is O(1) and shares what is there; growing an
-    older one copies. It may be read from any thread while another grows it. `inbox` is the highest number of an inbox key, or
-    zero.
+    A value: nothing changes it, and equal ones hash equal. Growing the latest one is O(1) and
+    shares what is there; growing an older one copies. It may be read from any thread while another
+    grows it. `inbox` is the highest number of an inbox key, or zero.
     """
 
     __slots__ = ("_hash", "_length", "_log", "inbox")
 
-    def __init__(self, log: _Log | None = None, length: int = 0, inbox: int = 0, hashed: int = 0) -> None:
+    def __init__(
+        self, log: _Log | None = None, length: int = 0, inbox: int = 0, hashed: int = 0
+    ) -> None:
         self._log = _Log([]) if log is None else log
         self._length = length
         self._hash = hashed
@@ -102,11 +111,17 @@ class Records(Mapping[str, object]):
         log.index[record.key] = self._length
         if record.once is not None:
             log.onces[record.once] = self._length
-        inbox = max(self.inbox, inbox_number(record.key)) if record.key.startswith(INBOX) else self.inbox
+        inbox = (
+            max(self.inbox, inbox_number(record.key))
+            if record.key.startswith(INBOX)
+            else self.inbox
+        )
         return Records(log, self._length + 1, inbox, hash((self._hash, record.key)))
 
     def with_value(self, key: str, value: object) -> Records:
-        """Returns these with another value under a key that is here, in its place and of its time."""
+        """Returns these with another value under a key that is here, in its place and of its
+        time.
+        """
         items = list(self.since(0))
         position = self._log.index[key]
         items[position] = replace(items[position], value=value)

@@ -24,9 +24,10 @@ Applies: TypeAlias = Callable[[Description], bool]
 class Case:
     """One observation of one clause.
 
-    `needs` are the hooks without which it is not covered; `when` says for which descriptions the clause applies; `real` asks
-    for real time even where the store's clock could be moved; `short` says that windows and leases run out in it, which else
-    they do not; `apart` names the state machine that is the case instead of its body.
+    `needs` are the hooks without which it is not covered; `when` says for which descriptions the
+    clause applies; `real` asks for real time even where the store's clock could be moved; `short`
+    says that windows and leases run out in it, which else they do not; `apart` names the state
+    machine that is the case instead of its body.
     """
 
     clause: Clause
@@ -52,7 +53,12 @@ _cases: dict[str, Case] = {}
 
 
 def shows(
-    name: str, *needs: Hook, when: Applies | None = None, real: bool = False, short: bool = False, apart: str = ""
+    name: str,
+    *needs: Hook,
+    when: Applies | None = None,
+    real: bool = False,
+    short: bool = False,
+    apart: str = "",
 ) -> Callable[[Body], Body]:
     """Makes a case of a function that takes a `Bench` and asks for what one clause promises."""
 

@@ -1,4 +1,6 @@
-"""The other process: opens a case's datastore by the harness's name, and does what its parent asks over a pipe."""
+"""The other process: opens a case's datastore by the harness's name, and does what its parent asks
+over a pipe.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +24,9 @@ from durable_conformance.harness import AnyHarness, Effects, Opening, durable_of
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """A call of a store's method; an argument that is an `EffectOf` becomes an effect of the child's own."""
+    """A call of a store's method; an argument that is an `EffectOf` becomes an effect of the
+    child's own.
+    """
 
     number: int
     part: str
@@ -42,7 +46,9 @@ class Reply:
 
 @dataclass(frozen=True, slots=True)
 class EffectOf:
-    """An effect that adds to a counter and gives a value; or one during which the child's process is killed."""
+    """An effect that adds to a counter and gives a value; or one during which the child's process
+    is killed.
+    """
 
     counter: str
     gives: object = "done"
@@ -99,7 +105,11 @@ class Child:
         async with AsyncExitStack() as exits:
             opened = await exits.enter_async_context(self._harness.open(self._at))
             durable = durable_of(opened, self._at)
-            parts: dict[str, object] = {"durable": durable, "checkpointer": durable.checkpointer, "scheduler": durable.scheduler}
+            parts: dict[str, object] = {
+                "durable": durable,
+                "checkpointer": durable.checkpointer,
+                "scheduler": durable.scheduler,
+            }
             self._send(Reply(0, os.getpid(), None))
             async with asyncio.TaskGroup() as group:
                 while (request := await requests.get()) is not None:
@@ -107,9 +117,13 @@ class Child:
 
     async def _answer(self, part: object, request: Request) -> None:
         try:
-            arguments = [self._effect(one) if isinstance(one, EffectOf) else one for one in request.arguments]
+            arguments = [
+                self._effect(one) if isinstance(one, EffectOf) else one for one in request.arguments
+            ]
             given = getattr(part, request.method)(*arguments, **request.options)
-            reply = Reply(request.number, await given if asyncio.iscoroutine(given) else given, None)
+            reply = Reply(
+                request.number, await given if asyncio.iscoroutine(given) else given, None
+            )
         except asyncio.CancelledError:
             raise
         except BaseException as raised:
@@ -117,7 +131,8 @@ class Child:
         self._send(reply)
 
     def _effect(self, wanted: EffectOf) -> object:
-        effects = cast("Effects[object]", self._harness.effects(self._at))  # for stores of the same harness
+        # for stores of the same harness
+        effects = cast("Effects[object]", self._harness.effects(self._at))
         if not wanted.kills:
             return effects.add(wanted.counter, wanted.gives)
         made = effects.inside(wanted.counter, lambda: os.kill(os.getpid(), signal.SIGKILL))
@@ -128,16 +143,21 @@ class Child:
             message = packed(reply)
             pickle.loads(message[4:])
         except Exception:
-            message = packed(Reply(reply.number, None, RuntimeError(repr(reply.raised or reply.answer))))
+            message = packed(
+                Reply(reply.number, None, RuntimeError(repr(reply.raised or reply.answer)))
+            )
         self._output.write(message)
         self._output.flush()
 
 
 def main(harness: str) -> None:
-    """Forks a child for each connection that the parent sends, until the parent is gone: so the store is imported once."""
+    """Forks a child for each connection that the parent sends, until the parent is gone: so the
+    store is imported once.
+    """
     found(harness)
     os.dup2(2, 1)  # what a store prints is not the parent's output
-    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # nobody waits for them: a child is gone when its connection is
+    # nobody waits for them: a child is gone when its connection is
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)
     with socket.socket(fileno=0) as parent:
         while connections := socket.recv_fds(parent, 1, 1)[1]:
             if os.fork() == 0:

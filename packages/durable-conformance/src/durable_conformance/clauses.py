@@ -31,7 +31,9 @@ _BEGIN = re.compile(r"^\[((?:CKP|SCH|DUR|CAT|STR|PLC|CDC|ANY|RUN)-[A-Z]+(?:-[A-Z
 
 @dataclass(frozen=True, slots=True)
 class Clause:
-    """One obligation: its id, its words, and where it is stated: the module, and the object with the docstring."""
+    """One obligation: its id, its words, and where it is stated: the module, and the object with
+    the docstring.
+    """
 
     id: str
     text: str
@@ -39,7 +41,9 @@ class Clause:
 
     @property
     def by_engine(self) -> bool:
-        """Whether the engine owes it and not a store: core's own tests hold it, and no store can break it."""
+        """Whether the engine owes it and not a store: core's own tests hold it, and no store can
+        break it.
+        """
         return self.id.startswith("RUN-")
 
 
@@ -80,10 +84,14 @@ def _parsed(where: str, doc: str) -> Iterator[Clause]:
 
 
 def _documented(module: ModuleType) -> Iterator[tuple[str, str]]:
-    """Returns the docstrings of a module, of what it defines, and of what its classes define, in the order of the source."""
+    """Returns the docstrings of a module, of what it defines, and of what its classes define, in
+    the order of the source.
+    """
     yield module.__name__, inspect.getdoc(module) or ""
     for name, thing in vars(module).items():
-        if getattr(thing, "__module__", None) != module.__name__ or not (inspect.isclass(thing) or inspect.isfunction(thing)):
+        if getattr(thing, "__module__", None) != module.__name__ or not (
+            inspect.isclass(thing) or inspect.isfunction(thing)
+        ):
             continue
         where = f"{module.__name__}, {name}"
         yield where, (thing.__doc__ and inspect.cleandoc(thing.__doc__)) or ""
@@ -91,5 +99,7 @@ def _documented(module: ModuleType) -> Iterator[tuple[str, str]]:
             for part, member in vars(thing).items():
                 inner = member.fget if isinstance(member, property) else member
                 doc = getattr(inner, "__doc__", None)
-                if doc and (inspect.isfunction(inner) or isinstance(inner, (classmethod, staticmethod))):
+                if doc and (
+                    inspect.isfunction(inner) or isinstance(inner, (classmethod, staticmethod))
+                ):
                     yield f"{where}.{part}", inspect.cleandoc(doc)

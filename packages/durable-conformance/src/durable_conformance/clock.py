@@ -1,4 +1,6 @@
-"""The clocks that the memory double can live by: the system's, and one that a test moves by hand."""
+"""The clocks that the memory double can live by: the system's, and one that a test moves by
+hand.
+"""
 
 from __future__ import annotations
 
@@ -27,11 +29,15 @@ class Clock(Protocol):
         ...
 
     def timer(self, seconds: float, /) -> float | None:
-        """Returns after how many seconds of real time to look again, or `None`: not before the clock wakes its subscribers."""
+        """Returns after how many seconds of real time to look again, or `None`: not before the
+        clock wakes its subscribers.
+        """
         ...
 
     def subscribe(self, wake: Callable[[], object], /) -> Callable[[], None]:
-        """Has `wake` called, from any thread, whenever the clock jumps; gives the function that ends this."""
+        """Has `wake` called, from any thread, whenever the clock jumps; gives the function that
+        ends this.
+        """
         ...
 
 
@@ -52,7 +58,9 @@ def earlier(now: datetime, duration: timedelta) -> datetime:
 
 
 class SystemClock:
-    """The system's clock, read once and carried on by its monotonic one, so that it never goes back."""
+    """The system's clock, read once and carried on by its monotonic one, so that it never goes
+    back.
+    """
 
     def __init__(self) -> None:
         self._began = time.monotonic()
@@ -79,7 +87,8 @@ class SystemClock:
 
 
 class ManualClock:
-    """A clock for tests that stands still until `advance` is called, and then wakes what sleeps on it; threads may share it.
+    """A clock for tests that stands still until `advance` is called, and then wakes what sleeps on
+    it; threads may share it.
 
     `start` is an aware datetime. Raises: `ValueError` for a naive one.
     """

@@ -24,7 +24,9 @@ from durable_conformance.watchdog import Stuck, Watchdog
 from durable_core import contract
 from durable_core.contract import Description
 
-Verdict: TypeAlias = Literal["held", "broken", "error", "gap", "closed", "not covered", "not applicable"]
+Verdict: TypeAlias = Literal[
+    "held", "broken", "error", "gap", "closed", "not covered", "not applicable"
+]
 
 Judged: TypeAlias = tuple[Verdict, str, str]
 """The verdict, what was promised, and what was seen."""
@@ -37,9 +39,10 @@ _runs = itertools.count(1)
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """What came of one case: held, broken, error (the store raised what nobody promised), gap (declared, and not held), closed
-    (a declared gap that holds: remove it), not covered (a hook is missing), not applicable (the store says that it has no
-    such thing)."""
+    """What came of one case: held, broken, error (the store raised what nobody promised), gap
+    (declared, and not held), closed (a declared gap that holds: remove it), not covered (a hook is
+    missing), not applicable (the store says that it has no such thing).
+    """
 
     case: Case
     verdict: Verdict
@@ -86,30 +89,50 @@ class Session:
         if case.apart:
             verdict, promised, seen = self._driven(case)
         else:
-            verdict, promised, seen = self._alone(case.name, case.body, real=case.real, short=case.short)
-        if verdict == "broken" and case.short and not self._manual(case.real) and not seen.startswith(_STUCK):
-            # A window may have run out because the machine was busy: it is broken if a longer one shows the same.
-            verdict, promised, seen = self._alone(case.name, case.body, real=case.real, short=True, times=4)
+            verdict, promised, seen = self._alone(
+                case.name, case.body, real=case.real, short=case.short
+            )
+        if (
+            verdict == "broken"
+            and case.short
+            and not self._manual(case.real)
+            and not seen.startswith(_STUCK)
+        ):
+            # A window may have run out because the machine was busy: it is broken if a longer one
+            # shows the same.
+            verdict, promised, seen = self._alone(
+                case.name, case.body, real=case.real, short=True, times=4
+            )
         return Result(case, verdict, seen, promised, time.perf_counter() - began, self.seed)
 
     def outside(self, case: Case) -> Result | None:
         """Says why a case cannot be run here, if it cannot."""
         if case.when is not None and not case.when(self.said):
-            return Result(case, "not applicable", "describe() says that the store has no such thing")
+            return Result(
+                case, "not applicable", "describe() says that the store has no such thing"
+            )
         missing = case.needs - self.harness.offers
         lacking = missing & self.harness.lacks.keys()
         if lacking:
-            return Result(case, "not applicable", "; ".join(self.harness.lacks[hook] for hook in sorted(lacking)))
+            return Result(
+                case,
+                "not applicable",
+                "; ".join(self.harness.lacks[hook] for hook in sorted(lacking)),
+            )
         if missing:
             with suppress(RuntimeError):  # the cases that run say why the store cannot be opened
                 _ = self.said
             if self._is_beyond_contract(case.name):
                 return Result(case, "not applicable", _FIRST_CONTRACT)
-            return Result(case, "not covered", f"the harness does not offer {', '.join(sorted(missing))}")
+            return Result(
+                case, "not covered", f"the harness does not offer {', '.join(sorted(missing))}"
+            )
         return None
 
     def _is_beyond_contract(self, name: str) -> bool:
-        """Says whether the store is written to the first release's contract, and the case of this name came later."""
+        """Says whether the store is written to the first release's contract, and the case of this
+        name came later.
+        """
         if not self._has_first_contract or name == "describe":
             return False
         from durable_conformance._compat.stores import first_cases
@@ -127,12 +150,18 @@ class Session:
 
             verdict, _, seen = self._alone("describe", ask, real=False)
             if not said:
-                raise RuntimeError(f"the store could not be opened to describe itself: {verdict}: {seen}")
+                raise RuntimeError(
+                    f"the store could not be opened to describe itself: {verdict}: {seen}"
+                )
             self._said = said[0]
         return self._said
 
-    def _alone(self, name: str, body: Body, *, real: bool, short: bool = False, times: int = 1) -> Judged:
-        """Runs something on a datastore and in an event loop of its own, with windows so many times the harness's."""
+    def _alone(
+        self, name: str, body: Body, *, real: bool, short: bool = False, times: int = 1
+    ) -> Judged:
+        """Runs something on a datastore and in an event loop of its own, with windows so many times
+        the harness's.
+        """
         if self._address is None:
             self._address = self.harness.start()
         manual = self._manual(real)
@@ -158,10 +187,19 @@ class Session:
     def _opening(self, folder: Path, lease: timedelta, *, manual: bool) -> Opening:
         assert self._address is not None
         unique = f"c{next(_runs)}x{uuid.uuid4().hex[:8]}"
-        return Opening(folder, unique, self._address, f"q{unique}", lease, clock=ManualClock() if manual else None)
+        return Opening(
+            folder,
+            unique,
+            self._address,
+            f"q{unique}",
+            lease,
+            clock=ManualClock() if manual else None,
+        )
 
     def _driven(self, case: Case) -> Judged:
-        """Runs a state machine; each of its programs has a datastore and an event loop of its own."""
+        """Runs a state machine; each of its programs has a datastore and an event loop of its
+        own.
+        """
         from durable_conformance import machine
 
         if self._address is None:
@@ -170,14 +208,22 @@ class Session:
 
         async def opened(exits: AsyncExitStack) -> Bench:
             folder = exits.enter_context(tempfile.TemporaryDirectory(prefix="durable-"))
-            at = self._opening(Path(folder), timedelta(seconds=30) if manual else LONG, manual=manual)
+            at = self._opening(
+                Path(folder), timedelta(seconds=30) if manual else LONG, manual=manual
+            )
             bench = Bench(self.harness, at, self.seed, timedelta(seconds=30), exits, long=self.long)
             await bench.begin()
             return bench
 
         programs = 500 if self.long else 30 if manual else 8
         try:
-            machine.driven(getattr(machine, case.apart), opened, self.seed, self.harness.patience, programs=programs)
+            machine.driven(
+                getattr(machine, case.apart),
+                opened,
+                self.seed,
+                self.harness.patience,
+                programs=programs,
+            )
         except Stuck as stuck:
             return _stuck(str(stuck))
         except BaseException as raised:
@@ -192,9 +238,12 @@ class Session:
         limit = asyncio.timeout(self.harness.patience.total_seconds())
         try:
             async with limit, AsyncExitStack() as exits:
-                bench = Bench(self.harness, at, f"{self.seed}/{name}", window, exits, long=self.long)
+                bench = Bench(
+                    self.harness, at, f"{self.seed}/{name}", window, exits, long=self.long
+                )
                 await bench.begin()
-                self._has_first_contract = hasattr(bench.checkpointer, "has_plain_names")  # as its adapter says
+                # as its adapter says
+                self._has_first_contract = hasattr(bench.checkpointer, "has_plain_names")
                 if self._is_beyond_contract(name):
                     return "not applicable", "", _FIRST_CONTRACT
                 await body(bench)
@@ -209,15 +258,26 @@ class Session:
         return "held", "", ""
 
     def _judged(self, raised: BaseException) -> Judged:
-        """Judges what ended a case. That a method is absent is one cause for many cases, and may be declared."""
+        """Judges what ended a case.
+
+        That a method is absent is one cause for many cases, and may be declared.
+        """
         method = _absent(raised)
         if method in self.harness.absent:
             return "not applicable", "", f"it has no {method}: {self.harness.absent[method]}"
-        return ("broken", f"the store has {method}", f"it has no {method}") if method else _judged(raised)
+        return (
+            ("broken", f"the store has {method}", f"it has no {method}")
+            if method
+            else _judged(raised)
+        )
 
 
 def _stuck(where: str) -> Judged:
-    return "broken", "a call awaits what it waits for", f"{_STUCK}the event loop does not turn, in {where}"
+    return (
+        "broken",
+        "a call awaits what it waits for",
+        f"{_STUCK}the event loop does not turn, in {where}",
+    )
 
 
 def _judged(raised: BaseException) -> Judged:
@@ -241,7 +301,9 @@ METHODS = frozenset(
 
 
 def _absent(raised: BaseException) -> str:
-    """Names the method that a case needed and the store does not have: it is missing, or raises `NotImplementedError`."""
+    """Names the method that a case needed and the store does not have: it is missing, or raises
+    `NotImplementedError`.
+    """
     for one in leaves(raised):
         for cause in (one, one.__cause__, one.__context__):
             for part in leaves(cause) if cause is not None else ():

@@ -54,7 +54,9 @@ def holds(condition: bool, promised: str, seen: object) -> None:
 
 
 def same(seen: object, promised: object, what: str) -> None:
-    """Asks for an equal value of the same types at every level: 1, 1.0 and True are three values."""
+    """Asks for an equal value of the same types at every level: 1, 1.0 and True are three
+    values.
+    """
     if not alike(seen, promised):
         raise Broken(f"{what}: {shortened(promised, 600)}", shortened(seen, 600))
 
@@ -72,7 +74,9 @@ def sequence(value: object) -> Sequence[object]:
 
 
 def alike(one: object, other: object) -> bool:
-    """Says whether two values are equal, type for type at every level; mappings also in their order."""
+    """Says whether two values are equal, type for type at every level; mappings also in their
+    order.
+    """
     if type(one) is not type(other):
         return False
     kind = type(one)
@@ -80,7 +84,9 @@ def alike(one: object, other: object) -> bool:
         return alike(list(mapping(one).items()), list(mapping(other).items()))
     if issubclass(kind, (list, tuple)):
         firsts, seconds = sequence(one), sequence(other)
-        return len(firsts) == len(seconds) and all(alike(a, b) for a, b in zip(firsts, seconds, strict=True))
+        return len(firsts) == len(seconds) and all(
+            alike(a, b) for a, b in zip(firsts, seconds, strict=True)
+        )
     return one == other
 
 
@@ -109,7 +115,8 @@ async def fenced(call: Awaitable[object], what: str) -> Fenced:
 
 
 async def answers(call: Awaitable[T], what: str, *, times: int = 1) -> T:
-    """Asks for an answer in good time, whatever it is: an exception or a silence is what was seen instead.
+    """Asks for an answer in good time, whatever it is: an exception or a silence is what was seen
+    instead.
 
     `times` is for a call that may take so many times as long as one.
     """

@@ -1,4 +1,6 @@
-"""Whether a recorded history of concurrent calls is one that some order of the calls explains, by the reference machine."""
+"""Whether a recorded history of concurrent calls is one that some order of the calls explains, by
+the reference machine.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +20,9 @@ NEVER: Final = 10**9
 
 
 class Unknown:
-    """The answer of a call that did not come back: it may have been carried out, or not, or later."""
+    """The answer of a call that did not come back: it may have been carried out, or not, or
+    later.
+    """
 
     def __repr__(self) -> str:
         return "no answer"
@@ -29,7 +33,9 @@ UNKNOWN: Final = Unknown()
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """One call: who made it, what it asked, when it began and ended (in the order of all such moments), and what came of it."""
+    """One call: who made it, what it asked, when it began and ended (in the order of all such
+    moments), and what came of it.
+    """
 
     client: str
     method: str
@@ -39,7 +45,9 @@ class Call:
     answer: object
 
     def __str__(self) -> str:
-        asked = ", ".join(repr(one.token) if isinstance(one, Pass) else repr(one) for one in self.arguments)
+        asked = ", ".join(
+            repr(one.token) if isinstance(one, Pass) else repr(one) for one in self.arguments
+        )
         span = f"{self.began:4}-{'…' if self.ended == NEVER else self.ended:<4}"
         return f"{span} {self.client:12} {self.method}({asked}) -> {_shown(self.answer)}"
 
@@ -58,7 +66,9 @@ Step = Callable[[State, Call], State | None]
 
 
 def after(state: State, call: Call) -> State | None:
-    """Returns the state after a call that answered so, or `None` when the reference machine answers otherwise."""
+    """Returns the state after a call that answered so, or `None` when the reference machine answers
+    otherwise.
+    """
     if call.answer is UNKNOWN:
         return _unanswered(state, call)
     try:
@@ -144,7 +154,11 @@ def _next_delivery(state: State, call: Call) -> State | None:
     state, delivery = reference.next_delivery(state, EPOCH, HOUR, receipt)
     if delivery is None or not isinstance(call.answer, Delivery):
         return state if delivery is call.answer else None
-    return state if delivery == replace(call.answer, workflow=delivery.workflow, due=delivery.due) else None
+    return (
+        state
+        if delivery == replace(call.answer, workflow=delivery.workflow, due=delivery.due)
+        else None
+    )
 
 
 def _done(state: State, call: Call) -> State | None:
@@ -156,7 +170,9 @@ def _done(state: State, call: Call) -> State | None:
 def _wake(state: State, call: Call) -> State | None:
     (delivery,) = call.arguments
     assert isinstance(delivery, Delivery)
-    return reference.wake_at(state, EPOCH, delivery, EPOCH - HOUR, delivery.attempt + 1, delivery.lapses)
+    return reference.wake_at(
+        state, EPOCH, delivery, EPOCH - HOUR, delivery.attempt + 1, delivery.lapses
+    )
 
 
 def _cancel(state: State, call: Call) -> State | None:
@@ -181,11 +197,12 @@ _STEPS: Final[dict[str, Step]] = {
 
 
 def explained(calls: Sequence[Call]) -> bool:
-    """Says whether some order of the calls, in which none that had ended stands after one that then began, gives all their
-    answers.
+    """Says whether some order of the calls, in which none that had ended stands after one that then
+    began, gives all their answers.
 
-    Wing and Gong's search: take any call that began before every other one left had ended, and see whether the rest can follow;
-    what was seen not to work from a state, with the same calls left, is not tried again.
+    Wing and Gong's search: take any call that began before every other one left had ended, and see
+    whether the rest can follow; what was seen not to work from a state, with the same calls left,
+    is not tried again.
     """
     calls = sorted(calls, key=lambda call: call.began)
     everything = (1 << len(calls)) - 1
@@ -212,15 +229,23 @@ def explained(calls: Sequence[Call]) -> bool:
 def until(calls: Iterable[Call], moment: int) -> list[Call]:
     """Returns the history as it was at a moment: what had not ended had no answer."""
     begun = (call for call in calls if call.began <= moment)
-    return [call if call.ended <= moment else replace(call, ended=NEVER, answer=UNKNOWN) for call in begun]
+    return [
+        call if call.ended <= moment else replace(call, ended=NEVER, answer=UNKNOWN)
+        for call in begun
+    ]
 
 
 def shortest(calls: Sequence[Call]) -> list[Call]:
-    """Returns the shortest beginning of a history that nothing explains which nothing explains either."""
+    """Returns the shortest beginning of a history that nothing explains which nothing explains
+    either.
+    """
     for moment in sorted(call.ended for call in calls):
         beginning = until(calls, moment)
         if not explained(beginning):
             return [
-                call for call in beginning if call.answer is not UNKNOWN or call.method not in ("load", "renew", "next_delivery")
+                call
+                for call in beginning
+                if call.answer is not UNKNOWN
+                or call.method not in ("load", "renew", "next_delivery")
             ]
     return list(calls)

@@ -15,7 +15,9 @@ from durable_conformance.engine import Result
 
 @dataclass(frozen=True, slots=True)
 class Gaps:
-    """The gaps of one store: reasons, by the name of a test, or of a clause for all of its tests."""
+    """The gaps of one store: reasons, by the name of a test, or of a clause for all of its
+    tests.
+    """
 
     reasons: Mapping[str, str]
 
@@ -24,12 +26,17 @@ class Gaps:
         return self.reasons.get(result.case.name, self.reasons.get(result.case.clause.id))
 
     def applied(self, result: Result) -> Result:
-        """Returns a result as the gaps have it: what is known is a gap, and what is known and holds is a closed one."""
+        """Returns a result as the gaps have it: what is known is a gap, and what is known and holds
+        is a closed one.
+        """
         reason = self.of(result)
         if reason is None or result.verdict == "not applicable":
             return result
         if result.verdict == "held":
-            told = "the declared gap is closed: remove it from the gaps file, or name the tests that do not hold"
+            told = (
+                "the declared gap is closed: remove it from the gaps file, or name the tests that "
+                "do not hold"
+            )
             return replace(result, verdict="closed", seen=f"{told} ({reason})")
         seen = f"{result.promised}; seen: {result.seen}" if result.promised else result.seen
         return replace(result, verdict="gap", promised=reason, seen=seen)
@@ -39,7 +46,10 @@ NO_GAPS = Gaps({})
 
 
 def read(path: Path | None, store: str) -> Gaps:
-    """Reads a store's gaps. Raises: `ValueError` for an entry that names no test and no clause, or gives no reason."""
+    """Reads a store's gaps.
+
+    Raises: `ValueError` for an entry that names no test and no clause, or gives no reason.
+    """
     if path is None:
         return NO_GAPS
     table = tomllib.loads(path.read_text()).get(store, {})

@@ -45,11 +45,12 @@ Hook: TypeAlias = Literal[
 class Opening:
     """One datastore, and how a case wants it opened. Use what your store can use of it.
 
-    `folder` is empty when the case begins and nobody else's; `name` is unique to the case (a letter, then letters and digits,
-    at most 24), for stores that keep several datastores in one server: a schema, a database, a prefix. `address` is what
-    `Harness.start` gave. `queue` names the queue and `lease` is the scheduler's. `codec` comes only to a harness that offers
-    "codec", `retention` (how long a finished or discarded workflow is kept) to one that offers "retention", and `clock` to one
-    that offers "clock", but for cases that need real time.
+    `folder` is empty when the case begins and nobody else's; `name` is unique to the case (a
+    letter, then letters and digits, at most 24), for stores that keep several datastores in
+    one server: a schema, a database, a prefix. `address` is what `Harness.start` gave. `queue`
+    names the queue and `lease` is the scheduler's. `codec` comes only to a harness that offers
+    "codec", `retention` (how long a finished or discarded workflow is kept) to one that offers
+    "retention", and `clock` to one that offers "clock", but for cases that need real time.
     """
 
     folder: Path
@@ -65,19 +66,27 @@ class Opening:
 class Effects(Generic[E]):
     """Effects that count in the datastore, so that a case can see how often one was applied.
 
-    A method gives `None` where the store has no such effect; `add`, `fail` and `applied` must be written.
+    A method gives `None` where the store has no such effect; `add`, `fail` and `applied` must be
+    written.
     """
 
     def add(self, counter: str, gives: object, /) -> E | None:
-        """Adds one to the counter, and gives a value: the record. `None` where an effect cannot give such a value."""
+        """Adds one to the counter, and gives a value: the record.
+
+        `None` where an effect cannot give such a value.
+        """
         raise NotImplementedError
 
     def fail(self, counter: str, /, *, first: bool) -> E:
-        """Fails with an exception that is not ours: before the first write, or after adding one to the counter."""
+        """Fails with an exception that is not ours: before the first write, or after adding one to
+        the counter.
+        """
         raise NotImplementedError
 
     async def applied(self, counter: str, /) -> int:
-        """Returns how often the counter stands added to, as another client of the datastore sees it now."""
+        """Returns how often the counter stands added to, as another client of the datastore sees it
+        now.
+        """
         raise NotImplementedError
 
     def commit(self, counter: str, /) -> E | None:
@@ -89,16 +98,22 @@ class Effects(Generic[E]):
         return None
 
     def meanwhile(self, counter: str, call: Callable[[], Awaitable[object]], /) -> E | None:
-        """Adds one, and awaits the call before the effect ends: for stores whose effects interleave."""
+        """Adds one, and awaits the call before the effect ends: for stores whose effects
+        interleave.
+        """
         return None
 
     def inside(self, counter: str, call: Callable[[], object], /) -> E | None:
-        """Adds one, and calls a function before the effect ends, where an effect is code of this process."""
+        """Adds one, and calls a function before the effect ends, where an effect is code of this
+        process.
+        """
         return None
 
 
 class Wire(Protocol):
-    """The same datastore through a connection that can lose replies; the client behind it repeats what it got no reply to."""
+    """The same datastore through a connection that can lose replies; the client behind it repeats
+    what it got no reply to.
+    """
 
     @property
     def stores(self) -> object:
@@ -150,41 +165,55 @@ class AnyHarness:
     """What the kit asks of a harness, whatever its store's effects are: see `Harness`."""
 
     name: ClassVar[str] = ""
-    """What reports call the store; the class's name, without "Harness" at its end, where it is empty."""
+    """What reports call the store; the class's name, without "Harness" at its end, where it is
+    empty.
+    """
 
     offers: ClassVar[frozenset[Hook]] = frozenset()
-    """clock: `open` takes the store's time from `at.clock`. codec: it uses `at.codec`. queues: it uses `at.queue`. restart: the
-    datastore survives that everybody closes it. retention: it lets finished and discarded workflows go after `at.retention`.
-    processes: another process on this machine can open it. skew: its clock is not that of its clients' machines. streams, places:
-    its checkpointer has the methods of `Streams` or `Places`. The others are methods below."""
+    """clock: `open` takes the store's time from `at.clock`. codec: it uses `at.codec`. queues: it
+    uses `at.queue`. restart: the datastore survives that everybody closes it. retention: it lets
+    finished and discarded workflows go after `at.retention`. processes: another process on this
+    machine can open it. skew: its clock is not that of its clients' machines. streams, places: its
+    checkpointer has the methods of `Streams` or `Places`. The others are methods below.
+    """
 
     lacks: ClassVar[Mapping[Hook, str]] = {}
-    """What the store has no counterpart of, and why: "wire" where no client repeats a request, "kill" where there is no server,
-    "loss" where a claim's storage cannot be lost, "retention" where nothing expires. Cases that need it are reported as not
-    applicable, with the reason."""
+    """What the store has no counterpart of, and why: "wire" where no client repeats a request,
+    "kill" where there is no server, "loss" where a claim's storage cannot be lost, "retention"
+    where nothing expires. Cases that need it are reported as not applicable, with the reason.
+    """
 
     absent: ClassVar[Mapping[str, str]] = {}
-    """Methods that the store does not have (they are missing, or raise `NotImplementedError`), and why. Every case that needs one
-    is reported as not applicable, with the reason."""
+    """Methods that the store does not have (they are missing, or raise `NotImplementedError`), and
+    why. Every case that needs one is reported as not applicable, with the reason.
+    """
 
     window: ClassVar[timedelta] = timedelta(milliseconds=300)
-    """A liveness window that the store can tell from nothing on a busy machine; for stores without a clock to move."""
+    """A liveness window that the store can tell from nothing on a busy machine; for stores without
+    a clock to move.
+    """
 
     patience: ClassVar[timedelta] = timedelta(seconds=30)
-    """How long a case may take before it counts as stuck, and may keep the event loop from turning; a call that has nothing to
-    wait for may take a sixth of it."""
+    """How long a case may take before it counts as stuck, and may keep the event loop from turning;
+    a call that has nothing to wait for may take a sixth of it.
+    """
 
     def start(self) -> str:
-        """Starts what the store needs, once a run, and gives an address that every `Opening` carries."""
+        """Starts what the store needs, once a run, and gives an address that every `Opening`
+        carries.
+        """
         return ""
 
     def stop(self) -> None:
         """Stops what `start` started."""
 
     def open(self, at: Opening, /) -> AbstractAsyncContextManager[object]:
-        """Opens the datastore. A checkpointer and a scheduler make a durable together: `SplitDurable`, of durable-split.
+        """Opens the datastore.
 
-        The first opening of a case makes the datastore; later ones, in this process or another, open the same.
+        A checkpointer and a scheduler make a durable together: `SplitDurable`, of durable-split.
+
+        The first opening of a case makes the datastore; later ones, in this process or another,
+        open the same.
         """
         raise NotImplementedError
 
@@ -193,25 +222,31 @@ class AnyHarness:
         raise NotImplementedError
 
     async def restart(self, at: Opening, /) -> None:
-        """Restarts the server in good order, everybody having closed. Nothing to do where there is none. Offered as "restart"."""
+        """Restarts the server in good order, everybody having closed.
+
+        Nothing to do where there is none. Offered as "restart".
+        """
 
     async def kill(self, at: Opening, /) -> None:
         """Kills the server with SIGKILL and starts it again. Offered as "kill"."""
         raise NotImplementedError
 
     async def lose_claim(self, at: Opening, workflow: str, /) -> None:
-        """Removes the storage of a workflow's claim, as eviction or expiry would. Offered as "loss"."""
+        """Removes the storage of a workflow's claim, as eviction or expiry would.
+
+        Offered as "loss".
+        """
         raise NotImplementedError
 
     def mismatched(self, at: Opening, /) -> AbstractAsyncContextManager[Callable[[], object]]:
-        """Returns a function that builds the store's own `Durable` of halves that do not share their connection. Offered as
-        "halves".
+        """Returns a function that builds the store's own `Durable` of halves that do not share
+        their connection. Offered as "halves".
         """
         raise NotImplementedError
 
     def wire(self, at: Opening, /) -> AbstractAsyncContextManager[Wire]:
-        """Opens the datastore through a connection that can lose replies. Offered as "wire"; leave it out where no client
-        repeats.
+        """Opens the datastore through a connection that can lose replies. Offered as "wire"; leave
+        it out where no client repeats.
         """
         raise NotImplementedError
 
@@ -224,15 +259,19 @@ class AnyHarness:
         raise NotImplementedError
 
     def stall(self, at: Opening, /) -> AbstractAsyncContextManager[timedelta]:
-        """Lets nobody answer the store for the length of a block: freezes its server, or holds a lock that it needs.
+        """Lets nobody answer the store for the length of a block: freezes its server, or holds a
+        lock that it needs.
 
-        Gives the time within which the store, as `open` sets it up, promises that every call ends. Offered as "stall".
+        Gives the time within which the store, as `open` sets it up, promises that every call ends.
+        Offered as "stall".
         """
         raise NotImplementedError
 
     @classmethod
     def importable(cls) -> str:
-        """Returns the name by which another process finds this class: `module:class` or `path/of/a/file.py:class`."""
+        """Returns the name by which another process finds this class: `module:class` or
+        `path/of/a/file.py:class`.
+        """
         path = inspect.getsourcefile(cls)
         if path is None or _origin(cls.__module__) == path:
             return f"{cls.__module__}:{cls.__qualname__}"
@@ -245,16 +284,22 @@ class AnyHarness:
 
 
 class Harness(AnyHarness, Generic[E]):
-    """What the kit knows about a store. It is made without arguments, and only `open` must be written.
+    """What the kit knows about a store.
 
-    Everything beyond is offered by naming it in `offers`; a case that needs what is not offered is reported as not covered,
-    never as passed. A child process makes the harness again, by the name that `importable` gives.
+    It is made without arguments, and only `open` must be written.
+
+    Everything beyond is offered by naming it in `offers`; a case that needs what is not offered is
+    reported as not covered, never as passed. A child process makes the harness again, by the name
+    that `importable` gives.
     """
 
     def open(self, at: Opening, /) -> AbstractAsyncContextManager[Durable[E]]:
-        """Opens the datastore. A checkpointer and a scheduler make a durable together: `SplitDurable`, of durable-split.
+        """Opens the datastore.
 
-        The first opening of a case makes the datastore; later ones, in this process or another, open the same.
+        A checkpointer and a scheduler make a durable together: `SplitDurable`, of durable-split.
+
+        The first opening of a case makes the datastore; later ones, in this process or another,
+        open the same.
         """
         raise NotImplementedError
 
@@ -268,7 +313,10 @@ class Harness(AnyHarness, Generic[E]):
 
 
 def durable_of(opened: object, at: Opening) -> Durable[object]:
-    """Returns what a harness opened as the cases use it. It gets effects of the same harness only."""
+    """Returns what a harness opened as the cases use it.
+
+    It gets effects of the same harness only.
+    """
     if isinstance(opened, tuple):
         from durable_conformance._compat.stores import paired
 
@@ -277,7 +325,9 @@ def durable_of(opened: object, at: Opening) -> Durable[object]:
 
 
 def _origin(name: str) -> str | None:
-    """Returns the file that another process would find under a module's name, whatever this one has loaded under it."""
+    """Returns the file that another process would find under a module's name, whatever this one has
+    loaded under it.
+    """
     found, path = "", None
     spec: ModuleSpec | None = None
     for part in name.split("."):

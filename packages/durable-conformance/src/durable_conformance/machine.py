@@ -1,4 +1,6 @@
-"""A hypothesis state machine that makes the same calls of a store and of the reference machine, and compares the answers."""
+"""A hypothesis state machine that makes the same calls of a store and of the reference machine, and
+compares the answers.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +41,10 @@ MOMENTS = st.sampled_from((-LONG, timedelta(seconds=9), LONG))
 
 
 class Compared(RuleBasedStateMachine):
-    """A store and the reference, side by side. Each run has a datastore and an event loop of its own."""
+    """A store and the reference, side by side.
+
+    Each run has a datastore and an event loop of its own.
+    """
 
     opened: Opened
     patience: timedelta
@@ -87,7 +92,9 @@ class Compared(RuleBasedStateMachine):
 
     @property
     def now(self) -> datetime:
-        """The time of both; where the store's clock cannot be moved nothing lapses, and it stands still for the reference."""
+        """The time of both; where the store's clock cannot be moved nothing lapses, and it stands
+        still for the reference.
+        """
         clock = self.bench.at.clock
         return EPOCH if clock is None else clock.now()
 
@@ -108,22 +115,34 @@ class Compared(RuleBasedStateMachine):
             raise Broken(f"{what} answers as the reference machine does: {promised!r}", repr(seen))
 
     def decoded(self, encoded: object) -> object:
-        """Returns what the store makes of a value: the reference holds what was handed in, as the codec has it."""
+        """Returns what the store makes of a value: the reference holds what was handed in, as the
+        codec has it.
+        """
         return self.bench.checkpointer.roundtrip(encoded)
 
     def recorded(self, answer: reference.Answer) -> object:
         """Returns an answer of the reference as the store would."""
-        return replace(answer, value=self.decoded(_value(answer.value))) if isinstance(answer, Recorded) else answer
+        return (
+            replace(answer, value=self.decoded(_value(answer.value)))
+            if isinstance(answer, Recorded)
+            else answer
+        )
 
     def by_value(self, value: object, answer: object) -> object:
-        """Returns a store's answer to a write as the engine takes it: a mapping in another order is a tie. [CDC-SAME]"""
+        """Returns a store's answer to a write as the engine takes it: a mapping in another order is
+        a tie.
+
+        Clauses: [CDC-SAME]
+        """
         if isinstance(answer, Recorded) and type(value) is dict:
             return first_by_value(self.bench.checkpointer, value, answer)
         return answer
 
 
 def _text(value: object) -> str:
-    """Encodes a value for the reference, which compares encodings: with sorted keys, so that equal values give equal text."""
+    """Encodes a value for the reference, which compares encodings: with sorted keys, so that equal
+    values give equal text.
+    """
     return json.dumps(value, sort_keys=True)
 
 
@@ -149,14 +168,22 @@ class Ledgers(Compared):
             raise Broken("tokens rise", str(refused)) from refused
         self.agree(given is None, promised is None, "whether claim is refused")
         self.keep(state)
-        return given if isinstance(given, Pass) else Pass(self.name(workflow), state.ledger.issued, self.now)
+        return (
+            given
+            if isinstance(given, Pass)
+            else Pass(self.name(workflow), state.ledger.issued, self.now)
+        )
 
     @rule(holder=passes, key=KEYS, value=VALUES)
     def record(self, holder: Pass, key: str, value: object) -> None:
         """record."""
         seen = self.ask(self.bench.checkpointer.record(holder, key, value), "record")
         state, promised = reference.record(
-            self.states.get(holder.workflow, State(holder.workflow)), self.now, holder, key, _text(value)
+            self.states.get(holder.workflow, State(holder.workflow)),
+            self.now,
+            holder,
+            key,
+            _text(value),
         )
         self.keep(state)
         self.agree(self.by_value(value, seen), self.recorded(promised), f"record of {key!r}")
@@ -172,10 +199,14 @@ class Ledgers(Compared):
     @rule(workflow=WORKFLOWS, value=VALUES, once=st.sampled_from((None, None, "one", "two")))
     def append(self, workflow: str, value: object, once: str | None) -> None:
         """append."""
-        seen = self.ask(self.bench.checkpointer.append(self.name(workflow), value, once=once), "append")
+        seen = self.ask(
+            self.bench.checkpointer.append(self.name(workflow), value, once=once), "append"
+        )
         assert isinstance(seen, Entry)
         try:
-            state, promised = reference.append(self.state(workflow), self.now, _text(value), once, int(seen.key[6:]))
+            state, promised = reference.append(
+                self.state(workflow), self.now, _text(value), once, int(seen.key[6:])
+            )
         except ValueError as refused:
             raise Broken("entries sort above what is there", str(refused)) from refused
         self.keep(state)
@@ -186,7 +217,9 @@ class Ledgers(Compared):
         """renew."""
         alive = LONG if self.bench.at.clock is None else alive
         seen = self.ask(self.bench.checkpointer.renew(holder, alive), "renew")
-        state, promised = reference.renew(self.states.get(holder.workflow, State(holder.workflow)), self.now, holder, alive)
+        state, promised = reference.renew(
+            self.states.get(holder.workflow, State(holder.workflow)), self.now, holder, alive
+        )
         self.keep(state)
         self.agree(seen, promised, "renew")
 
@@ -197,7 +230,11 @@ class Ledgers(Compared):
             budget = alive = LONG
         seen = self.ask(self.bench.checkpointer.extend(holder, budget, alive), "extend")
         state, promised = reference.extend(
-            self.states.get(holder.workflow, State(holder.workflow)), self.now, holder, budget, alive
+            self.states.get(holder.workflow, State(holder.workflow)),
+            self.now,
+            holder,
+            budget,
+            alive,
         )
         self.keep(state)
         self.agree(seen, promised, "extend")
@@ -206,7 +243,11 @@ class Ledgers(Compared):
     def release(self, holder: Pass) -> None:
         """release."""
         self.ask(self.bench.checkpointer.release(holder), "release")
-        self.keep(reference.release(self.states.get(holder.workflow, State(holder.workflow)), self.now, holder))
+        self.keep(
+            reference.release(
+                self.states.get(holder.workflow, State(holder.workflow)), self.now, holder
+            )
+        )
 
     @rule(workflow=WORKFLOWS)
     def discard(self, workflow: str) -> None:
@@ -219,7 +260,10 @@ class Ledgers(Compared):
     @rule(workflow=WORKFLOWS, skip=st.integers(0, 3))
     def load(self, workflow: str, skip: int) -> None:
         """load and history."""
-        promised = {key: self.decoded(_value(value)) for key, value in reference.load(self.state(workflow)).items()}
+        promised = {
+            key: self.decoded(_value(value))
+            for key, value in reference.load(self.state(workflow)).items()
+        }
         seen = self.ask(self.bench.checkpointer.load(self.name(workflow), skip=skip), "load")
         assert isinstance(seen, dict)
         self.agree(list(seen.items()), list(promised.items())[skip:], f"load that skips {skip}")
@@ -250,16 +294,26 @@ class Wakeups(Compared):
 
     @rule(target=deliveries)
     def next_delivery(self) -> Delivery:
-        """next_delivery: whatever it gives must be due, as a first, a lapse or a wakeup, and nothing only when nothing is."""
+        """next_delivery: whatever it gives must be due, as a first, a lapse or a wakeup, and
+        nothing only when nothing is.
+        """
         given = self.ask(self.bench.scheduler.next_delivery(NOW), "next_delivery")
         if not isinstance(given, Delivery):
-            due = [state for state in self.states.values() if reference.next_delivery(state, self.now, LONG, "receipt")[1]]
+            due = [
+                state
+                for state in self.states.values()
+                if reference.next_delivery(state, self.now, LONG, "receipt")[1]
+            ]
             self.agree([], [state.workflow for state in due], "next_delivery, which gives nothing,")
             return Delivery(self.name("a"), "none", 1, 0, self.now)
         before = self.states.get(given.workflow, State(given.workflow))
-        state, promised = reference.next_delivery(before, self.now, self.bench.scheduler.lease, given.receipt)
+        state, promised = reference.next_delivery(
+            before, self.now, self.bench.scheduler.lease, given.receipt
+        )
         self.keep(state)
-        self.agree(replace(given, due=EPOCH), promised and replace(promised, due=EPOCH), "next_delivery")
+        self.agree(
+            replace(given, due=EPOCH), promised and replace(promised, due=EPOCH), "next_delivery"
+        )
         return given
 
     @rule(delivery=deliveries)
@@ -267,7 +321,9 @@ class Wakeups(Compared):
         """renew."""
         self.ask(self.bench.scheduler.renew(delivery), "renew")
         before = self.states.get(delivery.workflow, State(delivery.workflow))
-        self.keep(reference.renew_delivery(before, self.now, delivery, self.bench.scheduler.lease)[0])
+        self.keep(
+            reference.renew_delivery(before, self.now, delivery, self.bench.scheduler.lease)[0]
+        )
 
     @rule(delivery=deliveries, moment=MOMENTS, attempt=st.integers(1, 4), lapses=st.integers(0, 3))
     def wake_at(self, delivery: Delivery, moment: timedelta, attempt: int, lapses: int) -> None:
@@ -275,7 +331,9 @@ class Wakeups(Compared):
         if self.bench.at.clock is None and moment != -LONG:
             moment = LONG
         when = self.run(self.bench.scheduler.now()) + moment
-        self.ask(self.bench.scheduler.wake_at(delivery, when, attempt=attempt, lapses=lapses), "wake_at")
+        self.ask(
+            self.bench.scheduler.wake_at(delivery, when, attempt=attempt, lapses=lapses), "wake_at"
+        )
         before = self.states.get(delivery.workflow, State(delivery.workflow))
         self.keep(reference.wake_at(before, self.now, delivery, self.now + moment, attempt, lapses))
 
@@ -283,13 +341,21 @@ class Wakeups(Compared):
     def done(self, delivery: Delivery) -> None:
         """done."""
         self.ask(self.bench.scheduler.done(delivery), "done")
-        self.keep(reference.done(self.states.get(delivery.workflow, State(delivery.workflow)), self.now, delivery))
+        self.keep(
+            reference.done(
+                self.states.get(delivery.workflow, State(delivery.workflow)), self.now, delivery
+            )
+        )
 
     @rule(delivery=deliveries)
     def give_up(self, delivery: Delivery) -> None:
         """give_up."""
         self.ask(self.bench.scheduler.give_up(delivery, "reason"), "give_up")
-        self.keep(reference.give_up(self.states.get(delivery.workflow, State(delivery.workflow)), delivery, "reason"))
+        self.keep(
+            reference.give_up(
+                self.states.get(delivery.workflow, State(delivery.workflow)), delivery, "reason"
+            )
+        )
 
     @rule(workflow=WORKFLOWS)
     def given_up(self, workflow: str) -> None:
@@ -336,8 +402,8 @@ class Turns(Compared):
 
     @rule(target=turns)
     def begin(self) -> Turn:
-        """begin: a turn of what is due and free, with its records, and nothing only when there is none; what is finished is
-        answered for.
+        """begin: a turn of what is due and free, with its records, and nothing only when there is
+        none; what is finished is answered for.
         """
         given = self.ask(self.bench.durable.begin(NOW, LONG), "begin")
         lease = self.bench.scheduler.lease
@@ -352,11 +418,22 @@ class Turns(Compared):
             return Turn(Pass(nobody, 0, self.now), Delivery(nobody, "none", 1, 0, self.now), {})
         (turn,) = given
         before = self.states.get(turn.holder.workflow, State(turn.holder.workflow))
-        state, promised = reference.begin(before, self.now, lease, LONG, turn.delivery.receipt, turn.holder.token)
+        state, promised = reference.begin(
+            before, self.now, lease, LONG, turn.delivery.receipt, turn.holder.token
+        )
         self.keep(state)
         seen = (turn.holder.token, turn.delivery.attempt, turn.delivery.lapses)
-        self.agree(seen, promised and (promised.holder.token, promised.delivery.attempt, promised.delivery.lapses), "begin")
-        records = turn.records if turn.records is not None else self.run(self.bench.checkpointer.load(turn.holder.workflow))
+        self.agree(
+            seen,
+            promised
+            and (promised.holder.token, promised.delivery.attempt, promised.delivery.lapses),
+            "begin",
+        )
+        records = (
+            turn.records
+            if turn.records is not None
+            else self.run(self.bench.checkpointer.load(turn.holder.workflow))
+        )
         loaded = {key: self.decoded(_value(value)) for key, value in reference.load(state).items()}
         self.agree(dict(records), loaded, "the records of a turn")
         return turn
@@ -385,7 +462,9 @@ class Turns(Compared):
         due = None if moment is None else self.run(self.bench.scheduler.now()) + moment
         self.ask(self.bench.durable.pause(turn, due), "pause")
         before = self.states.get(turn.holder.workflow, State(turn.holder.workflow))
-        self.keep(reference.pause(before, self.now, turn, None if moment is None else self.now + moment))
+        self.keep(
+            reference.pause(before, self.now, turn, None if moment is None else self.now + moment)
+        )
 
     @rule(turn=turns, again_in=st.sampled_from((None, LONG)))
     def fail(self, turn: Turn, again_in: timedelta | None) -> None:
@@ -418,13 +497,19 @@ class Turns(Compared):
             self.bench.at.clock.advance(by)
 
 
-def driven(machine: type[Compared], opened: Opened, seed: str, patience: timedelta, *, programs: int) -> None:
-    """Drives a store and the reference by random programs, the short ones first, so that none has to be made shorter.
+def driven(
+    machine: type[Compared], opened: Opened, seed: str, patience: timedelta, *, programs: int
+) -> None:
+    """Drives a store and the reference by random programs, the short ones first, so that none has
+    to be made shorter.
 
-    Raises: `Broken` at the first program in which they differ, and `Stuck` at one whose call keeps the event loop from turning.
+    Raises: `Broken` at the first program in which they differ, and `Stuck` at one whose call keeps
+    the event loop from turning.
     """
     for steps, tried in ((5, programs // 4), (30, programs)):
-        subject = type(machine.__name__, (machine,), {"opened": staticmethod(opened), "patience": patience})
+        subject = type(
+            machine.__name__, (machine,), {"opened": staticmethod(opened), "patience": patience}
+        )
         hypothesis.seed(f"{seed}/{steps}")(subject)
         chosen = hypothesis.settings(
             max_examples=tried,

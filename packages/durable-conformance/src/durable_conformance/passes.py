@@ -22,7 +22,10 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, eq=False, repr=False)
 class Waiting(Blocked):
-    """The workflow waits for somebody else, without a deadline. It equals the `durable_core.Blocked` with the same keys."""
+    """The workflow waits for somebody else, without a deadline.
+
+    It equals the `durable_core.Blocked` with the same keys.
+    """
 
     def __eq__(self, other: object) -> bool:
         return vars(self) == vars(other) if isinstance(other, Blocked) else NotImplemented
@@ -47,8 +50,8 @@ async def resume(
 ) -> Outcome[T]:
     """Advances a workflow by one pass, and returns how it ended, as a `Worker` would see it.
 
-    It is `durable_core.resume`, with the same arguments. But a body that hides a suspension waits like any other, and `Again` is
-    returned as the value of `Completed`.
+    It is `durable_core.resume`, with the same arguments. But a body that hides a suspension waits
+    like any other, and `Again` is returned as the value of `Completed`.
 
     Raises: `Fenced`, `NotEncodable` for the body's value, and whatever the body raises.
     """
@@ -68,7 +71,11 @@ async def resume(
 
 
 def folded(waits: Iterable[Wait]) -> Sleeping | Waiting:
-    """Returns the outcome of a pass that suspended: the earliest deadline wins, ties go to the least key. [RUN-RESUME-OUTCOME]"""
+    """Returns the outcome of a pass that suspended: the earliest deadline wins, ties go to the
+    least key.
+
+    Clauses: [RUN-RESUME-OUTCOME]
+    """
     return _as_waiting(execution.folded(waits))
 
 

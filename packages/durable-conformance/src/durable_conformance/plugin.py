@@ -1,4 +1,7 @@
-"""The pytest plugin: what the conformance tests of a session came to, a line for each store. It imports nothing of the kit."""
+"""The pytest plugin: what the conformance tests of a session came to, a line for each store.
+
+It imports nothing of the kit.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +28,9 @@ class Tally:
     """Counts verdicts, by store and clause; under xdist it is the controller that counts."""
 
     def __init__(self) -> None:
-        self._verdicts: defaultdict[str, defaultdict[str, set[str]]] = defaultdict(lambda: defaultdict(set))
+        self._verdicts: defaultdict[str, defaultdict[str, set[str]]] = defaultdict(
+            lambda: defaultdict(set)
+        )
         self._causes: defaultdict[str, Counter[str]] = defaultdict(Counter)
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
@@ -43,19 +48,36 @@ class Tally:
         terminalreporter.section("conformance")
         for store, clauses in self._verdicts.items():
             worst = ("broken", "error", "closed", "not covered", "gap", "held", "not applicable")
-            counts = Counter(next(verdict for verdict in worst if verdict in verdicts) for verdicts in clauses.values())
-            told = ", ".join(f"{counts[verdict]} {verdict}" for verdict in worst if counts[verdict] and verdict != "held")
+            counts = Counter(
+                next(verdict for verdict in worst if verdict in verdicts)
+                for verdicts in clauses.values()
+            )
+            told = ", ".join(
+                f"{counts[verdict]} {verdict}"
+                for verdict in worst
+                if counts[verdict] and verdict != "held"
+            )
             for cause, times in self._causes[store].most_common():
                 if times > 1:
                     terminalreporter.line(f"{store}: {times} tests saw the same: {cause}")
-            terminalreporter.line(f"{store}: of {len(clauses)} clauses {counts['held']} held{', ' + told if told else ''}")
+            terminalreporter.line(
+                f"{store}: of {len(clauses)} clauses {counts['held']} "
+                f"held{', ' + told if told else ''}"
+            )
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     """Offers the long run and the seed."""
     group = parser.getgroup("durable-conformance")
-    group.addoption("--durable-long", action="store_true", help="let the conformance tests take the time of a night")
-    group.addoption("--durable-seed", help="what chance begins with in the conformance tests; a failure prints it")
+    group.addoption(
+        "--durable-long",
+        action="store_true",
+        help="let the conformance tests take the time of a night",
+    )
+    group.addoption(
+        "--durable-seed",
+        help="what chance begins with in the conformance tests; a failure prints it",
+    )
 
 
 def pytest_configure(config: pytest.Config) -> None:

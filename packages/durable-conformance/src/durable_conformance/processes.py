@@ -65,7 +65,9 @@ class Remote:
 
 @cache
 def _nursery(harness: str, skew: float) -> socket.socket:
-    """Starts the process whose forks are the other processes; it makes one for each connection that it is sent."""
+    """Starts the process whose forks are the other processes; it makes one for each connection that
+    it is sent.
+    """
     ours, theirs = socket.socketpair()
     code = _BOOT.format(path=search_path(), skew=skew, harness=harness)
     process = subprocess.Popen([sys.executable, "-c", code], stdin=theirs.fileno())
@@ -87,7 +89,9 @@ class Process:
 
     @classmethod
     async def started(cls, harness: AnyHarness, at: Opening, *, skew: float = 0.0) -> Process:
-        """Starts another process, which opens the datastore; its own clocks are wrong by so many seconds."""
+        """Starts another process, which opens the datastore; its own clocks are wrong by so many
+        seconds.
+        """
         ours, theirs = socket.socketpair()
         with theirs:
             socket.send_fds(_nursery(harness.importable(), skew), [b"1"], [theirs.fileno()])
@@ -106,7 +110,8 @@ class Process:
     @property
     def checkpointer(self) -> Checkpointer[object]:
         """Its checkpointer."""
-        return cast(Checkpointer[object], Remote(self, "checkpointer"))  # every method goes to the store there
+        # every method goes to the store there
+        return cast(Checkpointer[object], Remote(self, "checkpointer"))
 
     @property
     def scheduler(self) -> Scheduler:
@@ -116,9 +121,12 @@ class Process:
     @property
     def durable(self) -> Durable[object]:
         """Its durable."""
-        return cast("Durable[object]", Remote(self, "durable"))  # every method goes to the store there
+        # every method goes to the store there
+        return cast("Durable[object]", Remote(self, "durable"))
 
-    async def ask(self, part: str, method: str, arguments: tuple[object, ...], options: Mapping[str, object]) -> object:
+    async def ask(
+        self, part: str, method: str, arguments: tuple[object, ...], options: Mapping[str, object]
+    ) -> object:
         """Has a method called there. Raises: what it raises there, and `Died`."""
         self._asked += 1
         promise = self._promise(self._asked)

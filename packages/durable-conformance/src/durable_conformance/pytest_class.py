@@ -17,12 +17,14 @@ from durable_conformance.run import seed_of, wants_long
 
 
 class Conformance:
-    """A test for each case of the kit; inherit from it, in a class whose name begins with `Test`, and name your harness.
+    """A test for each case of the kit; inherit from it, in a class whose name begins with `Test`,
+    and name your harness.
 
         class TestMyStore(Conformance):
             harness = MyHarness
 
-    The tests are plain functions with an event loop of their own, so that no plugin and no mode of one matters to them.
+    The tests are plain functions with an event loop of their own, so that no plugin and no mode of
+    one matters to them.
     """
 
     harness: ClassVar[type[AnyHarness]]
@@ -47,12 +49,21 @@ class Conformance:
             cls._session = None
 
     def test_every_clause_is_covered(self) -> None:
-        """The harness offers what each case needs, or says what the store lacks, or the gaps file says why not."""
+        """The harness offers what each case needs, or says what the store lacks, or the gaps file
+        says why not.
+        """
         session, declared = self._running(), known.read(self.gaps, self.harness.title())
-        outside = [result for case in cases() if (result := session.outside(case)) is not None and declared.of(result) is None]
+        outside = [
+            result
+            for case in cases()
+            if (result := session.outside(case)) is not None and declared.of(result) is None
+        ]
         left = by_reason(outside, "not covered")
         if left:
-            told = [f"{reason}: {counted(names)}\n    " + "\n    ".join(names) for reason, names in left.items()]
+            told = [
+                f"{reason}: {counted(names)}\n    " + "\n    ".join(names)
+                for reason, names in left.items()
+            ]
             pytest.fail("\n".join(["not covered, and no gap says why:", *told]), pytrace=False)
 
     def _running(self) -> Session:
@@ -88,7 +99,11 @@ def _test(case: Case) -> Callable[[Conformance, Callable[[str, object], None]], 
     def test(self: Conformance, record_property: Callable[[str, object], None]) -> None:
         self._show(case, record_property)  # pyright: ignore[reportPrivateUsage]
 
-    test.__name__, test.__qualname__, test.__doc__ = case.name, f"Conformance.{case.name}", f"{case.clause.id}: {case.promise}"
+    test.__name__, test.__qualname__, test.__doc__ = (
+        case.name,
+        f"Conformance.{case.name}",
+        f"{case.clause.id}: {case.promise}",
+    )
     vars(test)[case.clause.id] = True  # so that `pytest -k` finds it by the clause's id
     return test
 

@@ -16,12 +16,26 @@ from durable_conformance.reference import FENCED
 from durable_core.contract import Checkpointer, Delivery, Pass, Scheduler
 from durable_core.errors import Fenced
 
-RECORDS: Mapping[str, int] = {"claim": 4, "record": 6, "supply": 4, "append": 3, "renew": 1, "release": 2, "load": 3}
+RECORDS: Mapping[str, int] = {
+    "claim": 4,
+    "record": 6,
+    "supply": 4,
+    "append": 3,
+    "renew": 1,
+    "release": 2,
+    "load": 3,
+}
 CLAIMS: Mapping[str, int] = {"claim": 6, "release": 4, "renew": 2, "record": 2}
 SUPPLIES: Mapping[str, int] = {"supply": 6, "record": 2, "claim": 2, "append": 2, "load": 3}
 ENTRIES: Mapping[str, int] = {"append": 6, "supply": 1, "load": 3}
 DISCARDS: Mapping[str, int] = {"claim": 4, "record": 5, "supply": 2, "discard": 3, "load": 3}
-WAKEUPS: Mapping[str, int] = {"make_due": 5, "next_delivery": 6, "done": 3, "wake_at": 2, "cancel": 1}
+WAKEUPS: Mapping[str, int] = {
+    "make_due": 5,
+    "next_delivery": 6,
+    "done": 3,
+    "wake_at": 2,
+    "cancel": 1,
+}
 
 
 class Stores(Protocol):
@@ -47,7 +61,11 @@ class History:
         self._moments = itertools.count(1)
 
     async def call(
-        self, client: str, method: str, arguments: tuple[object, ...], call: Callable[[], Awaitable[object]]
+        self,
+        client: str,
+        method: str,
+        arguments: tuple[object, ...],
+        call: Callable[[], Awaitable[object]],
     ) -> object:
         """Makes a call, and notes it."""
         began = next(self._moments)
@@ -59,7 +77,10 @@ class History:
         except Died:
             pass
         except Exception as raised:
-            raise Broken(f"{method} by {client}, among others at once, answers", f"{type(raised).__name__}: {raised}") from raised
+            raise Broken(
+                f"{method} by {client}, among others at once, answers",
+                f"{type(raised).__name__}: {raised}",
+            ) from raised
         finally:
             ended = NEVER if answer is UNKNOWN else next(self._moments)
             self.calls.append(Call(client, method, arguments, began, ended, answer))
@@ -70,9 +91,22 @@ class Client:
     """One client, which does a number of things in turn, each chosen by chance."""
 
     def __init__(
-        self, name: str, stores: Stores, workflow: str, history: History, chance: random.Random, mix: Mapping[str, int]
+        self,
+        name: str,
+        stores: Stores,
+        workflow: str,
+        history: History,
+        chance: random.Random,
+        mix: Mapping[str, int],
     ) -> None:
-        self.name, self.stores, self.workflow, self.history, self.chance, self.mix = name, stores, workflow, history, chance, mix
+        self.name, self.stores, self.workflow, self.history, self.chance, self.mix = (
+            name,
+            stores,
+            workflow,
+            history,
+            chance,
+            mix,
+        )
         self.holder: Pass | None = None
         self.delivery: Delivery | None = None
         self.done = 0
@@ -98,10 +132,14 @@ class Client:
             self.holder = self.history.latest = given if isinstance(given, Pass) else self.holder
         elif method == "supply":
             key = f"k{self.chance.randrange(3)}"
-            await self._call("supply", (key, value), lambda: store.supply(self.workflow, key, value))
+            await self._call(
+                "supply", (key, value), lambda: store.supply(self.workflow, key, value)
+            )
         elif method == "append":
             once = f"id{self.chance.randrange(3)}" if self.chance.random() < 0.3 else None
-            await self._call("append", (value, once), lambda: store.append(self.workflow, value, once=once))
+            await self._call(
+                "append", (value, once), lambda: store.append(self.workflow, value, once=once)
+            )
         elif method == "load":
             await self._call("load", (), lambda: store.load(self.workflow))
         elif method == "discard":
@@ -114,7 +152,9 @@ class Client:
     async def _held(self, method: str, holder: Pass, value: str) -> None:
         store, key = self.stores.checkpointer, f"k{self.chance.randrange(3)}"
         if method == "record":
-            await self._call("record", (holder, key, value), lambda: store.record(holder, key, value))
+            await self._call(
+                "record", (holder, key, value), lambda: store.record(holder, key, value)
+            )
         elif method == "renew":
             await self._call("renew", (holder,), lambda: store.renew(holder, LONG))
         else:
@@ -133,13 +173,25 @@ class Client:
             await self._call("done", (delivery,), lambda: scheduler.done(delivery))
         else:
             when, attempt, lapses = delivery.due - LONG, delivery.attempt + 1, delivery.lapses
-            await self._call("wake_at", (delivery,), lambda: scheduler.wake_at(delivery, when, attempt=attempt, lapses=lapses))
+            await self._call(
+                "wake_at",
+                (delivery,),
+                lambda: scheduler.wake_at(delivery, when, attempt=attempt, lapses=lapses),
+            )
 
-    async def _call(self, method: str, arguments: tuple[object, ...], call: Callable[[], Awaitable[object]]) -> object:
+    async def _call(
+        self, method: str, arguments: tuple[object, ...], call: Callable[[], Awaitable[object]]
+    ) -> object:
         return await self.history.call(self.name, method, arguments, call)
 
 
-async def raced(workflow: str, stores: Sequence[Stores], chance: random.Random, mix: Mapping[str, int], steps: int) -> list[Call]:
+async def raced(
+    workflow: str,
+    stores: Sequence[Stores],
+    chance: random.Random,
+    mix: Mapping[str, int],
+    steps: int,
+) -> list[Call]:
     """Runs one random program of as many clients as there are stores, and gives its history."""
     history = History()
     clients = [
@@ -158,6 +210,8 @@ def judge(calls: Sequence[Call], seed: str) -> None:
         return
     told = "\n".join(f"    {call}" for call in shortest(calls))
     raise Broken(
-        "some order of the calls, in which none stands after one that began when it had ended, explains every answer",
-        f"none does, of this history, the shortest beginning of it that none explains (seed {seed}):\n{told}",
+        "some order of the calls, in which none stands after one that began when it had ended, "
+        "explains every answer",
+        "none does, of this history, the shortest beginning of it that none explains (seed "
+        f"{seed}):\n{told}",
     )

@@ -1,12 +1,14 @@
-"""The contract as a pure machine: the state of one workflow and the time in, its next state and the answer out.
+"""The contract as a pure machine: the state of one workflow and the time in, its next state and the
+answer out.
 
-Each function is a method of a protocol and has its name; where protocols share one, the scheduler's is `renew_delivery` and the
-pair's `renew_turn`. Values are encodings, compared as encodings. What the store chooses (a token, a receipt, the number of an
-entry) is an argument, so that the machine can also follow the choices of a store that it is compared with. Nothing here awaits,
-reads a clock or changes its argument. Arguments are taken to be valid, see `durable_core.keys`.
+Each function is a method of a protocol and has its name; where protocols share one, the scheduler's
+is `renew_delivery` and the pair's `renew_turn`. Values are encodings, compared as encodings. What
+the store chooses (a token, a receipt, the number of an entry) is an argument, so that the machine
+can also follow the choices of a store that it is compared with. Nothing here awaits, reads a clock
+or changes its argument. Arguments are taken to be valid, see `durable_core.keys`.
 
-A wakeup is due by time alone. Where the claim of its workflow is live, `begin` leaves it as it is: so it comes back with its
-counts unchanged when the claim is released or lapses. [DUR-BEGIN]
+A wakeup is due by time alone. Where the claim of its workflow is live, `begin` leaves it as it is:
+so it comes back with its counts unchanged when the claim is released or lapses. [DUR-BEGIN]
 """
 
 from __future__ import annotations
@@ -43,7 +45,8 @@ from durable_core.keys import INBOX, INPUT, MAX_INBOX, OUTCOME, inbox_key, is_fo
 STATES: Final[tuple[ListedState, ...]] = get_args(ListedState)
 _ZERO = timedelta(0)
 _LATELY = timedelta(minutes=5)
-_REMEMBERED = timedelta(days=1)  # how long a message that went with a restart is known [DUR-RESTART-ONCE]
+# how long a message that went with a restart is known [DUR-RESTART-ONCE]
+_REMEMBERED = timedelta(days=1)
 
 
 class Refusal(Enum):
@@ -56,12 +59,16 @@ class Refusal(Enum):
 FENCED: Final = Refusal.FENCED
 UNREAD: Final = Refusal.UNREAD
 Answer: TypeAlias = Recorded | Torn | Refusal
-"""Of a write: what the store holds, or that the key is torn, or why it was refused; the last two changed nothing."""
+"""Of a write: what the store holds, or that the key is torn, or why it was refused; the last two
+changed nothing.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Unasked:
-    """Nobody waits for what was sent: the state of the workflow, `None` for an unknown one, and the keys that it waits for."""
+    """Nobody waits for what was sent: the state of the workflow, `None` for an unknown one, and the
+    keys that it waits for.
+    """
 
     state: ListedState | None
     waiting: tuple[str, ...] = ()
@@ -69,7 +76,9 @@ class Unasked:
 
 @dataclass(frozen=True, slots=True)
 class Claim:
-    """The grant of a pass: it lapses at the earlier of `seen + alive` and `until`. [CKP-CLAIM-LAPSE]
+    """The grant of a pass: it lapses at the earlier of `seen + alive` and `until`.
+
+    Clauses: [CKP-CLAIM-LAPSE]
 
     `moved` is when it was granted and, once it is released, when that was.
     """
@@ -90,7 +99,10 @@ class Claim:
 
 @dataclass(frozen=True, slots=True)
 class Said:
-    """What the last pass said when it ended: what it waits for, and its failure. [DUR-PAUSE-SAID] [DUR-FAIL-SAID]"""
+    """What the last pass said when it ended: what it waits for, and its failure.
+
+    Clauses: [DUR-PAUSE-SAID] [DUR-FAIL-SAID]
+    """
 
     waiting: tuple[Wait, ...] = ()
     failure: Failure | None = None
@@ -98,10 +110,12 @@ class Said:
 
 @dataclass(frozen=True, slots=True)
 class Ledger:
-    """The checkpointer's half; `issued` is the last token of this workflow, which outlives everything.
+    """The checkpointer's half; `issued` is the last token of this workflow, which outlives
+    everything.
 
-    `sent` are messages that went with a restart, with its time for theirs, and `gone` is the highest number of an inbox at a
-    restart; `stream` is what the workflow published, and `queue` is where it paused last.
+    `sent` are messages that went with a restart, with its time for theirs, and `gone` is the
+    highest number of an inbox at a restart; `stream` is what the workflow published, and `queue` is
+    where it paused last.
     """
 
     records: Records = Records()  # noqa: RUF009 - a value
@@ -116,7 +130,9 @@ class Ledger:
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """A place that a step of a pass took: until an instant, or as long as the pass holds its workflow."""
+    """A place that a step of a pass took: until an instant, or as long as the pass holds its
+    workflow.
+    """
 
     workflow: str
     token: int
@@ -126,9 +142,11 @@ class Place:
 
 @dataclass(frozen=True, slots=True)
 class Wakeup:
-    """The scheduler's half: the right to run from `due` on; or, with a receipt, taken, and due again then unless answered.
+    """The scheduler's half: the right to run from `due` on; or, with a receipt, taken, and due
+    again then unless answered.
 
-    `newer` says that something made it due since it was taken or given up; `reason` is there when it has failed.
+    `newer` says that something made it due since it was taken or given up; `reason` is there when
+    it has failed.
     """
 
     due: datetime
@@ -148,7 +166,7 @@ class State:
     wakeup: Wakeup | None = None
 
 
-# ------------------------------------------------------------------------------------------------------- Checkpointer
+# ------------------------------------------------------------------------------------- Checkpointer
 
 
 def load(state: State, skip: int = 0) -> Mapping[str, object]:
@@ -159,20 +177,34 @@ def load(state: State, skip: int = 0) -> Mapping[str, object]:
 
 def history(state: State) -> dict[str, Written]:
     """Returns the encodings, with time and maker. [CKP-HISTORY-SAME] [CKP-HISTORY-MAKER]"""
-    return {one.key: Written(one.value, one.at, one.took, one.token, one.worker) for one in state.ledger.records.since(0)}
+    return {
+        one.key: Written(one.value, one.at, one.took, one.token, one.worker)
+        for one in state.ledger.records.since(0)
+    }
 
 
 def ask(state: State, holder: Pass, key: str) -> Answer | None:
-    """Says how a write by the holder would be refused or lose, or `None` when the key is free. [CKP-RECORD-FENCED]"""
+    """Says how a write by the holder would be refused or lose, or `None` when the key is free.
+
+    Clauses: [CKP-RECORD-FENCED]
+    """
     if _claim_of(state, holder) is None:
         return FENCED
     return _held(state, key, None)
 
 
 def record(
-    state: State, now: datetime, holder: Pass, key: str, encoded: object, took: timedelta | None = None
+    state: State,
+    now: datetime,
+    holder: Pass,
+    key: str,
+    encoded: object,
+    took: timedelta | None = None,
 ) -> tuple[State, Answer]:
-    """Writes as the holder. [CKP-RECORD-ONCE] [CKP-RECORD-FENCED] [CKP-RECORD-LAPSED] [CKP-RECORD-LIVE]"""
+    """Writes as the holder.
+
+    Clauses: [CKP-RECORD-ONCE] [CKP-RECORD-FENCED] [CKP-RECORD-LAPSED] [CKP-RECORD-LIVE]
+    """
     claim = _claim_of(state, holder)
     if claim is None:
         return state, FENCED
@@ -187,22 +219,40 @@ def record(
 
 
 def recall(state: State, now: datetime, holder: Pass, key: str) -> tuple[State, Answer | None]:
-    """Says what `transact` answers without its effect, or `None` when it runs. [CKP-TRANSACT-RECORDED] [CKP-TRANSACT-LIVE]"""
+    """Says what `transact` answers without its effect, or `None` when it runs.
+
+    Clauses: [CKP-TRANSACT-RECORDED] [CKP-TRANSACT-LIVE]
+    """
     answer = ask(state, holder, key)
-    return record(state, now, holder, key, answer.value) if isinstance(answer, Recorded) else (state, answer)
+    return (
+        record(state, now, holder, key, answer.value)
+        if isinstance(answer, Recorded)
+        else (state, answer)
+    )
 
 
 def transact(
-    state: State, now: datetime, holder: Pass, key: str, encoded: object, took: timedelta | None = None
+    state: State,
+    now: datetime,
+    holder: Pass,
+    key: str,
+    encoded: object,
+    took: timedelta | None = None,
 ) -> tuple[State, Answer]:
-    """Commits an effect that gave `encoded`; `first` says whether it counts, or is to be undone. [CKP-TRANSACT-ATOMIC]"""
+    """Commits an effect that gave `encoded`; `first` says whether it counts, or is to be undone.
+
+    Clauses: [CKP-TRANSACT-ATOMIC]
+    """
     free = key not in state.ledger.records
     state, answer = record(state, now, holder, key, encoded, took)
     return state, Recorded(answer.value, free) if isinstance(answer, Recorded) else answer
 
 
 def tear(state: State, now: datetime, holder: Pass, key: str, reason: str) -> tuple[State, Answer]:
-    """Marks a key whose effect failed after it had written, on a store that does not undo. [CKP-TRANSACT-TORN]"""
+    """Marks a key whose effect failed after it had written, on a store that does not undo.
+
+    Clauses: [CKP-TRANSACT-TORN]
+    """
     claim, answer = _claim_of(state, holder), ask(state, holder, key)
     if claim is None or answer is not None:
         return state, answer or FENCED
@@ -215,7 +265,9 @@ def mend(state: State, key: str, encoded: object) -> tuple[State, bool]:
     records = state.ledger.records
     if not isinstance(records.get(key), Torn):
         return state, False
-    return replace(state, ledger=replace(state.ledger, records=records.with_value(key, encoded))), True
+    return replace(
+        state, ledger=replace(state.ledger, records=records.with_value(key, encoded))
+    ), True
 
 
 def supply(state: State, now: datetime, key: str, encoded: object) -> tuple[State, Recorded | Torn]:
@@ -229,7 +281,9 @@ def supply(state: State, now: datetime, key: str, encoded: object) -> tuple[Stat
 def append(
     state: State, now: datetime, encoded: object, once: str | None = None, number: int | None = None
 ) -> tuple[State, Entry[object]]:
-    """Adds an entry, under a number above every one there; `number` is the store's choice. [CKP-APPEND-ABOVE] [CKP-APPEND-ONCE]
+    """Adds an entry, under a number above every one there; `number` is the store's choice.
+
+    Clauses: [CKP-APPEND-ABOVE] [CKP-APPEND-ONCE]
 
     Raises: `ValueError` when there is no number left, or the store chose one that is not above.
     """
@@ -244,33 +298,48 @@ def append(
     number = last + 1 if number is None else number
     if not last < number < MAX_INBOX:
         raise ValueError(
-            f"no entry {number} of workflow {state.workflow!r}: an entry's number is above {last} and below {MAX_INBOX}"
+            f"no entry {number} of workflow {state.workflow!r}: an entry's number is above {last} "
+            f"and below {MAX_INBOX}"
         )
     key = inbox_key(number)
     return _with_record(state, Record(key, encoded, now, once)), Entry(key, encoded)
 
 
 def claim(
-    state: State, now: datetime, budget: timedelta, alive: timedelta, token: int | None = None, worker: str = ""
+    state: State,
+    now: datetime,
+    budget: timedelta,
+    alive: timedelta,
+    token: int | None = None,
+    worker: str = "",
 ) -> tuple[State, Pass | None]:
-    """Grants a pass unless one is live; `token` is the store's choice. [CKP-CLAIM-ONE] [CKP-CLAIM-RISING] [CKP-CLAIM-BACK]
+    """Grants a pass unless one is live; `token` is the store's choice.
+
+    Clauses: [CKP-CLAIM-ONE] [CKP-CLAIM-RISING] [CKP-CLAIM-BACK]
 
     Raises: `ValueError` when the store chose a token that does not rise.
     """
     if held_until(state, now) is not None:
         held = state.ledger.claim
-        back = held is not None and held.seen > now  # the clock was set back, so the window is counted from this moment
-        return (_with_claim(state, replace(held, seen=now)) if held is not None and back else state), None
+        # the clock was set back, so the window is counted from this moment
+        back = held is not None and held.seen > now
+        return (
+            _with_claim(state, replace(held, seen=now)) if held is not None and back else state
+        ), None
     issued = state.ledger.issued
     token = issued + 1 if token is None else token
     if token <= issued:
-        raise ValueError(f"token {token} of workflow {state.workflow!r} does not rise above {issued}")
+        raise ValueError(
+            f"token {token} of workflow {state.workflow!r} does not rise above {issued}"
+        )
     granted = Claim(token, True, later(now, budget), alive, now, worker, now)
     state = replace(state, ledger=replace(state.ledger, claim=granted, issued=token))
     return state, Pass(state.workflow, token, now, worker)
 
 
-def extend(state: State, now: datetime, holder: Pass, budget: timedelta, alive: timedelta) -> tuple[State, bool]:
+def extend(
+    state: State, now: datetime, holder: Pass, budget: timedelta, alive: timedelta
+) -> tuple[State, bool]:
     """Grants more budget. [CKP-EXTEND-GRANT] [CKP-EXTEND-LAPSED] [CKP-HOLD-LOST]"""
     claim = _claim_of(state, holder)
     if claim is None or not claim.held:
@@ -298,12 +367,18 @@ def release(state: State, now: datetime, holder: Pass) -> State:
 def restart(
     state: State, now: datetime, holder: Pass, first: Mapping[str, object], after: str = ""
 ) -> tuple[State, Refusal | None]:
-    """Begins again with other first records, and takes the claim back. [CKP-RESTART] [DUR-RESTART-FENCED] [DUR-RESTART-ONCE]"""
+    """Begins again with other first records, and takes the claim back.
+
+    Clauses: [CKP-RESTART] [DUR-RESTART-FENCED] [DUR-RESTART-ONCE]
+    """
     claim, records = _claim_of(state, holder), state.ledger.records
     if claim is None or not claim.held or OUTCOME in records:
         landed = INPUT in records and records.record(INPUT).token == holder.token
         return state, None if landed else FENCED
-    unread, sent = Records(), [one for one in state.ledger.sent if one.at > earlier(now, _REMEMBERED)]
+    unread, sent = (
+        Records(),
+        [one for one in state.ledger.sent if one.at > earlier(now, _REMEMBERED)],
+    )
     for one in records.since(0):
         if (one.key.startswith(INBOX) and one.key > after) or stays(one.key, records):
             unread = unread.with_record(one)
@@ -318,8 +393,13 @@ def restart(
 
 
 def discard(state: State) -> tuple[State, int]:
-    """Forgets the records, and fences whoever holds the claim. [CKP-DISCARD-ALL] [CKP-DISCARD-FENCE]"""
-    return State(state.workflow, Ledger(issued=state.ledger.issued), state.wakeup), len(state.ledger.records)
+    """Forgets the records, and fences whoever holds the claim.
+
+    Clauses: [CKP-DISCARD-ALL] [CKP-DISCARD-FENCE]
+    """
+    return State(state.workflow, Ledger(issued=state.ledger.issued), state.wakeup), len(
+        state.ledger.records
+    )
 
 
 def held_until(state: State, now: datetime) -> datetime | None:
@@ -331,16 +411,28 @@ def held_until(state: State, now: datetime) -> datetime | None:
     return lapses_at if now < lapses_at else None
 
 
-# -------------------------------------------------------------------------------------------------- Streams and Places
+# ------------------------------------------------------------------------------- Streams and Places
 
 
 def publish(
-    state: State, now: datetime, holder: Pass, step: str, encoded: Sequence[object], keep: int, first: int
+    state: State,
+    now: datetime,
+    holder: Pass,
+    step: str,
+    encoded: Sequence[object],
+    keep: int,
+    first: int,
 ) -> tuple[State, int | Refusal]:
-    """Adds entries to the stream; the number of the `first` is the store's choice. [STR-PUBLISH-FENCED] [STR-PUBLISH-KEEP]"""
+    """Adds entries to the stream; the number of the `first` is the store's choice.
+
+    Clauses: [STR-PUBLISH-FENCED] [STR-PUBLISH-KEEP]
+    """
     if _claim_of(state, holder) is None:
         return state, FENCED
-    new = [Published(number, now, step, holder.token, value) for number, value in enumerate(encoded, first)]
+    new = [
+        Published(number, now, step, holder.token, value)
+        for number, value in enumerate(encoded, first)
+    ]
     stream = (*state.ledger.stream, *new)[-keep:]
     return replace(state, ledger=replace(state.ledger, stream=stream)), stream[-1].number
 
@@ -357,13 +449,18 @@ def enter(
     most: int,
     lapses_at: Callable[[Place], datetime | None],
 ) -> tuple[Sequence[Place], timedelta | None]:
-    """Takes a place among those of one name, or says when one ends by itself. [PLC-MOST] [PLC-END] [PLC-REPEAT] [PLC-FULL]
+    """Takes a place among those of one name, or says when one ends by itself.
+
+    Clauses: [PLC-MOST] [PLC-END] [PLC-REPEAT] [PLC-FULL]
 
     `lapses_at` says until when the pass of a place holds its workflow, or `None` when it does not.
     """
     ends = {one: lapses_at(one) if one.until is None else one.until for one in places}
     taken = {one: end for one, end in ends.items() if end is not None and end > now}
-    if any((one.workflow, one.token, one.step) == (place.workflow, place.token, place.step) for one in taken):
+    if any(
+        (one.workflow, one.token, one.step) == (place.workflow, place.token, place.step)
+        for one in taken
+    ):
         return tuple(taken), None
     if len(taken) >= most:
         return tuple(taken), min(taken.values()) - now
@@ -376,7 +473,7 @@ def leave(places: Sequence[Place], holder: Pass, step: str) -> Sequence[Place]:
     return tuple(one for one in places if one != mine)
 
 
-# ---------------------------------------------------------------------------------------------------------- Scheduler
+# ---------------------------------------------------------------------------------------- Scheduler
 
 
 def make_due(state: State, now: datetime, revive: bool = False) -> State:
@@ -385,29 +482,44 @@ def make_due(state: State, now: datetime, revive: bool = False) -> State:
     if wakeup is None or (wakeup.reason is not None and revive):
         return _with_wakeup(state, Wakeup(now))
     if wakeup.reason is None and wakeup.receipt is None:
-        return state if wakeup.due <= now else _with_wakeup(state, Wakeup(now, wakeup.attempt, wakeup.lapses))
+        return (
+            state
+            if wakeup.due <= now
+            else _with_wakeup(state, Wakeup(now, wakeup.attempt, wakeup.lapses))
+        )
     newer = Wakeup(wakeup.due, wakeup.attempt, wakeup.lapses, wakeup.receipt, True, wakeup.reason)
     return state if wakeup.newer else _with_wakeup(state, newer)
 
 
 def due_at(state: State) -> datetime | None:
-    """Returns when the workflow may next be given out, or `None`: never by the mere passing of time."""
+    """Returns when the workflow may next be given out, or `None`: never by the mere passing of
+    time.
+    """
     wakeup = state.wakeup
     return None if wakeup is None or wakeup.reason is not None else wakeup.due
 
 
-def next_delivery(state: State, now: datetime, lease: timedelta, receipt: str) -> tuple[State, Delivery | None]:
-    """Takes the wakeup if it is due; `receipt` is the store's choice. [SCH-NEXT-ONE] [SCH-NEXT-LAPSED]"""
+def next_delivery(
+    state: State, now: datetime, lease: timedelta, receipt: str
+) -> tuple[State, Delivery | None]:
+    """Takes the wakeup if it is due; `receipt` is the store's choice.
+
+    Clauses: [SCH-NEXT-ONE] [SCH-NEXT-LAPSED]
+    """
     wakeup = state.wakeup
     if wakeup is None or wakeup.reason is not None or now < wakeup.due:
         return state, None
     lapsed = 0 if wakeup.receipt is None else 1
     attempt, lapses = wakeup.attempt + lapsed, wakeup.lapses + lapsed
     taken = Wakeup(later(now, lease), attempt, lapses, receipt)
-    return _with_wakeup(state, taken), Delivery(state.workflow, receipt, attempt, lapses, wakeup.due)
+    return _with_wakeup(state, taken), Delivery(
+        state.workflow, receipt, attempt, lapses, wakeup.due
+    )
 
 
-def renew_delivery(state: State, now: datetime, delivery: Delivery, lease: timedelta) -> tuple[State, Delivery]:
+def renew_delivery(
+    state: State, now: datetime, delivery: Delivery, lease: timedelta
+) -> tuple[State, Delivery]:
     """Keeps a delivery for another lease. [SCH-RENEW-NAME] [SCH-RENEW-SILENT]"""
     wakeup = _taken(state, delivery)
     if wakeup is None:
@@ -417,7 +529,14 @@ def renew_delivery(state: State, now: datetime, delivery: Delivery, lease: timed
     return _with_wakeup(state, kept), delivery
 
 
-def wake_at(state: State, now: datetime, delivery: Delivery, when: datetime, attempt: int = 1, lapses: int = 0) -> State:
+def wake_at(
+    state: State,
+    now: datetime,
+    delivery: Delivery,
+    when: datetime,
+    attempt: int = 1,
+    lapses: int = 0,
+) -> State:
     """Answers, and sets the next wakeup. [SCH-WAKE-ANSWERS] [SCH-WAKE-NEWER] [SCH-WAKE-STALE]"""
     wakeup = _taken(state, delivery)
     if wakeup is None:
@@ -438,7 +557,9 @@ def give_up(state: State, delivery: Delivery, reason: str) -> State:
     wakeup = _taken(state, delivery)
     if wakeup is None:
         return state
-    return _with_wakeup(state, Wakeup(wakeup.due, wakeup.attempt, wakeup.lapses, None, wakeup.newer, reason))
+    return _with_wakeup(
+        state, Wakeup(wakeup.due, wakeup.attempt, wakeup.lapses, None, wakeup.newer, reason)
+    )
 
 
 def given_up(state: State) -> str | None:
@@ -451,10 +572,12 @@ def cancel(state: State) -> State:
     return _with_wakeup(state, None)
 
 
-# ------------------------------------------------------------------------------------------------------------ Durable
+# ------------------------------------------------------------------------------------------ Durable
 
 
-def unasked(state: State, now: datetime, key: str | None, once: str | None = None) -> Unasked | None:
+def unasked(
+    state: State, now: datetime, key: str | None, once: str | None = None
+) -> Unasked | None:
     """Says why nobody waits for a value, or can read a message (`None`).
 
     [DUR-ARRIVE-ASKED] [DUR-ARRIVE-ENGINE] [DUR-DELIVER-ASKED]
@@ -463,7 +586,9 @@ def unasked(state: State, now: datetime, key: str | None, once: str | None = Non
     if one is None:
         return Unasked(None)
     waiting = tuple(wait.key for wait in one.waiting if wait.kind == "value")
-    sent = once is not None and (records.sent(once) or any(one.once == once for one in state.ledger.sent))
+    sent = once is not None and (
+        records.sent(once) or any(one.once == once for one in state.ledger.sent)
+    )
     if key in records or sent:
         return None
     asked = one.state not in ("finished", "failed") and (key is None or key in waiting)
@@ -471,7 +596,9 @@ def unasked(state: State, now: datetime, key: str | None, once: str | None = Non
     return None if asked else Unasked(one.state, waiting)
 
 
-def arrive(state: State, now: datetime, key: str, encoded: object, ahead: timedelta = _ZERO) -> tuple[State, Recorded | Torn]:
+def arrive(
+    state: State, now: datetime, key: str, encoded: object, ahead: timedelta = _ZERO
+) -> tuple[State, Recorded | Torn]:
     """`supply`, then `make_due`, unless the key is torn. [DUR-ARRIVE] [DUR-ARRIVE-AHEAD]"""
     state, answer = supply(state, now, key, encoded)
     return (state if isinstance(answer, Torn) else make_due(state, earlier(now, ahead))), answer
@@ -499,7 +626,10 @@ def begin(
     token: int | None = None,
     worker: str = "",
 ) -> tuple[State, Turn | None]:
-    """Takes the wakeup if it is due, claims, loads; a finished workflow is answered for. [DUR-BEGIN] [DUR-BEGIN-FRESH]"""
+    """Takes the wakeup if it is due, claims, loads; a finished workflow is answered for.
+
+    Clauses: [DUR-BEGIN] [DUR-BEGIN-FRESH]
+    """
     due = due_at(state)
     if due is None or now < due:
         return state, None
@@ -516,25 +646,41 @@ def begin(
 def renew_turn(
     state: State, now: datetime, turn: Turn, lease: timedelta, waiting: Sequence[Wait] | None = None
 ) -> tuple[State, Turn | None]:
-    """Renews the claim, then the delivery, and keeps what the turn waits for. [DUR-KEEP] [DUR-KEEP-SAID]"""
+    """Renews the claim, then the delivery, and keeps what the turn waits for.
+
+    Clauses: [DUR-KEEP] [DUR-KEEP-SAID]
+    """
     state, held = renew(state, now, turn.holder, lease)
     if not held:
         return state, None
     if waiting is not None:
-        state = replace(state, ledger=replace(state.ledger, said=replace(state.ledger.said, waiting=tuple(waiting))))
+        state = replace(
+            state,
+            ledger=replace(state.ledger, said=replace(state.ledger.said, waiting=tuple(waiting))),
+        )
     state, delivery = renew_delivery(state, now, turn.delivery, lease)
     return state, Turn(turn.holder, delivery, turn.records)
 
 
-def finish(state: State, now: datetime, turn: Turn, encoded: object, seen: str | None = None) -> tuple[State, Answer]:
-    """Records the outcome, releases, answers; a wakeup that came meanwhile goes too. [DUR-FINISH] [DUR-TURN-FENCED]
+def finish(
+    state: State, now: datetime, turn: Turn, encoded: object, seen: str | None = None
+) -> tuple[State, Answer]:
+    """Records the outcome, releases, answers; a wakeup that came meanwhile goes too.
 
-    [DUR-FINISH-UNREAD] `seen` is the last inbox key that the pass knows; with a later one there it is refused.
+    Clauses: [DUR-FINISH] [DUR-TURN-FENCED]
+
+    [DUR-FINISH-UNREAD] `seen` is the last inbox key that the pass knows; with a later one there it
+        is refused.
     """
     claim, records = _claim_of(state, turn.holder), state.ledger.records
     if claim is None or not (claim.held or OUTCOME in records):
         return state, FENCED
-    if seen is not None and OUTCOME not in records and records.inbox and inbox_key(records.inbox) > seen:
+    if (
+        seen is not None
+        and OUTCOME not in records
+        and records.inbox
+        and inbox_key(records.inbox) > seen
+    ):
         return state, UNREAD
     written, answer = record(state, now, turn.holder, OUTCOME, encoded)
     if not isinstance(answer, Recorded):
@@ -561,12 +707,17 @@ def pause(
     trace: str = "",
     queue: str | None = None,
 ) -> State:
-    """Releases and answers, with the next wakeup when there is a due time. [DUR-PAUSE] [DUR-PAUSE-SAID] [DUR-ARRIVE-QUEUE]"""
+    """Releases and answers, with the next wakeup when there is a due time.
+
+    Clauses: [DUR-PAUSE] [DUR-PAUSE-SAID] [DUR-ARRIVE-QUEUE]
+    """
     failure = None if reason is None else Failure(reason, now, trace)
     before, state = state, _ended(state, now, turn, Said(tuple(waiting), failure))
     if state is not before and reason is None:
         state = replace(state, ledger=replace(state.ledger, queue=queue))
-    return done(state, now, turn.delivery) if due is None else wake_at(state, now, turn.delivery, due)
+    return (
+        done(state, now, turn.delivery) if due is None else wake_at(state, now, turn.delivery, due)
+    )
 
 
 def fail(
@@ -578,17 +729,24 @@ def fail(
     trace: str = "",
     attempt: int | None = None,
 ) -> State:
-    """Releases, and answers with the attempt one higher, or the one that is given, or gives up. [DUR-FAIL] [DUR-FAIL-SAID]"""
+    """Releases, and answers with the attempt one higher, or the one that is given, or gives up.
+
+    Clauses: [DUR-FAIL] [DUR-FAIL-SAID]
+    """
     state = _ended(state, now, turn, Said(state.ledger.said.waiting, Failure(reason, now, trace)))
     if again_in is None:
         return give_up(state, turn.delivery, reason)
-    return wake_at(state, now, turn.delivery, later(now, again_in), attempt or turn.delivery.attempt + 1)
+    return wake_at(
+        state, now, turn.delivery, later(now, again_in), attempt or turn.delivery.attempt + 1
+    )
 
 
 def hand_back(state: State, now: datetime, turn: Turn, again_in: timedelta) -> State:
     """Releases, and answers with the counts unchanged. [DUR-HAND-BACK]"""
     state = release(state, now, turn.holder)
-    return wake_at(state, now, turn.delivery, later(now, again_in), turn.delivery.attempt, turn.delivery.lapses)
+    return wake_at(
+        state, now, turn.delivery, later(now, again_in), turn.delivery.attempt, turn.delivery.lapses
+    )
 
 
 def result(state: State) -> Finished[object] | Failed | None:
@@ -600,7 +758,7 @@ def result(state: State) -> Finished[object] | Failed | None:
     return None if reason is None else Failed(reason)
 
 
-# ------------------------------------------------------------------------------------------------------------ Catalog
+# ------------------------------------------------------------------------------------------ Catalog
 
 
 def listed(state: State, now: datetime) -> Listed | None:
@@ -641,7 +799,11 @@ def workflows(
     limit: int = 100,
 ) -> Sequence[Listed]:
     """Returns a page, in the order of the ids. [CAT-LIST]"""
-    wanted = (one for one in states if one.workflow.startswith(prefix) and (after is None or one.workflow > after))
+    wanted = (
+        one
+        for one in states
+        if one.workflow.startswith(prefix) and (after is None or one.workflow > after)
+    )
     page: list[Listed] = []
     for one in sorted(wanted, key=lambda one: one.workflow):
         entry = listed(one, now)
@@ -654,25 +816,40 @@ def workflows(
 
 def counts(states: Iterable[State], now: datetime) -> Mapping[ListedState, int]:
     """Returns how many workflows are in each state. [CAT-COUNTS]"""
-    found = Counter(one.state for one in (listed(state, now) for state in states) if one is not None)
+    found = Counter(
+        one.state for one in (listed(state, now) for state in states) if one is not None
+    )
     return {state: found[state] for state in STATES}
 
 
 def recent(
-    states: Iterable[State], now: datetime, before: tuple[datetime, str] | None = None, limit: int = 100
+    states: Iterable[State],
+    now: datetime,
+    before: tuple[datetime, str] | None = None,
+    limit: int = 100,
 ) -> Sequence[Listed]:
     """Returns the workflows whose last pass began or ended latest. [CAT-RECENT]"""
     places = [
-        ((one.moved, one.workflow), one) for one in (listed(state, now) for state in states) if one is not None and one.moved
+        ((one.moved, one.workflow), one)
+        for one in (listed(state, now) for state in states)
+        if one is not None and one.moved
     ]
     places.sort(key=lambda place: place[0], reverse=True)
     return [one for place, one in places if before is None or place < before][:limit]
 
 
-def due(states: Iterable[State], now: datetime, before: datetime, limit: int = 100) -> Sequence[Listed]:
+def due(
+    states: Iterable[State], now: datetime, before: datetime, limit: int = 100
+) -> Sequence[Listed]:
     """Returns the workflows that are due and were due at an instant or earlier. [CAT-DUE]"""
-    shown = (one for one in (listed(state, now) for state in states) if one is not None and one.state == "due")
-    late = [(one.due, one.workflow, one) for one in shown if one.due is not None and one.due <= before]
+    shown = (
+        one
+        for one in (listed(state, now) for state in states)
+        if one is not None and one.state == "due"
+    )
+    late = [
+        (one.due, one.workflow, one) for one in shown if one.due is not None and one.due <= before
+    ]
     return [one for *_, one in sorted(late, key=lambda place: place[:2])][:limit]
 
 
@@ -689,12 +866,19 @@ def ended(states: Iterable[State], since: datetime) -> Sequence[Minute]:
     for at in sorted(at for at in finished.keys() | given_up_at.keys() if at >= since):
         begins = at.replace(second=0, microsecond=0)
         before = minutes.get(begins, Minute(begins, 0, 0))
-        minutes[begins] = Minute(begins, before.finished + finished[at], before.failed + given_up_at[at])
+        minutes[begins] = Minute(
+            begins, before.finished + finished[at], before.failed + given_up_at[at]
+        )
     return list(minutes.values())
 
 
-def workers(states: Iterable[State], now: datetime, asked: Mapping[str, datetime]) -> Sequence[WorkerSeen]:
-    """Returns the workers that hold a workflow, and those that `asked` for one lately. [CAT-WORKERS]"""
+def workers(
+    states: Iterable[State], now: datetime, asked: Mapping[str, datetime]
+) -> Sequence[WorkerSeen]:
+    """Returns the workers that hold a workflow, and those that `asked` for one lately.
+
+    Clauses: [CAT-WORKERS]
+    """
     heard, holds = dict(asked), Counter[str]()
     for state in states:
         claim = state.ledger.claim
@@ -702,11 +886,18 @@ def workers(states: Iterable[State], now: datetime, asked: Mapping[str, datetime
             heard[claim.worker] = max(claim.seen, heard.get(claim.worker, claim.seen))
             holds[claim.worker] += 1
     lately = earlier(now, _LATELY)
-    return [WorkerSeen(one, at, holds[one]) for one, at in sorted(heard.items()) if one and (holds[one] or at >= lately)]
+    return [
+        WorkerSeen(one, at, holds[one])
+        for one, at in sorted(heard.items())
+        if one and (holds[one] or at >= lately)
+    ]
 
 
 def sweep(state: State, now: datetime, finished_before: datetime) -> tuple[State, bool]:
-    """Discards a workflow that finished before an instant, and that nobody holds or wakes. [CAT-SWEEP]"""
+    """Discards a workflow that finished before an instant, and that nobody holds or wakes.
+
+    Clauses: [CAT-SWEEP]
+    """
     records = state.ledger.records
     if OUTCOME not in records or state.wakeup is not None or held_until(state, now) is not None:
         return state, False
@@ -715,7 +906,7 @@ def sweep(state: State, now: datetime, finished_before: datetime) -> tuple[State
     return discard(state)[0], True
 
 
-# ------------------------------------------------------------------------------------------------------------ private
+# ------------------------------------------------------------------------------------------ private
 
 
 def _claim_of(state: State, holder: Pass) -> Claim | None:
@@ -742,21 +933,45 @@ def _made(claim: Claim, key: str, value: object, now: datetime, took: timedelta 
 
 
 def _ended(state: State, now: datetime, turn: Turn, said: Said) -> State:
-    """Releases, and keeps what the pass said; one that holds the claim no longer has nothing to say."""
+    """Releases, and keeps what the pass said; one that holds the claim no longer has nothing to
+    say.
+    """
     released = release(state, now, turn.holder)
-    return state if released is state else replace(released, ledger=replace(released.ledger, said=said))
+    return (
+        state
+        if released is state
+        else replace(released, ledger=replace(released.ledger, said=said))
+    )
 
 
 def _with_record(state: State, record: Record) -> State:
     ledger = state.ledger
     records = ledger.records.with_record(record)
-    kept = Ledger(records, ledger.claim, ledger.issued, ledger.said, ledger.sent, ledger.stream, ledger.gone, ledger.queue)
+    kept = Ledger(
+        records,
+        ledger.claim,
+        ledger.issued,
+        ledger.said,
+        ledger.sent,
+        ledger.stream,
+        ledger.gone,
+        ledger.queue,
+    )
     return State(state.workflow, kept, state.wakeup)
 
 
 def _with_claim(state: State, claim: Claim) -> State:
     ledger = state.ledger
-    kept = Ledger(ledger.records, claim, ledger.issued, ledger.said, ledger.sent, ledger.stream, ledger.gone, ledger.queue)
+    kept = Ledger(
+        ledger.records,
+        claim,
+        ledger.issued,
+        ledger.said,
+        ledger.sent,
+        ledger.stream,
+        ledger.gone,
+        ledger.queue,
+    )
     return State(state.workflow, kept, state.wakeup)
 
 

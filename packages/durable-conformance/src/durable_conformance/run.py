@@ -21,7 +21,9 @@ def wants_long() -> bool:
 
 
 def seed_of(long: bool) -> str:
-    """Returns the seed: DURABLE_CONFORMANCE_SEED, else always the same, else (in a long run) a new one each time."""
+    """Returns the seed: DURABLE_CONFORMANCE_SEED, else always the same, else (in a long run) a new
+    one each time.
+    """
     return os.environ.get("DURABLE_CONFORMANCE_SEED") or (secrets.token_hex(4) if long else "0")
 
 
@@ -34,10 +36,13 @@ def check(
     seed: str | None = None,
     told: Callable[[Result], object] | None = None,
 ) -> Report:
-    """Holds a store to the contract, and gives the report. Not to be called from a running event loop.
+    """Holds a store to the contract, and gives the report.
 
-    `gaps` is a TOML file of what the store is known not to keep. `only` leaves out the tests whose names do not contain it;
-    such a report is of those tests alone. `long` takes the time of a night. `told` is called with each result as it comes.
+    Not to be called from a running event loop.
+
+    `gaps` is a TOML file of what the store is known not to keep. `only` leaves out the tests whose
+    names do not contain it; such a report is of those tests alone. `long` takes the time of a
+    night. `told` is called with each result as it comes.
     """
     made = harness() if isinstance(harness, type) else harness
     long = wants_long() if long is None else long
@@ -49,7 +54,9 @@ def check(
             results.append(declared.applied(session.run(case)))
             if told is not None:
                 told(results[-1])
-        return Report(made.title(), session.said, results, session.seed, long, time.perf_counter() - began)
+        return Report(
+            made.title(), session.said, results, session.seed, long, time.perf_counter() - began
+        )
 
 
 def chosen(only: str) -> list[Case]:

@@ -1,4 +1,6 @@
-"""Interrupts a case whose store keeps the event loop from turning, which no timeout of asyncio can."""
+"""Interrupts a case whose store keeps the event loop from turning, which no timeout of asyncio
+can.
+"""
 
 from __future__ import annotations
 
@@ -18,20 +20,25 @@ _TICK = timedelta(milliseconds=100)
 
 
 class Stuck(BaseException):
-    """The event loop has not turned for too long: something runs, or blocks, without ever waiting."""
+    """The event loop has not turned for too long: something runs, or blocks, without ever
+    waiting.
+    """
 
 
 class Watchdog:
-    """Raises `Stuck` in its thread when a loop there does not turn, and again as long as it does not.
+    """Raises `Stuck` in its thread when a loop there does not turn, and again as long as it does
+    not.
 
-    In the main thread that is done by a signal, which ends most calls that block. In another thread, and where there are no
-    such signals, a call that blocks in C must come back first.
+    In the main thread that is done by a signal, which ends most calls that block. In another
+    thread, and where there are no such signals, a call that blocks in C must come back first.
     """
 
     def __init__(self, patience: timedelta) -> None:
         self._patience = max(1, patience // _TICK)
         self._thread = threading.get_ident()
-        self._by_signal = threading.current_thread() is threading.main_thread() and hasattr(signal, "pthread_kill")
+        self._by_signal = threading.current_thread() is threading.main_thread() and hasattr(
+            signal, "pthread_kill"
+        )
         self._watching = False
         self._turns = 0
         self.seen = ""
@@ -66,7 +73,8 @@ class Watchdog:
 
     def _watch(self, over: threading.Event) -> None:
         turns, missed = self._turns, 0
-        while not over.wait(_TICK.total_seconds()):  # looks are counted, not seconds: a busy machine delays both threads
+        # looks are counted, not seconds: a busy machine delays both threads
+        while not over.wait(_TICK.total_seconds()):
             turns, missed = self._turns, missed + 1 if self._turns == turns else 0
             if missed >= self._patience and self._watching:
                 missed = 0
@@ -80,12 +88,15 @@ class Watchdog:
             self._send()
 
     def _send(self) -> None:
-        ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(self._thread), ctypes.py_object(Stuck))
+        ctypes.pythonapi.PyThreadState_SetAsyncExc(
+            ctypes.c_ulong(self._thread), ctypes.py_object(Stuck)
+        )
 
     def _take_back(self) -> None:
         """Lets an interrupt come that may still be on its way.
 
-        Sending none in its place would have CPython 3.11 look for it for ever, and hang at the first function that is profiled.
+        Sending none in its place would have CPython 3.11 look for it for ever, and hang at the
+        first function that is profiled.
         """
         try:
             self._send()
@@ -102,4 +113,7 @@ class Watchdog:
 def _place(frame: FrameType | None) -> str:
     """Says where a thread is: its innermost calls, the innermost last."""
     calls = traceback.extract_stack(frame)[-3:]
-    return ", ".join(f"{call.name} ({Path(call.filename).name}, line {call.lineno})" for call in calls) or "somewhere"
+    return (
+        ", ".join(f"{call.name} ({Path(call.filename).name}, line {call.lineno})" for call in calls)
+        or "somewhere"
+    )

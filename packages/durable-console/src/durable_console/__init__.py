@@ -1,4 +1,6 @@
-"""See and steer the workflows of a durable store: `console(store)` for an application, and the `durable` command."""
+"""See and steer the workflows of a durable store: `console(store)` for an application, and the
+`durable` command.
+"""
 
 from typing import TYPE_CHECKING
 

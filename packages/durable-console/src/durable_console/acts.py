@@ -29,7 +29,10 @@ class Job:
 
 
 class Acts:
-    """Changes workflows of a store. Long work runs in the background, and `jobs` shows its progress."""
+    """Changes workflows of a store.
+
+    Long work runs in the background, and `jobs` shows its progress.
+    """
 
     def __init__(self, store: look.Store) -> None:
         self._store = store
@@ -47,14 +50,22 @@ class Acts:
     async def _answer(self, form: FormData) -> str:
         workflow, key = _text(form, "workflow"), _text(form, "key")
         reason = str(form.get("why", "")).strip()  # why the answer is no
-        is_said = reason.lower() not in ("", "yes", "true")  # an agent would read "yes" or "true" as approval
+        # an agent would read "yes" or "true" as approval
+        is_said = reason.lower() not in ("", "yes", "true")
         if has_fields(form):
             value: object = await answer_from_fields(self._store, workflow, key, form)
         else:
-            value = reason if is_said else await look.answer_of(self._store, workflow, key, _text(form, "value"))
+            value = (
+                reason
+                if is_said
+                else await look.answer_of(self._store, workflow, key, _text(form, "value"))
+            )
         recorded = await answer(self._store, workflow, key, value)
         if not recorded.first:
-            raise ValueError(f"{key!r} was answered before, with {words.shortened(words.as_text(recorded.value), 200)}")
+            raise ValueError(
+                f"{key!r} was answered before, with "
+                f"{words.shortened(words.as_text(recorded.value), 200)}"
+            )
         return page_of(workflow)
 
     async def _own(self, form: FormData) -> str:
@@ -90,7 +101,9 @@ class Acts:
         return "failed"
 
     async def _revive_all(self, job: Job, name: tuple[str, str], chosen: Sequence[Listed]) -> None:
-        """Runs them again one after the other: workers are not flooded, and the page can say how far it is."""
+        """Runs them again one after the other: workers are not flooded, and the page can say how
+        far it is.
+        """
         try:
             for one in chosen:
                 await run_again(self._store, one)

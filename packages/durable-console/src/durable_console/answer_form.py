@@ -8,7 +8,8 @@ from durable_console import look, words
 from durable_core import status
 from durable_core.answer_types import AnswerField, answer_type
 
-PREFIX = "field:"  # before the name of a field, which may be "key" or "workflow" like the form's own inputs
+# before the name of a field, which may be "key" or "workflow" like the form's own inputs
+PREFIX = "field:"
 
 
 def has_fields(form: FormData) -> bool:
@@ -21,16 +22,26 @@ def option_value(choice: object) -> str:
     return json.dumps(choice, ensure_ascii=False)
 
 
-async def answer_from_fields(store: look.Store, workflow: str, key: str, form: FormData) -> dict[str, object]:
-    """Returns the answer that a form holds. An empty input leaves its field out, or means `None` where that is required.
+async def answer_from_fields(
+    store: look.Store, workflow: str, key: str, form: FormData
+) -> dict[str, object]:
+    """Returns the answer that a form holds.
+
+    An empty input leaves its field out, or means `None` where that is required.
 
     Raises: `ValueError`.
     """
     listed = await status(store, workflow)
-    wait_type = next((wait.type for wait in listed.waiting if wait.key == key), "") if listed else ""
+    wait_type = (
+        next((wait.type for wait in listed.waiting if wait.key == key), "") if listed else ""
+    )
     fields = answer_type(wait_type).fields
-    if {name.removeprefix(PREFIX) for name in form if name.startswith(PREFIX)} != {field.name for field in fields}:
-        raise ValueError(f"{workflow} does not wait for these fields under {key!r}: load its page again")
+    if {name.removeprefix(PREFIX) for name in form if name.startswith(PREFIX)} != {
+        field.name for field in fields
+    }:
+        raise ValueError(
+            f"{workflow} does not wait for these fields under {key!r}: load its page again"
+        )
     answer: dict[str, object] = {}
     for field in fields:
         if text := str(form[PREFIX + field.name]):

@@ -14,7 +14,9 @@ from durable_core.contract import CheckpointCodec
 
 
 async def load(name: str) -> object:
-    """Imports `module:attribute`, also from the working directory. A class or a function is called, without arguments.
+    """Imports `module:attribute`, also from the working directory.
+
+    A class or a function is called, without arguments.
 
     Raises:
         ValueError: The name has another form.
@@ -25,11 +27,16 @@ async def load(name: str) -> object:
         found = named() if _is_factory(named) else named
         return await found if inspect.isawaitable(found) else found
     except Exception as error:
-        raise ImportError(f"--app {name} cannot be loaded: {type(error).__name__}: {error}") from error
+        raise ImportError(
+            f"--app {name} cannot be loaded: {type(error).__name__}: {error}"
+        ) from error
 
 
 def imported(name: str, option: str, example: str) -> object:
-    """Returns the object that `module:attribute` names. `option` and `example` are for the errors, which are those of `load`."""
+    """Returns the object that `module:attribute` names.
+
+    `option` and `example` are for the errors, which are those of `load`.
+    """
     module, _, attribute = name.strip().partition(":")
     if not module or not attribute:
         raise ValueError(f"{option} takes module:attribute, such as {example}, and not {name!r}")
@@ -38,12 +45,19 @@ def imported(name: str, option: str, example: str) -> object:
     try:
         return attrgetter(attribute)(importlib.import_module(module))
     except Exception as error:
-        raise ImportError(f"{option} {name} cannot be loaded: {type(error).__name__}: {error}") from error
+        raise ImportError(
+            f"{option} {name} cannot be loaded: {type(error).__name__}: {error}"
+        ) from error
 
 
 def _is_factory(named: object) -> TypeGuard[Callable[[], object]]:
-    """Says whether to call an object. A context manager from `asynccontextmanager` is callable too, as a decorator."""
-    return inspect.isclass(named) or (callable(named) and not hasattr(named, "__aenter__") and not is_codec(named))
+    """Says whether to call an object.
+
+    A context manager from `asynccontextmanager` is callable too, as a decorator.
+    """
+    return inspect.isclass(named) or (
+        callable(named) and not hasattr(named, "__aenter__") and not is_codec(named)
+    )
 
 
 def is_codec(found: object) -> TypeGuard[CheckpointCodec[object]]:

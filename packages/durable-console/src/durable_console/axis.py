@@ -1,4 +1,6 @@
-"""Time on a line of 100 percent, with the long waits folded: 0.2 s of work and three days of waiting fit one picture."""
+"""Time on a line of 100 percent, with the long waits folded: 0.2 s of work and three days of
+waiting fit one picture.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +16,29 @@ _FOLD, _ALL_FOLDS = 11.0, 55.0  # percent of the width: of one fold, and of all 
 _LABEL = 5.0  # percent that half a label needs
 _STEPS = [
     timedelta(seconds=seconds)
-    for seconds in (0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1_800)
+    for seconds in (
+        0.001,
+        0.002,
+        0.005,
+        0.01,
+        0.02,
+        0.05,
+        0.1,
+        0.2,
+        0.5,
+        1,
+        2,
+        5,
+        10,
+        15,
+        30,
+        60,
+        120,
+        300,
+        600,
+        900,
+        1_800,
+    )
 ] + [timedelta(hours=hours) for hours in (1, 2, 4, 12, 24)]
 
 
@@ -35,13 +59,20 @@ class Piece:
 
 
 class Axis:
-    """Places moments on a line. `now` is the moment marked as the present, or `None` if the workflow has ended."""
+    """Places moments on a line.
+
+    `now` is the moment marked as the present, or `None` if the workflow has ended.
+    """
 
     def __init__(self, told: Story, now: datetime, *, has_ended: bool) -> None:
         self.now: datetime | None = None if has_ended else now
         spans = sorted(_spans(told, now, has_ended=has_ended)) or [(now, now)]
         stretches = _stretches(spans, max(_busy(spans) * 0.9, _SHORTEST))
-        dues = [row.due for row in told.rows if row.ended is None and row.due is not None and row.due > now]
+        dues = [
+            row.due
+            for row in told.rows
+            if row.ended is None and row.due is not None and row.due > now
+        ]
         if dues and not has_ended:
             stretches.append((now, max(dues), True))
         self.pieces: tuple[Piece, ...] = tuple(_placed(stretches))
@@ -101,7 +132,9 @@ def _busy(spans: Sequence[tuple[datetime, datetime]]) -> timedelta:
     return total
 
 
-def _stretches(spans: Sequence[tuple[datetime, datetime]], longest: timedelta) -> list[tuple[datetime, datetime, bool]]:
+def _stretches(
+    spans: Sequence[tuple[datetime, datetime]], longest: timedelta
+) -> list[tuple[datetime, datetime, bool]]:
     """Joins spans that lie close together, and puts a fold where a pause is longer."""
     found: list[tuple[datetime, datetime, bool]] = []
     began, ended = spans[0]
@@ -121,6 +154,10 @@ def _placed(stretches: Sequence[tuple[datetime, datetime, bool]]) -> Iterator[Pi
     whole = sum(max(length, least) for length in lengths)
     left = 0.0
     for began, ended, folded in stretches:
-        width = fold if folded else max((ended - began).total_seconds(), least) / whole * (100 - fold * folds)
+        width = (
+            fold
+            if folded
+            else max((ended - began).total_seconds(), least) / whole * (100 - fold * folds)
+        )
         yield Piece(began, ended, round(left, 4), round(left + width, 4), folded)
         left += width

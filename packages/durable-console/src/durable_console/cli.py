@@ -29,15 +29,18 @@ _COMMANDS: list[click.Command] = [
 ]
 
 
-@click.group(commands=_COMMANDS, context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100})
+@click.group(
+    commands=_COMMANDS,
+    context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
+)
 @click.version_option(package_name="durable-console")
 @click.option("--store", "url", metavar="URL", help="As after the command.")
 @click.option("--app", metavar="MODULE:ATTRIBUTE", help="As after the command.")
 def main(url: str | None, app: str | None) -> None:
     """See and steer the workflows of a durable store.
 
-    Name the store with --store, or once with DURABLE_URL. If the application has its own codec, name that with --app or
-    DURABLE_APP.
+    Name the store with --store, or once with DURABLE_URL. If the application has its own codec,
+    name that with --app or DURABLE_APP.
     """
     if url:
         os.environ["DURABLE_URL"] = url  # where the option of each command looks
@@ -48,7 +51,9 @@ def main(url: str | None, app: str | None) -> None:
 @main.command("console")
 @click.argument("address", metavar="[URL]", required=False)
 @click.option("--write", is_flag=True, help="Also let people answer, run again, cancel and delete.")
-@click.option("--host", default="127.0.0.1", show_default=True, help="Beyond this machine a token is needed.")
+@click.option(
+    "--host", default="127.0.0.1", show_default=True, help="Beyond this machine a token is needed."
+)
 @click.option("--port", default=8090, show_default=True, help="0 takes a free one.")
 @click.option("--open", "opens", is_flag=True, help="Open it in the browser.")
 @takes_store

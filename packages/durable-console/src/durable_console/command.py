@@ -1,4 +1,6 @@
-"""What every command has in common: it opens a store, and says in one sentence what a person can put right."""
+"""What every command has in common: it opens a store, and says in one sentence what a person can
+put right.
+"""
 
 from __future__ import annotations
 
@@ -38,12 +40,24 @@ class Trouble(click.ClickException):
 def takes_store(command: F) -> F:
     """Adds the options that say which store."""
     url = "sqlite:///shop.db, postgresql://… or redis://…; otherwise what DURABLE_URL says."
-    command = click.option("--option", "options", metavar="NAME=VALUE", multiple=True, help="An option of the store's own.")(
-        command
-    )
-    app = "The application's codec or store, or a function that returns one; otherwise what DURABLE_APP says."
     command = click.option(
-        "--app", metavar="MODULE:ATTRIBUTE", envvar="DURABLE_APP", help=app, expose_value=False, callback=_keep_app
+        "--option",
+        "options",
+        metavar="NAME=VALUE",
+        multiple=True,
+        help="An option of the store's own.",
+    )(command)
+    app = (
+        "The application's codec or store, or a function that returns one; otherwise what "
+        "DURABLE_APP says."
+    )
+    command = click.option(
+        "--app",
+        metavar="MODULE:ATTRIBUTE",
+        envvar="DURABLE_APP",
+        help=app,
+        expose_value=False,
+        callback=_keep_app,
     )(command)
     command = click.option("--queue", help="The queue, where it is not the usual one.")(command)
     return click.option("--store", "url", metavar="URL", envvar="DURABLE_URL", help=url)(command)
@@ -53,21 +67,35 @@ def _keep_app(context: click.Context, _: click.Parameter, name: str | None) -> N
     context.meta[_APP] = name
 
 
-def with_store(command: Callable[Concatenate[look.Store, P], Awaitable[None]]) -> Callable[..., None]:
+def with_store(
+    command: Callable[Concatenate[look.Store, P], Awaitable[None]],
+) -> Callable[..., None]:
     """Makes a command of a function that takes an open store."""
 
     @takes_store
     @functools.wraps(command)
-    def run(url: str | None, queue: str | None, options: tuple[str, ...], *args: P.args, **kwargs: P.kwargs) -> None:
+    def run(
+        url: str | None,
+        queue: str | None,
+        options: tuple[str, ...],
+        *args: P.args,
+        **kwargs: P.kwargs,
+    ) -> None:
         use(url, queue, options, lambda store: command(store, *args, **kwargs))
 
     return run
 
 
-def use(url: str | None, queue: str | None, options: Sequence[str], command: Callable[[look.Store], Awaitable[None]]) -> None:
+def use(
+    url: str | None,
+    queue: str | None,
+    options: Sequence[str],
+    command: Callable[[look.Store], Awaitable[None]],
+) -> None:
     """Opens a store for a function, and turns errors into one sentence and an exit code."""
     app: str | None = click.get_current_context().meta.get(_APP)
-    logging.getLogger("psycopg.pool").setLevel("ERROR")  # it would log every try, and the final error message is enough
+    # it would log every try, and the final error message is enough
+    logging.getLogger("psycopg.pool").setLevel("ERROR")
     try:
         asyncio.run(_opened(url, app, _options(queue, options), command))
     except KeyboardInterrupt:
@@ -77,7 +105,8 @@ def use(url: str | None, queue: str | None, options: Sequence[str], command: Cal
     except NotParsed as unreadable:
         raise Trouble(encoded.explain(unreadable)) from None
     except (DurableError, ValueError, OSError) as error:
-        raise Trouble(str(error).partition(", and create=False")[0]) from None  # the user did not pass that option
+        # the user did not pass that option
+        raise Trouble(str(error).partition(", and create=False")[0]) from None
     except Exception as error:  # the driver's own: a server that is away, a password that is wrong
         if os.environ.get("DURABLE_DEBUG"):
             raise
@@ -102,7 +131,10 @@ def _options(queue: str | None, own: Sequence[str]) -> dict[str, object]:
 
 
 async def _opened(
-    url: str | None, app: str | None, options: Mapping[str, object], command: Callable[[look.Store], Awaitable[None]]
+    url: str | None,
+    app: str | None,
+    options: Mapping[str, object],
+    command: Callable[[look.Store], Awaitable[None]],
 ) -> None:
     async with await _store(url, app, options) as store:
         if not _lists(store):
@@ -111,7 +143,9 @@ async def _opened(
         await command(encoded.revealing(store, is_codec_assumed=not app))
 
 
-async def _store(url: str | None, app: str | None, options: Mapping[str, object]) -> AbstractAsyncContextManager[object]:
+async def _store(
+    url: str | None, app: str | None, options: Mapping[str, object]
+) -> AbstractAsyncContextManager[object]:
     """Returns the application's store, or the one at the URL with the application's codec."""
     if not app:
         return _at(url, options)
@@ -119,11 +153,18 @@ async def _store(url: str | None, app: str | None, options: Mapping[str, object]
     if application.is_codec(loaded):
         return _at(url, {**options, "codec": loaded})
     if not isinstance(loaded, AbstractAsyncContextManager) and not _lists(loaded):
-        raise Trouble(f"--app {app} is a {type(loaded).__name__}: name a codec, a store, or a function that returns one")
-    # DURABLE_URL may be set for other commands, but what was typed for this one must not be ignored.
+        raise Trouble(
+            f"--app {app} is a {type(loaded).__name__}: name a codec, a store, or a function that "
+            "returns one"
+        )
+    # DURABLE_URL may be set for other commands, but what was typed for this one must not be
+    # ignored.
     url_before_command = click.get_current_context().find_root().params.get("url")
     if options or url_before_command or (url and url != os.environ.get("DURABLE_URL")):
-        raise Trouble(f"--app {app} is a store with its own address and options: leave out --store, --queue and --option")
+        raise Trouble(
+            f"--app {app} is a store with its own address and options: leave out --store, --queue "
+            "and --option"
+        )
     if isinstance(loaded, AbstractAsyncContextManager):
         return cast("AbstractAsyncContextManager[object]", loaded)  # what it gives is checked
     return nullcontext(loaded)
@@ -146,7 +187,9 @@ async def known(store: look.Store, workflow: str) -> Listed:
     if (one := await status(store, workflow)) is not None:
         return one
     like = await store.workflows(prefix=workflow, limit=1) if workflow else ()
-    raise Trouble(f"there is no workflow {workflow}" + (f", but there is {like[0].workflow}" if like else ""))
+    raise Trouble(
+        f"there is no workflow {workflow}" + (f", but there is {like[0].workflow}" if like else "")
+    )
 
 
 def print_json(value: Mapping[str, object]) -> None:

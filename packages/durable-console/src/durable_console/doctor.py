@@ -40,13 +40,17 @@ class Finding:
 async def examined(store: look.Store) -> list[Finding]:
     """Looks at a store as it is configured now.
 
-    The store is open, so its schema fits and its isolation and eviction settings are safe. Otherwise it would have refused to
-    open.
+    The store is open, so its schema fits and its isolation and eviction settings are safe.
+    Otherwise it would have refused to open.
     """
     described, workers, counts = await store.describe(), await store.workers(), await store.counts()
     mend = _MEND.get(described.product, "see the settings in the store's documentation")
     found = [
-        Finding("good", f"{described.product} {described.version} opened: schema, isolation and eviction are as they have to be"),
+        Finding(
+            "good",
+            f"{described.product} {described.version} opened: schema, isolation and eviction are "
+            "as they have to be",
+        ),
         _kept(described.survives_kill, "the crash of its process", mend),
         _kept(described.survives_power_cut, "a power cut", mend),
         *await _answers(store),
@@ -72,14 +76,20 @@ async def _answers(store: look.Store) -> list[Finding]:
         skews.append(abs(now - datetime.fromtimestamp(time.time(), UTC)))  # noqa: TID251 the two clocks are what is compared
     is_slow, is_apart = median(times) > _SLOW, min(skews) > _SKEW
     return [
-        Finding("bad" if is_slow else "good", f"it answers in {median(times) * 1000:.1f} ms" + _SLOWLY * is_slow),
         Finding(
-            "bad" if is_apart else "good", f"its clock is {words.length(min(skews))} from this machine's" + _APART * is_apart
+            "bad" if is_slow else "good",
+            f"it answers in {median(times) * 1000:.1f} ms" + _SLOWLY * is_slow,
+        ),
+        Finding(
+            "bad" if is_apart else "good",
+            f"its clock is {words.length(min(skews))} from this machine's" + _APART * is_apart,
         ),
     ]
 
 
-async def _worked(store: look.Store, workers: Sequence[WorkerSeen], counts: Mapping[State, int]) -> Finding:
+async def _worked(
+    store: look.Store, workers: Sequence[WorkerSeen], counts: Mapping[State, int]
+) -> Finding:
     """Looks whether anybody takes what is due."""
     now, late = await store.scheduler.now(), await look.late(store, limit=1)
     heard = f"{words.count(len(workers), 'worker')} heard of in the last five minutes"
@@ -91,7 +101,10 @@ async def _worked(store: look.Store, workers: Sequence[WorkerSeen], counts: Mapp
         return Finding("bad", f"{due} due, and no worker runs; {heard}")
     if retrying := counts["retrying"]:
         again = words.count(retrying, "workflow is", "workflows are")
-        return Finding("note", f"nothing is late; {again} tried again: `durable list --stuck` says why; {heard}")
+        return Finding(
+            "note",
+            f"nothing is late; {again} tried again: `durable list --stuck` says why; {heard}",
+        )
     return Finding("good", f"nothing is late; {heard}")
 
 
@@ -99,8 +112,15 @@ def _versions(workers: Sequence[WorkerSeen], now: datetime) -> list[Finding]:
     """Looks whether all workers run the same program, where their names say which: `web-1@2.4`."""
     names = [one.worker for one in workers if one.holds or now - one.at < look.SILENT]
     found = Counter(name.rpartition("@")[2] for name in names if "@" in name)
-    said = ", ".join(f"{words.count(number, 'worker')} of version {version}" for version, number in sorted(found.items()))
-    return [Finding("note" if len(found) > 1 else "good", f"{said}, heard of in the last minutes")] if found else []
+    said = ", ".join(
+        f"{words.count(number, 'worker')} of version {version}"
+        for version, number in sorted(found.items())
+    )
+    return (
+        [Finding("note" if len(found) > 1 else "good", f"{said}, heard of in the last minutes")]
+        if found
+        else []
+    )
 
 
 def _kept(word: Word, what: str, mend: str, *, lost: Verdict = "bad") -> Finding:
@@ -110,4 +130,6 @@ def _kept(word: Word, what: str, mend: str, *, lost: Verdict = "bad") -> Finding
         case "no":
             return Finding(lost, f"what it acknowledged may be lost in {what}: {mend}")
         case "unknown":
-            return Finding("unknown", f"whether what it acknowledged survives {what}: the store may not say")
+            return Finding(
+                "unknown", f"whether what it acknowledged survives {what}: the store may not say"
+            )

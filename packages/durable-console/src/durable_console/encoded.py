@@ -1,4 +1,6 @@
-"""A store with a custom codec: shows what that has sealed, and refuses to write with another codec than the application's."""
+"""A store with a custom codec: shows what that has sealed, and refuses to write with another codec
+than the application's.
+"""
 
 from __future__ import annotations
 
@@ -19,9 +21,12 @@ _NEIGHBOURS = 20
 
 
 class Revealing:
-    """A store whose catalog shows sealed texts, or else how to read them. All other methods are the store's own.
+    """A store whose catalog shows sealed texts, or else how to read them.
 
-    `is_codec_assumed` says that the store has the default codec only because nobody named the application's.
+    All other methods are the store's own.
+
+    `is_codec_assumed` says that the store has the default codec only because nobody named the
+    application's.
     """
 
     def __init__(self, store: Store, *, is_codec_assumed: bool) -> None:
@@ -37,16 +42,28 @@ class Revealing:
 
     @property  # type: ignore[misc]
     def __class__(self) -> type:  # pyright: ignore[reportIncompatibleMethodOverride]
-        """The store's class, so that `isinstance` finds its optional protocols: that does not ask `__getattr__`."""
+        """The store's class, so that `isinstance` finds its optional protocols: that does not ask
+        `__getattr__`.
+        """
         return type(self._store)
 
     async def workflows(
-        self, /, *, prefix: str = "", state: State | None = None, after: str | None = None, limit: int = 100
+        self,
+        /,
+        *,
+        prefix: str = "",
+        state: State | None = None,
+        after: str | None = None,
+        limit: int = 100,
     ) -> Sequence[Listed]:
         """See `Catalog`."""
-        return self._shown(await self._store.workflows(prefix=prefix, state=state, after=after, limit=limit))
+        return self._shown(
+            await self._store.workflows(prefix=prefix, state=state, after=after, limit=limit)
+        )
 
-    async def recent(self, /, *, before: tuple[datetime, str] | None = None, limit: int = 100) -> Sequence[Listed]:
+    async def recent(
+        self, /, *, before: tuple[datetime, str] | None = None, limit: int = 100
+    ) -> Sequence[Listed]:
         """See `Catalog`."""
         return self._shown(await self._store.recent(before=before, limit=limit))
 
@@ -57,18 +74,29 @@ class Revealing:
     async def failure(self, workflow: str, /) -> Failure | None:
         """See `Catalog`."""
         failure = self._sealer.reveal(await self._store.failure(workflow))
-        return failure and replace(failure, reason=_explained(failure.reason), trace=_explained(failure.trace))
+        return failure and replace(
+            failure, reason=_explained(failure.reason), trace=_explained(failure.trace)
+        )
 
     def _shown(self, page: Sequence[Listed]) -> Sequence[Listed]:
         revealed = map(self._sealer.reveal, page)
-        return [replace(one, reason=_explained(one.reason)) if one.reason and is_sealed(one.reason) else one for one in revealed]
+        return [
+            replace(one, reason=_explained(one.reason))
+            if one.reason and is_sealed(one.reason)
+            else one
+            for one in revealed
+        ]
 
 
 def revealing(store: Store, *, is_codec_assumed: bool = False) -> Store:
-    """Returns a store as the commands and the pages use it. One that it returned before stays as it is."""
+    """Returns a store as the commands and the pages use it.
+
+    One that it returned before stays as it is.
+    """
     if isinstance(store, Revealing):
         return store
-    return cast("Store", Revealing(store, is_codec_assumed=is_codec_assumed))  # `__getattr__` has the other methods
+    # `__getattr__` has the other methods
+    return cast("Store", Revealing(store, is_codec_assumed=is_codec_assumed))
 
 
 def _explained(text: str) -> str:
@@ -77,11 +105,16 @@ def _explained(text: str) -> str:
 
 def explain(unreadable: NotParsed) -> str:
     """Says what to do about a record that the codec cannot decode."""
-    return f"this codec cannot decode {unreadable.key!r} of workflow {unreadable.workflow!r}: {ADVICE}"
+    return (
+        f"this codec cannot decode {unreadable.key!r} of workflow {unreadable.workflow!r}: {ADVICE}"
+    )
 
 
 async def read_history(store: Store, workflow: str) -> dict[str, Written]:
-    """Returns the records of a workflow. Raises: `NotParsed`, also where the codec reads them as other values."""
+    """Returns the records of a workflow.
+
+    Raises: `NotParsed`, also where the codec reads them as other values.
+    """
     history = await store.checkpointer.history(workflow)
     if CODEC_NOTE in history and history[CODEC_NOTE].value is not None:
         raise NotParsed(workflow, CODEC_NOTE, "", "another codec wrote it")
@@ -91,8 +124,8 @@ async def read_history(store: Store, workflow: str) -> dict[str, Written]:
 async def check_codec(store: Store, workflow: str) -> None:
     """Refuses to write to a workflow unless the codec reads what the application wrote.
 
-    The workflow that ran last is checked too, if this one has no records or nobody named the codec: the records of this one
-    may be older than the application's codec.
+    The workflow that ran last is checked too, if this one has no records or nobody named the codec:
+    the records of this one may be older than the application's codec.
 
     Raises:
         ValueError: The codec is another one, or nothing shows which one the application has.
@@ -106,9 +139,14 @@ async def check_codec(store: Store, workflow: str) -> None:
         if other is not None:
             await _has_readable_records(store, other, is_assumed=is_assumed)
     except NotParsed as unreadable:
-        raise ValueError(f"nothing was changed, because {explain(unreadable)}" + f". {_IF_DEFAULT}" * is_assumed) from None
+        raise ValueError(
+            f"nothing was changed, because {explain(unreadable)}" + f". {_IF_DEFAULT}" * is_assumed
+        ) from None
     if is_assumed and not has_records and other is None and await status(store, workflow):
-        raise ValueError(f"nothing was changed, because no record shows the codec of {workflow!r}: {ADVICE}. {_IF_DEFAULT}")
+        raise ValueError(
+            f"nothing was changed, because no record shows the codec of {workflow!r}: {ADVICE}. "
+            f"{_IF_DEFAULT}"
+        )
 
 
 async def _has_readable_records(store: Store, workflow: str, *, is_assumed: bool) -> bool:
@@ -116,7 +154,8 @@ async def _has_readable_records(store: Store, workflow: str, *, is_assumed: bool
     try:
         return bool(await read_history(store, workflow))
     except NotParsed as unreadable:
-        # A codec that somebody named and that reads the first record is the right one. A damaged record must not block `cancel`.
+        # A codec that somebody named and that reads the first record is the right one. A damaged
+        # record must not block `cancel`.
         if is_assumed or not await _comes_after_the_first(store, workflow, unreadable.key):
             raise
         return True
@@ -131,7 +170,9 @@ async def _comes_after_the_first(store: Store, workflow: str, unreadable_key: st
 
 
 async def _latest_with_records(store: Store, *, but: str) -> str | None:
-    """Returns the workflow of this queue that ran last or, if none has run, any that has records."""
+    """Returns the workflow of this queue that ran last or, if none has run, any that has
+    records.
+    """
     for find in (store.recent, store.workflows):
         for one in await find(limit=_NEIGHBOURS):
             if one.records and not one.other_queue and one.workflow != but:

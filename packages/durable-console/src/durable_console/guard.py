@@ -1,4 +1,6 @@
-"""Who may come in, and what may change something: by host name, by token, and never from another site."""
+"""Who may come in, and what may change something: by host name, by token, and never from another
+site.
+"""
 
 from __future__ import annotations
 
@@ -15,10 +17,13 @@ from durable_console import words
 
 LOCAL = frozenset({"127.0.0.1", "localhost", "[::1]"})
 HEADERS: Mapping[str, str] = {
-    "Content-Security-Policy": "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src data:; "
-    "form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
+    "Content-Security-Policy": (
+        "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src "
+        "data:; form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
+    ),
     "X-Content-Type-Options": "nosniff",
-    "Referrer-Policy": "same-origin",  # with no-referrer a browser would not say where a form comes from either
+    # with no-referrer a browser would not say where a form comes from either
+    "Referrer-Policy": "same-origin",
     "Cache-Control": "no-store",
 }
 
@@ -28,8 +33,8 @@ _COOKIE = "durable-console"
 class Guard:
     """Lets a request through, or refuses it.
 
-    The host name is checked because another site can point its own name at this machine (DNS rebinding). A browser would then
-    treat the console as a part of that site.
+    The host name is checked because another site can point its own name at this machine (DNS
+    rebinding). A browser would then treat the console as a part of that site.
     """
 
     def __init__(self, inner: ASGIApp, hosts: frozenset[str], token: str | None) -> None:
@@ -46,20 +51,37 @@ class Guard:
         host = request.headers.get("host", "")
         name = re.sub(r":\d+$", "", host)
         if self._hosts and name not in self._hosts:
-            return _said(f"This console does not answer to the name {words.shortened(name, 80)!r}. See `hosts`.", 421)
+            return _said(
+                f"This console does not answer to the name {words.shortened(name, 80)!r}. See "
+                "`hosts`.",
+                421,
+            )
         if request.method not in ("GET", "HEAD") and _is_from_elsewhere(request, host):
             return _said("This came from another site.", 403)
         if self._token is None or _is_same(request.cookies.get(_COOKIE), self._token):
             return None
         if _is_same(request.query_params.get("token"), self._token):
-            answer = RedirectResponse("./" + (request.url.path.rpartition("/")[2] or "overview"), 303, HEADERS)
-            answer.set_cookie(_COOKIE, self._token, httponly=True, samesite="strict", secure=request.url.scheme == "https")
+            answer = RedirectResponse(
+                "./" + (request.url.path.rpartition("/")[2] or "overview"), 303, HEADERS
+            )
+            answer.set_cookie(
+                _COOKIE,
+                self._token,
+                httponly=True,
+                samesite="strict",
+                secure=request.url.scheme == "https",
+            )
             return answer
-        return _said("Open this console with the address that it printed, which ends in ?token=…", 401)
+        return _said(
+            "Open this console with the address that it printed, which ends in ?token=…", 401
+        )
 
 
 def _is_from_elsewhere(request: Request, host: str) -> bool:
-    """Says whether a page of another site sent the form. Browsers report that, and other clients have no user's cookies."""
+    """Says whether a page of another site sent the form.
+
+    Browsers report that, and other clients have no user's cookies.
+    """
     site, origin = request.headers.get("sec-fetch-site"), request.headers.get("origin")
     if site is not None:
         return site not in ("same-origin", "none")

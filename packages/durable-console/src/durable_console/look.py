@@ -1,4 +1,6 @@
-"""What the page and the command both ask a store: one workflow, all that failed, what needs somebody."""
+"""What the page and the command both ask a store: one workflow, all that failed, what needs
+somebody.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +25,8 @@ SILENT = timedelta(seconds=90)
 STUCK: tuple[State, ...] = ("failed", "retrying", "due", "waiting")
 FAILING: tuple[State, ...] = ("failed", "retrying")
 
-_WAITING: tuple[State, ...] = ("waiting", "sleeping", "retrying", "running")  # one branch may ask while another works
+# one branch may ask while another works
+_WAITING: tuple[State, ...] = ("waiting", "sleeping", "retrying", "running")
 _PAGE = 1_000
 _LOOK = 100
 _MOST_SHOWN = 200
@@ -31,7 +34,10 @@ _MOST_SHOWN = 200
 
 @dataclass(frozen=True, slots=True)
 class Group:
-    """Workflows of one body that failed for one reason, the last one first. `is_new` when none had failed like that before."""
+    """Workflows of one body that failed for one reason, the last one first.
+
+    `is_new` when none had failed like that before.
+    """
 
     body: str
     reason: str
@@ -41,7 +47,9 @@ class Group:
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """How a workflow ended: "finished" with its result on one line, or "cancelled" with the reason."""
+    """How a workflow ended: "finished" with its result on one line, or "cancelled" with the
+    reason.
+    """
 
     state: str
     said: str
@@ -70,18 +78,29 @@ def body_of(workflow: str) -> str:
 
 
 async def moment(store: Store, text: str | None, zone: tzinfo | None = None) -> datetime | None:
-    """Returns the moment that somebody typed, by the store's clock; `None` where nothing was typed."""
+    """Returns the moment that somebody typed, by the store's clock; `None` where nothing was
+    typed.
+    """
     return words.moment_of(text, await store.scheduler.now(), zone) if text else None
 
 
 async def answer_of(store: Store, workflow: str, key: str, text: str) -> object:
-    """Reads what somebody typed as an answer: as text where the workflow asks for text, and as JSON otherwise."""
+    """Reads what somebody typed as an answer: as text where the workflow asks for text, and as JSON
+    otherwise.
+    """
     one = await status(store, workflow)
-    return words.value_of(text, next((wait.type for wait in one.waiting if wait.key == key), "") if one else "")
+    return words.value_of(
+        text, next((wait.type for wait in one.waiting if wait.key == key), "") if one else ""
+    )
 
 
-async def latest(store: Store, *, before: tuple[datetime, str] | None = None, limit: int) -> list[Listed]:
-    """Returns what changed last. Where there is room, those that no worker has taken yet come first."""
+async def latest(
+    store: Store, *, before: tuple[datetime, str] | None = None, limit: int
+) -> list[Listed]:
+    """Returns what changed last.
+
+    Where there is room, those that no worker has taken yet come first.
+    """
     moved = list(await store.recent(before=before, limit=limit))
     if before is not None or len(moved) == limit:
         return moved
@@ -102,49 +121,75 @@ async def all_in(store: Store, state: State, prefix: str = "") -> AsyncIterator[
 
 
 async def failed(
-    store: Store, *, prefix: str = "", since: datetime | None = None, reason: str = "", states: Sequence[State] = ("failed",)
+    store: Store,
+    *,
+    prefix: str = "",
+    since: datetime | None = None,
+    reason: str = "",
+    states: Sequence[State] = ("failed",),
 ) -> list[Listed]:
-    """Returns what failed, the last one first: at `since` or later, and with a text in its reason."""
+    """Returns what failed, the last one first: at `since` or later, and with a text in its
+    reason.
+    """
     chosen = [
         one
         for state in states
         async for one in all_in(store, state, prefix)
-        if reason in (one.reason or "") and (since is None or (one.failed_at is not None and one.failed_at >= since))
+        if reason in (one.reason or "")
+        and (since is None or (one.failed_at is not None and one.failed_at >= since))
     ]
     return sorted(chosen, key=_when_failed, reverse=True)
 
 
 def groups(failures: Sequence[Listed], since: datetime | None = None) -> list[Group]:
-    """Puts together what failed for one reason, at `since` or later, the largest group first. The order within a group stays."""
+    """Puts together what failed for one reason, at `since` or later, the largest group first.
+
+    The order within a group stays.
+    """
     by_reason: defaultdict[tuple[str, str], list[Listed]] = defaultdict(list)
     before = set[tuple[str, str]]()
     for one in failures:
         names = body_of(one.workflow), words.pattern(one.reason or "")
         if since is None or (one.failed_at is not None and one.failed_at >= since):
             by_reason[names].append(one)
-        if since is not None and (one.failed_at is None or _first_failed(one, one.failed_at) < since):
+        if since is not None and (
+            one.failed_at is None or _first_failed(one, one.failed_at) < since
+        ):
             before.add(names)
-    found = (Group(*names, ones, since is not None and names not in before) for names, ones in by_reason.items())
+    found = (
+        Group(*names, ones, since is not None and names not in before)
+        for names, ones in by_reason.items()
+    )
     return sorted(found, key=lambda group: -len(group.workflows))
 
 
 def _first_failed(one: Listed, last: datetime) -> datetime:
-    """Returns about when a workflow began to fail, from the last failure, their number, and the usual delays in between."""
+    """Returns about when a workflow began to fail, from the last failure, their number, and the
+    usual delays in between.
+    """
     usual = Retry()
     delays = (one.attempt or 1) - (2 if one.state == "retrying" else 1)
-    return last - sum((min(usual.first * 2 ** min(number, 20), usual.most) * 0.75 for number in range(delays)), timedelta(0))
+    return last - sum(
+        (min(usual.first * 2 ** min(number, 20), usual.most) * 0.75 for number in range(delays)),
+        timedelta(0),
+    )
 
 
 async def broken(store: Store, since: datetime | None, reason: str) -> list[Group]:
-    """Returns what failed, by reason; with `since`, also what is still tried again: it may have broken a moment ago."""
-    return groups(await failed(store, reason=reason, states=FAILING if since else ("failed",)), since)
+    """Returns what failed, by reason; with `since`, also what is still tried again: it may have
+    broken a moment ago.
+    """
+    return groups(
+        await failed(store, reason=reason, states=FAILING if since else ("failed",)), since
+    )
 
 
 async def stuck(store: Store, *, prefix: str = "", limit: int) -> list[Listed]:
-    """Returns what may need somebody: what failed, tries again, is late, or waits for an answer without a time limit.
+    """Returns what may need somebody: what failed, tries again, is late, or waits for an answer
+    without a time limit.
 
-    If there are more than `limit`, each of the four kinds gets an equal share. A workflow that waits for a child is left out:
-    only the child may need attention.
+    If there are more than `limit`, each of the four kinds gets an equal share. A workflow that
+    waits for a child is left out: only the child may need attention.
     """
 
     async def page(state: State) -> Sequence[Listed]:
@@ -161,7 +206,11 @@ async def stuck(store: Store, *, prefix: str = "", limit: int) -> list[Listed]:
         if not prefix:
             return await late(store, limit=limit)
         before = await store.scheduler.now() - LATE
-        return [one async for one in all_in(store, state, prefix) if one.due is not None and one.due <= before][:limit]
+        return [
+            one
+            async for one in all_in(store, state, prefix)
+            if one.due is not None and one.due <= before
+        ][:limit]
 
     async with asyncio.TaskGroup() as group:
         pages = [group.create_task(page(state)) for state in STUCK]
@@ -171,11 +220,13 @@ async def stuck(store: Store, *, prefix: str = "", limit: int) -> list[Listed]:
     return [one for page in chosen for one in page]
 
 
-async def asking(store: Store, counts: Mapping[State, int], prefix: str = "", *, all_of_them: bool = False) -> Asking:
+async def asking(
+    store: Store, counts: Mapping[State, int], prefix: str = "", *, all_of_them: bool = False
+) -> Asking:
     """Returns the workflows that wait for an answer, those without a time limit first.
 
-    A store cannot filter for them. So if very many workflows of one body sleep or wait, only the first ones are checked, unless
-    `all_of_them` is true.
+    A store cannot filter for them. So if very many workflows of one body sleep or wait, only the
+    first ones are checked, unless `all_of_them` is true.
     """
     found, are_all, size = list[Listed](), True, _PAGE if all_of_them else _LOOK
     for state in _WAITING:
@@ -192,7 +243,10 @@ async def asking(store: Store, counts: Mapping[State, int], prefix: str = "", *,
 
 
 async def _asks(store: Store, one: Listed) -> bool:
-    """Whether a workflow waits for an answer. While a branch runs, the store may still list questions that were answered."""
+    """Whether a workflow waits for an answer.
+
+    While a branch runs, the store may still list questions that were answered.
+    """
     asked = {wait.key for wait in one.waiting if wait.kind == "value"}
     if asked and one.state in ("running", "retrying"):
         with suppress(NotParsed):  # without the codec, what the store lists has to do
@@ -206,21 +260,29 @@ async def late(store: Store, *, limit: int) -> Sequence[Listed]:
 
 
 def check_queue(*chosen: Listed | None) -> None:
-    """Refuses, with `ValueError`, workflows of another queue: their workers would hear nothing of what is done in this one."""
+    """Refuses, with `ValueError`, workflows of another queue: their workers would hear nothing of
+    what is done in this one.
+    """
     for one in chosen:
         if one is not None and one.other_queue and one.state != "finished":
             queue = words.spelled(one.other_queue)
-            raise ValueError(f"{words.spelled(one.workflow)} is in the queue {queue}: start the command with --queue {queue}")
+            raise ValueError(
+                f"{words.spelled(one.workflow)} is in the queue {queue}: start the command with "
+                f"--queue {queue}"
+            )
 
 
 def awaited(one: Listed) -> Wait | None:
-    """Returns the first thing that somebody else has to send, an answer or a message; otherwise the first child."""
+    """Returns the first thing that somebody else has to send, an answer or a message; otherwise the
+    first child.
+    """
     coming = [wait for wait in one.waiting if wait.kind != "time"]
     return min(coming, key=lambda wait: wait.kind == "child", default=None)
 
 
 def asked(history: Mapping[str, Written], key: str) -> tuple[str, str, object]:
-    """Returns what an agent asks under a key, as durable-ai records it: the kind of question, the tool, and its arguments.
+    """Returns what an agent asks under a key, as durable-ai records it: the kind of question, the
+    tool, and its arguments.
 
     They are empty where the body itself asks.
     """
@@ -250,7 +312,10 @@ async def results(store: Store, workflows: Sequence[Listed]) -> dict[str, Result
         if isinstance(ended, Failed):
             given[workflow] = Result("cancelled", ended.reason)
         elif ended is not None and ended.value is not None:
-            given[workflow] = Result("finished", words.shortened(words.as_text(ended.value).replace("\n", " "), _MOST_SHOWN))
+            given[workflow] = Result(
+                "finished",
+                words.shortened(words.as_text(ended.value).replace("\n", " "), _MOST_SHOWN),
+            )
 
     given: dict[str, Result] = {}
     async with asyncio.TaskGroup() as group:

@@ -1,4 +1,7 @@
-"""Turns what the store says into pages. Text that comes from a store is escaped by the templates, and made visible here."""
+"""Turns what the store says into pages.
+
+Text that comes from a store is escaped by the templates, and made visible here.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +36,9 @@ _NONE = timedelta(0)
 
 def visible(text: object) -> Markup:
     """Returns text for a page in which characters that cannot be seen are spelled out."""
-    spelled = words.INVISIBLE.sub(lambda found: f'<span class="invisible">{ord(found[0]):04X}</span>', str(escape(str(text))))
+    spelled = words.INVISIBLE.sub(
+        lambda found: f'<span class="invisible">{ord(found[0]):04X}</span>', str(escape(str(text)))
+    )
     return Markup(spelled)
 
 
@@ -45,7 +50,11 @@ def plain(text: object) -> str:
 def environment() -> Environment:
     """Returns the templates with the words that they use."""
     found = Environment(
-        loader=PackageLoader("durable_console"), autoescape=True, undefined=StrictUndefined, trim_blocks=True, lstrip_blocks=True
+        loader=PackageLoader("durable_console"),
+        autoescape=True,
+        undefined=StrictUndefined,
+        trim_blocks=True,
+        lstrip_blocks=True,
     )
     filters: dict[str, object] = {
         "visible": visible,
@@ -67,7 +76,8 @@ def environment() -> Environment:
         "headline": words.headline,
         "awaited": look.awaited,
     }
-    cast("dict[str, object]", found.filters).update(filters)  # it takes any function, and is typed by those it has
+    # it takes any function, and is typed by those it has
+    cast("dict[str, object]", found.filters).update(filters)
     return found
 
 
@@ -104,12 +114,20 @@ def hour(minutes: Sequence[Minute], began: datetime) -> Hour:
                 height = min(max(4.0, number / busiest * 100), 100 - foot)
                 bars.append(Bar(x, round(100 - foot - height, 1), round(height, 1), is_bad))
                 foot += height
-    return Hour(began, sum(minute.finished for minute in minutes), sum(minute.failed for minute in minutes), busiest, bars)
+    return Hour(
+        began,
+        sum(minute.finished for minute in minutes),
+        sum(minute.failed for minute in minutes),
+        busiest,
+        bars,
+    )
 
 
 @dataclass(frozen=True, slots=True)
 class Alike:
-    """Steps whose names differ in numbers only, as one row: where they lie, the median and the slowest."""
+    """Steps whose names differ in numbers only, as one row: where they lie, the median and the
+    slowest.
+    """
 
     name: str
     rows: Sequence[Row]
@@ -119,9 +137,11 @@ class Alike:
 
 
 def drawn(told: Story, axis: Axis) -> tuple[list[Row | Alike], int]:
-    """Returns what is drawn, in order, and how many rows are left out because a browser could not draw them all.
+    """Returns what is drawn, in order, and how many rows are left out because a browser could not
+    draw them all.
 
-    Where there are too many rows, those whose names differ in numbers only become one. What failed or is still open stays alone.
+    Where there are too many rows, those whose names differ in numbers only become one. What failed
+    or is still open stays alone.
     """
     if len(told.rows) <= MOST_ROWS:
         return list(told.rows), 0
@@ -132,21 +152,32 @@ def drawn(told: Story, axis: Axis) -> tuple[list[Row | Alike], int]:
     found: list[Row | Alike] = []
     for name, rows in by_name.items():
         found += [_alike(name, rows, axis)] if len(rows) > 12 else rows
-    return found[: 2 * MOST_ROWS], sum(len(row.rows) if isinstance(row, Alike) else 1 for row in found[2 * MOST_ROWS :])
+    return found[: 2 * MOST_ROWS], sum(
+        len(row.rows) if isinstance(row, Alike) else 1 for row in found[2 * MOST_ROWS :]
+    )
 
 
 def _alike(name: str, rows: Sequence[Row], axis: Axis) -> Alike:
     lengths = [(row.took or _NONE).total_seconds() for row in rows]
-    cells = Counter(min(_CELLS - 1, int(axis.at(row.ended))) for row in rows if row.ended is not None)
+    cells = Counter(
+        min(_CELLS - 1, int(axis.at(row.ended))) for row in rows if row.ended is not None
+    )
     most = max(cells.values(), default=1)
     density = [(x, max(12.0, round(number / most * 100, 1))) for x, number in sorted(cells.items())]
-    return Alike(name, rows, density, timedelta(seconds=median(lengths)), max(rows, key=lambda row: row.took or _NONE))
+    return Alike(
+        name,
+        rows,
+        density,
+        timedelta(seconds=median(lengths)),
+        max(rows, key=lambda row: row.took or _NONE),
+    )
 
 
 def told(entries: Iterable[Published[object]]) -> list[tuple[str, str, datetime]]:
     """Returns the last lines that each step published while it ran, and when.
 
-    Texts with a space at an end are the pieces of one text, as language models give them. Others are a line each.
+    Texts with a space at an end are the pieces of one text, as language models give them. Others
+    are a line each.
     """
     found: list[tuple[str, str, datetime]] = []
     for (step, _), group in groupby(entries, key=lambda entry: (entry.step, entry.token)):
@@ -163,8 +194,13 @@ def facts(one: Listed, told: Story) -> list[tuple[str, str]]:
     steps = [row for row in told.rows if row.kind == "step"]
     return [
         *([("Took", words.length(ended - one.first))] if ended and one.first else []),
-        *([("In its steps", words.length(sum((row.took or _NONE for row in steps), _NONE)))] if steps else []),
-        *([("Passes", words.grouped(len(told.passes)))] if told.passes else []),  # one that wrote nothing is not seen
+        *(
+            [("In its steps", words.length(sum((row.took or _NONE for row in steps), _NONE)))]
+            if steps
+            else []
+        ),
+        # one that wrote nothing is not seen
+        *([("Passes", words.grouped(len(told.passes)))] if told.passes else []),
         *([("Steps", words.grouped(len(steps)))] if steps else []),
     ]
 
@@ -178,7 +214,9 @@ def worker_names(told: Story, axis: Axis) -> list[tuple[float, str, bool]]:
     last = ""
     for seen in told.passes:
         place = axis.at(seen.began)
-        if seen.worker != last and (not found or place > found[-1][0] + _LETTER * (len(found[-1][1]) + 2)):
+        if seen.worker != last and (
+            not found or place > found[-1][0] + _LETTER * (len(found[-1][1]) + 2)
+        ):
             found.append((place, seen.worker, seen.was_cut))
         last = seen.worker
     return found

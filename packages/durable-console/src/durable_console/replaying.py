@@ -30,23 +30,35 @@ class Functions:
     def of(self, workflow: str) -> Function | None:
         """Returns the function of a workflow."""
         name = workflow.partition("/")[0]
-        return self.named.get(name) or (self.named.get("") if name == workflow else None) or self.fallback
+        return (
+            self.named.get(name)
+            or (self.named.get("") if name == workflow else None)
+            or self.fallback
+        )
 
 
 @click.command()
 @click.argument("code", metavar="MODULE:ATTRIBUTE")
 @click.argument("prefix", default="")
-@click.option("--finished", is_flag=True, help="Also check finished workflows, and compare their results.")
+@click.option(
+    "--finished", is_flag=True, help="Also check finished workflows, and compare their results."
+)
 @click.option("--limit", type=click.IntRange(1), help="Check at most this many workflows.")
-@click.option("--json", "as_json", is_flag=True, help="One JSON object for each workflow that was checked.")
+@click.option(
+    "--json", "as_json", is_flag=True, help="One JSON object for each workflow that was checked."
+)
 @with_store
-async def replay(store: look.Store, code: str, prefix: str, finished: bool, limit: int | None, as_json: bool) -> None:
+async def replay(
+    store: look.Store, code: str, prefix: str, finished: bool, limit: int | None, as_json: bool
+) -> None:
     """Check new code against the workflows in flight, without running a step.
 
-    MODULE:ATTRIBUTE is a workflow function, or the dict of functions that the worker gets. PREFIX is the id of one workflow, or
-    the beginning of several. The exit status is 1 if the code does not fit a history.
+    MODULE:ATTRIBUTE is a workflow function, or the dict of functions that the worker gets. PREFIX
+    is the id of one workflow, or the beginning of several. The exit status is 1 if the code does
+    not fit a history.
 
-    `durable replay shop.workflows:order`"""
+    `durable replay shop.workflows:order`
+    """
     from durable_core import replaying  # it loads the engine, which no other command needs
 
     functions = _load_functions(code, serves_all=bool(prefix))
@@ -69,23 +81,40 @@ async def replay(store: look.Store, code: str, prefix: str, finished: bool, limi
             print_json({**asdict(replayed), "ok": replayed.ok})
         elif not replayed.ok:
             click.echo(words.spelled(str(replayed)))
-    others = ", ".join(f"{words.spelled(name)} ({count})" for name, count in left_out.most_common(10))
+    others = ", ".join(
+        f"{words.spelled(name)} ({count})" for name, count in left_out.most_common(10)
+    )
     if not checked and others:
-        raise Trouble(f"nothing was checked, because {code} has no function for these workflows: {others}")
-    click.echo(f"{checked} replayed, {failed} incompatible" + (f"; no function for {others}" if others else ""), err=as_json)
+        raise Trouble(
+            f"nothing was checked, because {code} has no function for these workflows: {others}"
+        )
+    click.echo(
+        f"{checked} replayed, {failed} incompatible"
+        + (f"; no function for {others}" if others else ""),
+        err=as_json,
+    )
     if failed:
         raise click.exceptions.Exit(1)
 
 
 def _load_functions(code: str, *, serves_all: bool) -> Functions:
-    """Imports the functions. A single one serves the ids that `serve` would give it, or with `serves_all` every id."""
+    """Imports the functions.
+
+    A single one serves the ids that `serve` would give it, or with `serves_all` every id.
+    """
     found = application.imported(code, "replay", "shop.workflows:order")
-    if isinstance(found, Mapping) and all(map(callable, cast("Mapping[str, object]", found).values())):
-        return Functions(cast("Mapping[str, Function]", found))  # the replay refuses what is no workflow function
+    if isinstance(found, Mapping) and all(
+        map(callable, cast("Mapping[str, object]", found).values())
+    ):
+        # the replay refuses what is no workflow function
+        return Functions(cast("Mapping[str, Function]", found))
     if not callable(found):
         raise Trouble(f"{code} is neither a workflow function nor a dict of them")
     function = cast("Function", found)
-    return Functions({getattr(function, "__name__", ""): function, "": function}, function if serves_all else None)
+    return Functions(
+        {getattr(function, "__name__", ""): function, "": function},
+        function if serves_all else None,
+    )
 
 
 async def _chosen(store: look.Store, prefix: str, *, finished: bool) -> AsyncIterator[str]:

@@ -1,4 +1,6 @@
-"""The commands that only look: what runs, what is stuck, why one failed, and whether the store is set up well."""
+"""The commands that only look: what runs, what is stuck, why one failed, and whether the store is
+set up well.
+"""
 
 from __future__ import annotations
 
@@ -18,13 +20,26 @@ from durable_core.contract import State, Streams
 @click.command("list")
 @click.argument("prefix", default="")
 @click.option("--state", type=click.Choice(words.STATES), help="Only those in this state.")
-@click.option("--stuck", is_flag=True, help="Those that may need somebody: failed, retrying, late, waiting without a deadline.")
-@click.option("--asking", is_flag=True, help="Those that wait for an answer: `durable answer` gives it.")
+@click.option(
+    "--stuck",
+    is_flag=True,
+    help="Those that may need somebody: failed, retrying, late, waiting without a deadline.",
+)
+@click.option(
+    "--asking", is_flag=True, help="Those that wait for an answer: `durable answer` gives it."
+)
 @click.option("--failed", is_flag=True, help="Those that failed, the last one first.")
 @click.option("--group", is_flag=True, help="What failed or is retrying, by reason.")
-@click.option("--since", "text", metavar="TIME", help="Only what failed since then: 14:00, noon, 2h, 2026-12-01.")
+@click.option(
+    "--since",
+    "text",
+    metavar="TIME",
+    help="Only what failed since then: 14:00, noon, 2h, 2026-12-01.",
+)
 @click.option("--reason", default="", help="Only what failed with this text in its reason.")
-@click.option("--limit", default=50, show_default=True, type=click.IntRange(1), help="At most so many.")
+@click.option(
+    "--limit", default=50, show_default=True, type=click.IntRange(1), help="At most so many."
+)
 @click.option("--json", "as_json", is_flag=True, help="One JSON object a line.")
 @with_store
 async def list_(
@@ -52,7 +67,10 @@ async def list_(
         every = await look.failed(store, prefix=prefix, since=after, reason=reason)
         found = every[:limit]
         if len(every) > limit:
-            said = f"and {words.grouped(len(every) - limit)} more: --group puts together what failed for one reason"
+            said = (
+                f"and {words.grouped(len(every) - limit)} more: --group puts together what failed "
+                "for one reason"
+            )
     elif stuck:
         async with asyncio.TaskGroup() as both:  # each may read much of what is there
             counting = both.create_task(store.counts())
@@ -81,7 +99,9 @@ def _print_groups(found: Sequence[look.Group], now: datetime, *, as_json: bool) 
         click.echo(tables.groups(found, now))
     for group in found if as_json else ():
         ids = [one.workflow for one in group.workflows]
-        print_json({"body": group.body, "reason": group.reason, "new": group.is_new, "workflows": ids})
+        print_json(
+            {"body": group.body, "reason": group.reason, "new": group.is_new, "workflows": ids}
+        )
 
 
 @click.command()
@@ -102,7 +122,11 @@ async def show(store: look.Store, workflow: str, values: bool, as_json: bool) ->
         print_json(asdict(one) | {"failure": failure and asdict(failure), "history": records})
         return
     now = await store.scheduler.now()
-    click.echo(tables.workflow(one, story(one, history, failure, now), failure, now, values=values, history=history))
+    click.echo(
+        tables.workflow(
+            one, story(one, history, failure, now), failure, now, values=values, history=history
+        )
+    )
 
 
 @click.command()
@@ -111,7 +135,8 @@ async def show(store: look.Store, workflow: str, values: bool, as_json: bool) ->
 async def watch(store: look.Store, workflow: str | None) -> None:
     """Follow a workflow until it ends.
 
-    Without WORKFLOW, follow the figures of all until Ctrl+C. The exit code is 1 when the workflow failed.
+    Without WORKFLOW, follow the figures of all until Ctrl+C. The exit code is 1 when the workflow
+    failed.
     """
     while workflow is None:
         figures = await _figures(store)
@@ -122,14 +147,17 @@ async def watch(store: look.Store, workflow: str | None) -> None:
     streams = store.checkpointer
     while True:
         one = await known(store, workflow)
-        while isinstance(streams, Streams) and (entries := await streams.published(workflow, after=told)):
+        while isinstance(streams, Streams) and (
+            entries := await streams.published(workflow, after=told)
+        ):
             told = entries[-1].number
             click.echo("\n".join(map(tables.told, entries)))
         history = await read_history(store, workflow)
         for key, written in history.items():
             if (key, written.at) not in seen and (line := tables.record(key, written)):
                 click.echo(line)
-        seen = {(key, written.at) for key, written in history.items()}  # not their number: after `Again` there are others
+        # not their number: after `Again` there are others
+        seen = {(key, written.at) for key, written in history.items()}
         if one.state == "failed":
             raise Trouble(f"{workflow} failed: {one.reason}")
         if one.state == "finished":
@@ -148,13 +176,21 @@ async def stats(store: look.Store, as_json: bool) -> None:
         click.echo(await _figures(store))
         return
     ended = await store.ended(await store.scheduler.now() - timedelta(hours=1))
-    minutes, workers = [asdict(minute) for minute in ended], [asdict(worker) for worker in await store.workers()]
+    minutes, workers = (
+        [asdict(minute) for minute in ended],
+        [asdict(worker) for worker in await store.workers()],
+    )
     print_json({"counts": dict(await store.counts()), "ended": minutes, "workers": workers})
 
 
 async def _figures(store: look.Store) -> str:
     now = await store.scheduler.now()
-    return tables.stats(await store.counts(), await store.ended(now - timedelta(hours=1)), await store.workers(), now)
+    return tables.stats(
+        await store.counts(),
+        await store.ended(now - timedelta(hours=1)),
+        await store.workers(),
+        now,
+    )
 
 
 @click.command()
@@ -163,8 +199,8 @@ async def _figures(store: look.Store) -> str:
 async def doctor(store: look.Store, as_json: bool) -> None:
     """Check how the store is set up.
 
-    Whether it keeps what it acknowledges, how fast it answers, and whether anybody works. The exit code
-    is 1 when something is bad.
+    Whether it keeps what it acknowledges, how fast it answers, and whether anybody works. The exit
+    code is 1 when something is bad.
     """
     from durable_console.doctor import examined
 
@@ -183,7 +219,8 @@ async def doctor(store: look.Store, as_json: bool) -> None:
 def schema(store: str, arguments: tuple[str, ...]) -> None:
     """Print the SQL of a store's tables.
 
-    For those who apply it themselves: `durable schema sqlite shop.db`, `durable schema postgresql`."""
+    For those who apply it themselves: `durable schema sqlite shop.db`, `durable schema postgresql`.
+    """
     import runpy
     import sys
     from importlib.metadata import entry_points
@@ -192,7 +229,10 @@ def schema(store: str, arguments: tuple[str, ...]) -> None:
     points = list(entry_points(group="durable.stores", name=store.partition(":")[0]))
     module = points[0].module if points else ""
     if not module or find_spec(f"{module}.__main__") is None:
-        raise Trouble(f"{store} is not installed, or has no schema: the names are sqlite and postgresql")
+        raise Trouble(
+            f"{store} is not installed, or has no schema: the names are sqlite and postgresql"
+        )
     sys.argv = [module, "schema", *arguments]
-    sys.modules.pop(f"{module}.__main__", None)  # `runpy` warns of a module that is imported already
+    # `runpy` warns of a module that is imported already
+    sys.modules.pop(f"{module}.__main__", None)
     runpy.run_module(module, run_name="__main__")

@@ -12,8 +12,14 @@ from durable_core.signalling import is_signal, signals_in
 
 
 def signals_as_answers(history: Mapping[str, Written]) -> Mapping[str, Written]:
-    """Returns a history in which the first signal for each wait looks like an answer that a client wrote."""
-    shown = {key: written for key, written in history.items() if not (key.startswith(keys.INBOX) and is_signal(written.value))}
+    """Returns a history in which the first signal for each wait looks like an answer that a client
+    wrote.
+    """
+    shown = {
+        key: written
+        for key, written in history.items()
+        if not (key.startswith(keys.INBOX) and is_signal(written.value))
+    }
     if len(shown) == len(history):
         return history
     for signal in reversed(signals_in({key: written.value for key, written in history.items()})):

@@ -18,7 +18,9 @@ from durable_flow.fork import fork
 
 _TOGETHER = 100  # workflows are revived at once, so that the store needs few commits
 _REPORTED = 2.0  # seconds after which long work says how far it is
-_TEXT = click.option("--text", "is_text", is_flag=True, help="Take the value as text, and not as JSON.")
+_TEXT = click.option(
+    "--text", "is_text", is_flag=True, help="Take the value as text, and not as JSON."
+)
 _YES = click.option("--yes", is_flag=True, help="Do not ask.")
 
 
@@ -26,7 +28,9 @@ def _ask(question: str) -> None:
     try:
         is_sure = click.confirm(question)
     except click.Abort:  # Ctrl+C, or the input has ended, as under cron
-        raise Trouble("nobody answered, and nothing was changed: --yes does it without the question") from None
+        raise Trouble(
+            "nobody answered, and nothing was changed: --yes does it without the question"
+        ) from None
     if not is_sure:
         raise click.Abort
 
@@ -42,22 +46,35 @@ async def answer(store: look.Store, workflow: str, key: str, value: str, is_text
 
     WORKFLOW gets the VALUE under KEY: true, 12 or '"text"'."""
     await check_codec(store, workflow)
-    recorded = await give_answer(store, workflow, key, value if is_text else await look.answer_of(store, workflow, key, value))
+    recorded = await give_answer(
+        store,
+        workflow,
+        key,
+        value if is_text else await look.answer_of(store, workflow, key, value),
+    )
     if not recorded.first:
-        raise Trouble(f"{workflow} had an answer to {key!r} already: {words.as_text(recorded.value)}")
+        raise Trouble(
+            f"{workflow} had an answer to {key!r} already: {words.as_text(recorded.value)}"
+        )
     click.echo("answered")
 
 
 @click.command()
 @click.argument("workflow")
 @click.argument("message")
-@click.option("--once", metavar="ID", help="Send it once, however often this is repeated with the same id.")
+@click.option(
+    "--once", metavar="ID", help="Send it once, however often this is repeated with the same id."
+)
 @_TEXT
 @with_store
-async def send(store: look.Store, workflow: str, message: str, once: str | None, is_text: bool) -> None:
+async def send(
+    store: look.Store, workflow: str, message: str, once: str | None, is_text: bool
+) -> None:
     """Send a workflow a message."""
     await check_codec(store, workflow)
-    await store.deliver(workflow, message if is_text else words.value_of(message), once=once, asked=True)
+    await store.deliver(
+        workflow, message if is_text else words.value_of(message), once=once, asked=True
+    )
     click.echo("sent")
 
 
@@ -71,7 +88,9 @@ async def wake(store: look.Store, workflow: str) -> None:
     one = await known(store, workflow)
     look.check_queue(one)
     if one.state in ("finished", "failed"):
-        raise Trouble(f"{workflow} has {'finished' if one.state == 'finished' else 'failed: use revive'}")
+        raise Trouble(
+            f"{workflow} has {'finished' if one.state == 'finished' else 'failed: use revive'}"
+        )
     await store.scheduler.make_due(workflow)
     click.echo("it runs as soon as a worker is free")
 
@@ -103,11 +122,18 @@ async def cancel_(store: look.Store, workflow: str, reason: str, yes: bool) -> N
     if one.state == "finished":  # `cancel` takes a repeat
         raise Trouble(f"{workflow} has ended already")
     if was_told:
-        click.echo("it was cancelled before, and its cleanup failed: that is retried as soon as a worker is free")
+        click.echo(
+            "it was cancelled before, and its cleanup failed: that is retried as soon as a worker "
+            "is free"
+        )
     elif one.state == "failed":
-        click.echo("it had failed: it runs again, and will be cancelled as soon as a worker is free")
+        click.echo(
+            "it had failed: it runs again, and will be cancelled as soon as a worker is free"
+        )
     elif one.state == "running":
-        click.echo("it is running: it will be cancelled at a later step or wait, unless it finishes first")
+        click.echo(
+            "it is running: it will be cancelled at a later step or wait, unless it finishes first"
+        )
     else:
         click.echo("it will be cancelled as soon as a worker is free")
 
@@ -131,11 +157,15 @@ async def delete(store: look.Store, workflow: str, yes: bool) -> None:
 @click.command()
 @click.argument("workflow", required=False)
 @click.option("--reason", default="", help="All that failed with this text in the reason.")
-@click.option("--since", "text", metavar="TIME", help="All that failed since then: 14:00, noon, 2h.")
+@click.option(
+    "--since", "text", metavar="TIME", help="All that failed since then: 14:00, noon, 2h."
+)
 @click.option("--prefix", default="", help="All whose id begins with this.")
 @_YES
 @with_store
-async def revive(store: look.Store, workflow: str | None, reason: str, text: str | None, prefix: str, yes: bool) -> None:
+async def revive(
+    store: look.Store, workflow: str | None, reason: str, text: str | None, prefix: str, yes: bool
+) -> None:
     """Run workflows now that have failed, or wait for their next attempt.
 
     One WORKFLOW, or all that --reason, --since and --prefix select together. What was recorded
@@ -148,7 +178,9 @@ async def revive(store: look.Store, workflow: str | None, reason: str, text: str
             raise Trouble(f"{workflow} has not failed")
     elif reason or text or prefix:
         since = await look.moment(store, text)
-        failures = await look.failed(store, prefix=prefix, since=since, reason=reason, states=look.FAILING)
+        failures = await look.failed(
+            store, prefix=prefix, since=since, reason=reason, states=look.FAILING
+        )
     else:
         raise click.UsageError("name a workflow, or select with --reason, --since or --prefix")
     chosen = [one for one in failures if not one.other_queue]
@@ -182,12 +214,22 @@ async def revive(store: look.Store, workflow: str | None, reason: str, text: str
 async def supply(store: look.Store, workflow: str, step: str, value: str, is_text: bool) -> None:
     """Write down the result of a step whose outcome is unknown.
 
-    For OutcomeUnknown, once you have found out that the STEP was done. WORKFLOW then goes on from there."""
+    For OutcomeUnknown, once you have found out that the STEP was done. WORKFLOW then goes on from
+    there.
+    """
     await check_codec(store, workflow)
     one, records = await known(store, workflow), await store.checkpointer.load(workflow)
     look.check_queue(one)
-    if one.state != "failed" or keys.START + step not in records or step in records or keys.FAILED + step in records:
-        raise Trouble(f"supply is only for a step that failed with OutcomeUnknown, and {step!r} of {workflow} did not")
+    if (
+        one.state != "failed"
+        or keys.START + step not in records
+        or step in records
+        or keys.FAILED + step in records
+    ):
+        raise Trouble(
+            f"supply is only for a step that failed with OutcomeUnknown, and {step!r} of "
+            f"{workflow} did not"
+        )
     await store.checkpointer.supply(workflow, step, value if is_text else words.value_of(value))
     await store.scheduler.make_due(workflow, revive=True)
     click.echo("written down; the workflow runs again")
@@ -209,7 +251,12 @@ async def fork_(store: look.Store, workflow: str, new: str, before: str) -> None
 
 
 @click.command()
-@click.option("--older", required=True, metavar="TIME", help="What finished longer ago than this: 30d, 12h, 2026-12-01.")
+@click.option(
+    "--older",
+    required=True,
+    metavar="TIME",
+    help="What finished longer ago than this: 30d, 12h, 2026-12-01.",
+)
 @_YES
 @with_store
 async def sweep(store: look.Store, older: str, yes: bool) -> None:
@@ -219,7 +266,10 @@ async def sweep(store: look.Store, older: str, yes: bool) -> None:
     before = words.moment_of(older, await store.scheduler.now())
     if not yes:
         _ask(f"Forget every workflow that finished before {words.exact(before)}?")
-    sweeping, finished = asyncio.create_task(store.sweep(before)), (await store.counts())["finished"]
+    sweeping, finished = (
+        asyncio.create_task(store.sweep(before)),
+        (await store.counts())["finished"],
+    )
     while not (await asyncio.wait((sweeping,), timeout=_REPORTED))[0]:
         done = finished - (await store.counts())["finished"]
         click.echo(f"\r{words.grouped(max(0, done))} so far; Ctrl+C is safe ", nl=False, err=True)

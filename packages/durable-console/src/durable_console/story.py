@@ -1,4 +1,6 @@
-"""What happened to one workflow, read from its records: rows with instants, and the passes that wrote them."""
+"""What happened to one workflow, read from its records: rows with instants, and the passes that
+wrote them.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +17,12 @@ from durable_core.contract import Failure, Listed, Wait, Written
 
 Kind: TypeAlias = Literal["step", "answer", "message", "sleep", "child", "work", "failure"]
 
-_AWAITED: Mapping[str, Kind] = {"time": "sleep", "message": "message", "value": "answer", "child": "child"}
+_AWAITED: Mapping[str, Kind] = {
+    "time": "sleep",
+    "message": "message",
+    "value": "answer",
+    "child": "child",
+}
 _SAME = timedelta(milliseconds=1)
 
 
@@ -33,8 +40,8 @@ class Attempt:
 class Row:
     """One thing that the body asked for, or what it does now, or its last failure.
 
-    `began` is `None` where the store does not tell. Without `ended` it is still to come, at `due` if there is a deadline. `child`
-    is the workflow that was started.
+    `began` is `None` where the store does not tell. Without `ended` it is still to come, at `due`
+    if there is a deadline. `child` is the workflow that was started.
     """
 
     name: str
@@ -62,8 +69,8 @@ class Row:
 class PassSeen:
     """What the records tell of one pass: from its first sign to its last.
 
-    `was_cut` says that another pass followed, and no recorded wait explains why. The pass failed, its worker died or was stopped,
-    or it waited under a limit, which leaves no record.
+    `was_cut` says that another pass followed, and no recorded wait explains why. The pass failed,
+    its worker died or was stopped, or it waited under a limit, which leaves no record.
     """
 
     token: int
@@ -77,8 +84,8 @@ class PassSeen:
 class Story:
     """A workflow's rows and passes in order, its messages, its input and its outcome.
 
-    `parent` is the workflow that started it. `cancelled` holds the reason and the time of a request to cancel it.
-    `failed_step` is the one that its last failure came from, or empty.
+    `parent` is the workflow that started it. `cancelled` holds the reason and the time of a request
+    to cancel it. `failed_step` is the one that its last failure came from, or empty.
     """
 
     rows: tuple[Row, ...]
@@ -106,34 +113,49 @@ class Story:
         return {row.name: row.child for row in self.rows if row.child}
 
 
-def story(one: Listed, history: Mapping[str, Written], failure: Failure | None, now: datetime) -> Story:
+def story(
+    one: Listed, history: Mapping[str, Written], failure: Failure | None, now: datetime
+) -> Story:
     """Reads the story of a workflow out of its records."""
     history = signals_as_answers(history)
-    of_format_1 = frozenset(takewhile(keys.FORMAT.__ne__, history) if keys.FORMAT in history else ())
+    of_format_1 = frozenset(
+        takewhile(keys.FORMAT.__ne__, history) if keys.FORMAT in history else ()
+    )
     found = (
-        _result(key, written, history) if key in of_format_1 and keys.is_former_name(key) else _row(key, written, history, now)
+        _result(key, written, history)
+        if key in of_format_1 and keys.is_former_name(key)
+        else _row(key, written, history, now)
         for key, written in history.items()
     )
     rows = [row for row in found if row is not None]
     messages = tuple(written for key, written in history.items() if key.startswith(keys.INBOX))
     tries = [attempt.due for row in rows for attempt in row.attempts]
     ends = [row.ended for row in rows if row.kind != "step"]
-    told = [_written_at(key, history) for key in (keys.CANCEL, keys.CANCELLED)]  # a pass that chooses whom to tell ends there
+    # a pass that chooses whom to tell ends there
+    told = [_written_at(key, history) for key in (keys.CANCEL, keys.CANCELLED)]
     passes = _passes(history, [*tries, *ends, *told, *(written.at for written in messages)])
     known, failed_step = {row.name for row in rows}, _failed_step(failure)
     if one.state not in ("finished", "failed"):
         waits = [wait for wait in one.waiting if wait.key not in known and wait.key != keys.INPUT]
-        # One branch may ask while another works. What else a running workflow waited for may be over.
-        rows += [_awaited(wait, history) for wait in waits if one.state != "running" or wait.kind == "value"]
+        # One branch may ask while another works. What else a running workflow waited for may be
+        # over.
+        rows += [
+            _awaited(wait, history)
+            for wait in waits
+            if one.state != "running" or wait.kind == "value"
+        ]
     if one.state == "running":
         since = [moment for moment in (one.last, one.moved) if moment is not None]
         rows.append(Row("at work", "work", max(since, default=now)))
     elif (
         failure is not None
         and one.state in ("retrying", "failed")
-        and not any(row.name == failed_step and row.attempts for row in rows)  # such a row tells of its failures itself
+        # such a row tells of its failures itself
+        and not any(row.name == failed_step and row.attempts for row in rows)
     ):
-        rows.append(Row(failed_step or "last failure", "failure", ended=failure.at, has_failed=True))
+        rows.append(
+            Row(failed_step or "last failure", "failure", ended=failure.at, has_failed=True)
+        )
     rows.sort(key=lambda row: row.began or row.ended or now)
     return Story(
         tuple(rows),
@@ -149,9 +171,12 @@ def story(one: Listed, history: Mapping[str, Written], failure: Failure | None, 
 
 
 def _failed_step(failure: Failure | None) -> str:
-    """Returns the name of the step that failed, from the traceback's last line or from the reason; empty if unknown."""
+    """Returns the name of the step that failed, from the traceback's last line or from the reason;
+    empty if unknown.
+    """
     found = None if failure is None else re.search(r"^in step '(.*)'\n?\Z", failure.trace, re.M)
-    if failure is not None and found is None:  # a pass that only found the next attempt not due yet has no traceback
+    # a pass that only found the next attempt not due yet has no traceback
+    if failure is not None and found is None:
         found = re.match(r"step '(.*?)': ", failure.reason)
     return "" if found is None else found[1]
 
@@ -166,7 +191,9 @@ def _parent(history: Mapping[str, Written]) -> str:
 
 def _awaited(wait: Wait, history: Mapping[str, Written]) -> Row:
     """Returns the row of something that the workflow waits for now."""
-    return Row(wait.key, _AWAITED[wait.kind], _written_at(keys.UNTIL + wait.key, history), due=wait.due)
+    return Row(
+        wait.key, _AWAITED[wait.kind], _written_at(keys.UNTIL + wait.key, history), due=wait.due
+    )
 
 
 def _row(key: str, written: Written, history: Mapping[str, Written], now: datetime) -> Row | None:
@@ -176,10 +203,19 @@ def _row(key: str, written: Written, history: Mapping[str, Written], now: dateti
             due = datetime.fromisoformat(str(written.value))
         except ValueError:  # a step with such a name, in a workflow that began in data format 1
             return _result(key, written, history)
-        return Row(key.removeprefix(keys.SLEEP), "sleep", written.at, due if due <= now else None, due, written)
+        return Row(
+            key.removeprefix(keys.SLEEP),
+            "sleep",
+            written.at,
+            due if due <= now else None,
+            due,
+            written,
+        )
     if key.startswith(keys.READ):
         name = key.removeprefix(keys.READ)
-        return Row(name, "message", _written_at(keys.UNTIL + name, history), written.at, written=written)
+        return Row(
+            name, "message", _written_at(keys.UNTIL + name, history), written.at, written=written
+        )
     if key.startswith(keys.CHILD):
         return _child(key.removeprefix(keys.CHILD), written, history)
     if key.startswith(f"{keys.AGAIN}1:"):
@@ -196,8 +232,20 @@ def _result(key: str, written: Written, history: Mapping[str, Written]) -> Row:
     asked = _written_at(keys.UNTIL + name, history)
     if asked is not None or written.token is None:
         return Row(name, "answer", asked, written.at, written=written)
-    began = _written_at(keys.START + name, history) if written.took is None else written.at - written.took
-    return Row(name, "step", began, written.at, written=written, has_failed=name != key, attempts=_attempts(name, history))
+    began = (
+        _written_at(keys.START + name, history)
+        if written.took is None
+        else written.at - written.took
+    )
+    return Row(
+        name,
+        "step",
+        began,
+        written.at,
+        written=written,
+        has_failed=name != key,
+        attempts=_attempts(name, history),
+    )
 
 
 def _child(name: str, started: Written, history: Mapping[str, Written]) -> Row:
@@ -229,23 +277,37 @@ def _attempts(name: str, history: Mapping[str, Written]) -> tuple[Attempt, ...]:
                     written.at - (written.took or timedelta(0)),
                     None if due is None else datetime.fromisoformat(due),
                 )
-                found.append(Attempt(began, written.at, f"{kind}: {message}" if message else kind, next_one))
+                found.append(
+                    Attempt(began, written.at, f"{kind}: {message}" if message else kind, next_one)
+                )
             case _:  # somebody revived the workflow: its attempts are counted from one again
                 pass
     return tuple(found)
 
 
 def _untold(name: str, history: Mapping[str, Written]) -> Row | None:
-    """Returns the row of a step that has only failed so far; `None` where another record tells of it."""
+    """Returns the row of a step that has only failed so far; `None` where another record tells of
+    it.
+    """
     attempts = _attempts(name, history)
     if name in history or keys.FAILED + name in history or not attempts:
         return None
     last = attempts[-1]
     ended = last.ended if last.due is None else None
-    return Row(name, "step", attempts[0].began, ended, last.due, has_failed=last.due is None, attempts=attempts)
+    return Row(
+        name,
+        "step",
+        attempts[0].began,
+        ended,
+        last.due,
+        has_failed=last.due is None,
+        attempts=attempts,
+    )
 
 
-def _passes(history: Mapping[str, Written], arrivals: Sequence[datetime | None]) -> tuple[PassSeen, ...]:
+def _passes(
+    history: Mapping[str, Written], arrivals: Sequence[datetime | None]
+) -> tuple[PassSeen, ...]:
     """Returns the passes that left records, each with the time that those span."""
     spans: dict[int, tuple[str, datetime, datetime]] = {}
     for written in history.values():
@@ -255,10 +317,16 @@ def _passes(history: Mapping[str, Written], arrivals: Sequence[datetime | None])
             spans[written.token] = (written.worker, min(began, first), max(ended, last))
     found = [PassSeen(token, *spans[token]) for token in sorted(spans)]
     for number, (seen, following) in enumerate(pairwise(found)):
-        found[number] = replace(seen, was_cut=not _is_explained(seen.began, following.began, arrivals))
+        found[number] = replace(
+            seen, was_cut=not _is_explained(seen.began, following.began, arrivals)
+        )
     return tuple(found)
 
 
-def _is_explained(began: datetime, following: datetime, arrivals: Sequence[datetime | None]) -> bool:
-    """Says whether something came, between the beginnings of two passes, that the first may have waited for."""
+def _is_explained(
+    began: datetime, following: datetime, arrivals: Sequence[datetime | None]
+) -> bool:
+    """Says whether something came, between the beginnings of two passes, that the first may have
+    waited for.
+    """
     return any(at is not None and began <= at <= following + _SAME for at in arrivals)

@@ -1,4 +1,7 @@
-"""Tables for a terminal. Text that comes from a store is made visible, so that no escape sequence gets through."""
+"""Tables for a terminal.
+
+Text that comes from a store is made visible, so that no escape sequence gets through.
+"""
 
 from __future__ import annotations
 
@@ -36,18 +39,31 @@ _RECORDS = {
 
 
 def table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
-    """Returns columns as wide as they need. In a terminal, what does not fit is cut from the last one."""
-    cells = [list(head), *([words.spelled(cell).replace("\n", " ") for cell in row] for row in rows)]
+    """Returns columns as wide as they need.
+
+    In a terminal, what does not fit is cut from the last one.
+    """
+    cells = [
+        list(head),
+        *([words.spelled(cell).replace("\n", " ") for cell in row] for row in rows),
+    ]
     widths = [min(_LONGEST, max(map(len, column))) for column in zip(*cells, strict=True)]
-    lines = ("  ".join(cell.ljust(width) for cell, width in zip(line, widths, strict=True)).rstrip() for line in cells)
+    lines = (
+        "  ".join(cell.ljust(width) for cell, width in zip(line, widths, strict=True)).rstrip()
+        for line in cells
+    )
     if not sys.stdout.isatty():
         return "\n".join(lines)
     terminal = shutil.get_terminal_size((120, 40)).columns
-    return "\n".join(line if len(line) <= terminal else f"{line[: terminal - 1]}…" for line in lines)
+    return "\n".join(
+        line if len(line) <= terminal else f"{line[: terminal - 1]}…" for line in lines
+    )
 
 
 def workflows(found: Sequence[Listed], results: Mapping[str, look.Result], now: datetime) -> str:
-    """Returns one line per workflow: its state, its id, when it last changed, and its activity, result or error."""
+    """Returns one line per workflow: its state, its id, when it last changed, and its activity,
+    result or error.
+    """
     if not found:
         return "none"
     rows = list[tuple[str, ...]]()
@@ -58,15 +74,21 @@ def workflows(found: Sequence[Listed], results: Mapping[str, look.Result], now: 
 
 
 def doing(one: Listed, now: datetime, children: Mapping[str, str] = MappingProxyType({})) -> str:
-    """Says in a few words what a workflow does or waits for, or why it failed. `children` maps call names to ids."""
+    """Says in a few words what a workflow does or waits for, or why it failed.
+
+    `children` maps call names to ids.
+    """
     if one.other_queue and one.state != "finished":
-        return f"in the queue {one.other_queue}: {doing(replace(one, other_queue=''), now, children)}"
+        return (
+            f"in the queue {one.other_queue}: {doing(replace(one, other_queue=''), now, children)}"
+        )
     due = "" if one.due is None else words.relative(one.due, now)
     match one.state:
         case "failed":
             return words.headline(one.reason or "")
         case "retrying":
-            again = "again" if one.attempt == 1 else f"attempt {one.attempt}"  # a step with `retry` counts its own attempts
+            # a step with `retry` counts its own attempts
+            again = "again" if one.attempt == 1 else f"attempt {one.attempt}"
             return f"{again} {due}, after {words.headline(one.reason or 'a failure')}"
         case "running":
             return f"on {one.worker or 'a worker without a name'}"
@@ -79,7 +101,10 @@ def doing(one: Listed, now: datetime, children: Mapping[str, str] = MappingProxy
             awaited = "" if wait is None else "a message" if wait.kind == "message" else wait.key
             if wait is not None and wait.kind == "child":
                 others = sum(other.kind == "child" for other in one.waiting) - 1
-                awaited = f"the end of {children.get(wait.key, wait.key)}" + f" and {others} more" * bool(others)
+                awaited = (
+                    f"the end of {children.get(wait.key, wait.key)}"
+                    + f" and {others} more" * bool(others)
+                )
             until = "" if one.due is None else f"until {words.at(one.due, now, None)}"
             return ", ".join(part for part in (f"for {awaited}" * bool(awaited), until) if part)
 
@@ -95,22 +120,39 @@ def workflow(
 ) -> str:
     """Returns all about one workflow."""
     reason = "" if told.cancelled is None else _value(told.cancelled)
-    state, does = ("cancelled", reason) if told.was_cancelled else (one.state, words.spelled(doing(one, now, told.children)))
-    lines = [" ".join((words.spelled(one.workflow), state, does.removeprefix(f"{state} "))).rstrip()]
+    state, does = (
+        ("cancelled", reason)
+        if told.was_cancelled
+        else (one.state, words.spelled(doing(one, now, told.children)))
+    )
+    lines = [
+        " ".join((words.spelled(one.workflow), state, does.removeprefix(f"{state} "))).rstrip()
+    ]
     if told.cancelled is not None and not told.was_cancelled:
-        lines.append(f"asked to end {words.relative(told.cancelled.at, now)}" + f": {reason}" * bool(reason))
+        lines.append(
+            f"asked to end {words.relative(told.cancelled.at, now)}" + f": {reason}" * bool(reason)
+        )
     if told.input is not None:
         lines.append(f"input   {_value(told.input)}")
     if told.outcome is not None and not told.was_cancelled:
         lines.append(f"result  {_value(told.outcome)}")
     if told.rows:
-        lines += ["", table(("STEP", "TOOK", "WHEN", "WORKER", ""), [_row(row, now, values=values) for row in told.rows])]
+        lines += [
+            "",
+            table(
+                ("STEP", "TOOK", "WHEN", "WORKER", ""),
+                [_row(row, now, values=values) for row in told.rows],
+            ),
+        ]
     for row in told.rows:
         if row.kind == "answer" and row.ended is None:
             lines += ["", *_question(one.workflow, row.name, history)]
     if failure is not None and one.state != "finished":
         where = f" in step '{words.spelled(told.failed_step)}'" if told.failed_step else ""
-        lines += ["", f"failed {words.relative(failure.at, now)}{where}: {words.spelled(failure.reason)}"]
+        lines += [
+            "",
+            f"failed {words.relative(failure.at, now)}{where}: {words.spelled(failure.reason)}",
+        ]
         lines += [words.spelled(line) for line in failure.trace.splitlines()]
     return "\n".join(lines)
 
@@ -128,7 +170,8 @@ def _question(workflow: str, key: str, history: Mapping[str, Written]) -> list[s
 
 def _row(row: Row, now: datetime, *, values: bool) -> tuple[str, ...]:
     took = "waits" if row.ended is None else "" if row.took is None else words.length(row.took)
-    if row.kind == "work" and row.began is not None:  # the store does not know which step runs until it has a result
+    # the store does not know which step runs until it has a result
+    if row.kind == "work" and row.began is not None:
         took = f"{words.length(now - row.began)} so far"
     worker = row.written.worker if row.written else ""
     return (row.name, took, _ago(row.ended or row.due, now), worker, _came_of(row, values=values))
@@ -136,12 +179,20 @@ def _row(row: Row, now: datetime, *, values: bool) -> tuple[str, ...]:
 
 def _came_of(row: Row, *, values: bool) -> str:
     """Returns what came of a step, in a few words."""
-    said = "" if row.written is None or not (values or row.has_failed) else words.shortened(words.as_text(row.written.value), 200)
+    said = (
+        ""
+        if row.written is None or not (values or row.has_failed)
+        else words.shortened(words.as_text(row.written.value), 200)
+    )
     if not row.has_failed:
         tries = f"after {words.count(len(row.attempts), 'failed attempt')}" * bool(row.attempts)
         return " ".join(part for part in (row.child, tries, said) if part)
     said = said or (words.headline(row.attempts[-1].reason) if row.attempts else "")
-    return "failed" + f" after {words.count(len(row.attempts), 'attempt')}" * bool(row.attempts) + f": {said}" * bool(said)
+    return (
+        "failed"
+        + f" after {words.count(len(row.attempts), 'attempt')}" * bool(row.attempts)
+        + f": {said}" * bool(said)
+    )
 
 
 def _ago(moment: datetime | None, now: datetime) -> str:
@@ -164,7 +215,10 @@ def record(key: str, written: Written) -> str:
         match written.value:
             case {"kind": str(kind), "message": str(message)} if prefix == "again":
                 number, _, name = name.partition(":")
-                said, value = f"{name}: attempt {number} failed", words.spelled(f"{kind}: {message}" if message else kind)
+                said, value = (
+                    f"{name}: attempt {number} failed",
+                    words.spelled(f"{kind}: {message}" if message else kind),
+                )
             case {keys.CANCELLED: str(reason)}:
                 said, value = "cancelled", words.spelled(reason)
             case _:
@@ -196,13 +250,24 @@ def groups(found: Sequence[look.Group], now: datetime) -> str:
     return table(("COUNT", "BODY", "", "FIRST", "LAST", "REASON"), rows)
 
 
-def stats(counts: Mapping[State, int], ended: Sequence[Minute], workers: Sequence[WorkerSeen], now: datetime) -> str:
+def stats(
+    counts: Mapping[State, int],
+    ended: Sequence[Minute],
+    workers: Sequence[WorkerSeen],
+    now: datetime,
+) -> str:
     """Returns the figures of a store."""
     lines = [f"{words.grouped(counts.get(state, 0)):>10}  {state}" for state in words.STATES]
     lines += ["", _rate("last hour", 60, ended, now), _rate("last 5 minutes", 5, ended, now), ""]
     living_first = sorted(workers, key=lambda one: (one.holds > 0, one.at), reverse=True)
-    rows = [(one.worker, words.grouped(one.holds), words.relative(one.at, now)) for one in living_first]
-    said = table(("WORKER", "WORKS ON", "HEARD OF"), rows) if rows else "no worker was heard of in the last five minutes"
+    rows = [
+        (one.worker, words.grouped(one.holds), words.relative(one.at, now)) for one in living_first
+    ]
+    said = (
+        table(("WORKER", "WORKS ON", "HEARD OF"), rows)
+        if rows
+        else "no worker was heard of in the last five minutes"
+    )
     return "\n".join([*lines, said])
 
 
@@ -210,10 +275,15 @@ def _rate(name: str, minutes: int, ended: Sequence[Minute], now: datetime) -> st
     """Returns how many workflows ended within the last minutes."""
     within = [one for one in ended if one.at > now - timedelta(minutes=minutes)]
     finished, failed = sum(one.finished for one in within), sum(one.failed for one in within)
-    return f"{name}: {finished / minutes:.1f} finished a minute, {words.grouped(finished)} in all; {words.grouped(failed)} failed"
+    return (
+        f"{name}: {finished / minutes:.1f} finished a minute, {words.grouped(finished)} in all; "
+        f"{words.grouped(failed)} failed"
+    )
 
 
 def findings(found: Sequence[Finding]) -> str:
     """Returns what an examination found, the worst first."""
     order = {"bad": 0, "unknown": 1, "note": 2, "good": 3}
-    return "\n".join(f"{one.verdict:>7}  {one.said}" for one in sorted(found, key=lambda one: order[one.verdict]))
+    return "\n".join(
+        f"{one.verdict:>7}  {one.said}" for one in sorted(found, key=lambda one: order[one.verdict])
+    )

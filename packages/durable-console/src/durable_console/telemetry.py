@@ -1,6 +1,8 @@
-"""OpenTelemetry for workflows: spans over all processes that a workflow runs in, metrics, and whether a worker makes progress.
+"""OpenTelemetry for workflows: spans over all processes that a workflow runs in, metrics, and
+whether a worker makes progress.
 
-Needs the package opentelemetry-sdk, which the extra `telemetry` installs. Then `Worker(durable, observer=Telemetry(durable))`.
+Needs the package opentelemetry-sdk, which the extra `telemetry` installs. Then
+`Worker(durable, observer=Telemetry(durable))`.
 """
 
 from __future__ import annotations
@@ -44,12 +46,18 @@ _LONG: Final = 60.0  # seconds after which a problem makes the worker unhealthy
 
 
 def link_to(workflow: str) -> trace.SpanContext:
-    """Returns where a workflow's trace begins. `span.add_link(link_to(id))` links the request that starts the workflow to it."""
+    """Returns where a workflow's trace begins.
+
+    `span.add_link(link_to(id))` links the request that starts the workflow to it.
+    """
     return _beginning_of(workflow, trace.TraceFlags.SAMPLED)
 
 
 def _beginning_of(workflow: str, flags: int) -> trace.SpanContext:
-    """Returns the first span of a workflow's trace. It is made of the id, so all processes agree without telling each other."""
+    """Returns the first span of a workflow's trace.
+
+    It is made of the id, so all processes agree without telling each other.
+    """
     made = blake2b(workflow.encode(), digest_size=24).digest()
     trace_id, span_id = int.from_bytes(made[:16], "big"), int.from_bytes(made[16:], "big")
     return trace.SpanContext(trace_id, span_id, is_remote=True, trace_flags=trace.TraceFlags(flags))
@@ -76,7 +84,9 @@ class _Pass:
 
     span: trace.Span
     token: Token[Context]
-    steps: dict[str, tuple[trace.Span, float]] = field(default_factory=dict[str, tuple[trace.Span, float]])
+    steps: dict[str, tuple[trace.Span, float]] = field(
+        default_factory=dict[str, tuple[trace.Span, float]]
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,9 +100,10 @@ class Health:
 class Telemetry:
     """An observer for `Worker(observer=…)`. Each worker needs its own.
 
-    All passes of a workflow are in one trace, whichever process runs them. A step has a span on the pass that ran it, and none
-    where it is replayed; spans and logs of its effect belong to it. When the workflow ends, a span for its whole life is added.
-    A worker that was killed cannot end the span of its pass: whoever takes the workflow over adds one that says so.
+    All passes of a workflow are in one trace, whichever process runs them. A step has a span on the
+    pass that ran it, and none where it is replayed; spans and logs of its effect belong to it. When
+    the workflow ends, a span for its whole life is added. A worker that was killed cannot end the
+    span of its pass: whoever takes the workflow over adds one that says so.
     """
 
     def __init__(
@@ -108,11 +119,21 @@ class Telemetry:
         if isinstance(self._tracer, Tracer):  # else there is no SDK, and nothing is traced
             self._tracer.id_generator = self._ids
         meter = metrics.get_meter(_NAME, meter_provider=meter_provider)
-        self._ended = meter.create_counter("durable.passes", description="Passes that ended, by body and ending")
-        self._durations = meter.create_histogram("durable.step.duration", "s", "How long steps took that were recorded")
-        self._failures = meter.create_counter("durable.failures", description="Attempts that failed, by body and what follows")
-        self._lost = meter.create_counter("durable.lost_claims", description="Passes that lost their workflow")
-        self._oldest = meter.create_gauge("durable.oldest_due", "s", "For how long a workflow has waited for a worker")
+        self._ended = meter.create_counter(
+            "durable.passes", description="Passes that ended, by body and ending"
+        )
+        self._durations = meter.create_histogram(
+            "durable.step.duration", "s", "How long steps took that were recorded"
+        )
+        self._failures = meter.create_counter(
+            "durable.failures", description="Attempts that failed, by body and what follows"
+        )
+        self._lost = meter.create_counter(
+            "durable.lost_claims", description="Passes that lost their workflow"
+        )
+        self._oldest = meter.create_gauge(
+            "durable.oldest_due", "s", "For how long a workflow has waited for a worker"
+        )
         self._lag = meter.create_gauge("durable.loop_lag", "s", "How late the event loop is")
         self._passes: dict[tuple[str, int], _Pass] = {}
         self._tasks: set[asyncio.Task[None]] = set()
@@ -130,10 +151,13 @@ class Telemetry:
                 self._pass_began(event)
             case PassEnded():
                 self._pass_ended(event)
-            case StepBegan(workflow, token, key) if (under_way := self._passes.get((workflow, token))) is not None:
+            case StepBegan(workflow, token, key) if (
+                under_way := self._passes.get((workflow, token))
+            ) is not None:
                 span = self._tracer.start_span(key, trace.set_span_in_context(under_way.span))
                 under_way.steps[key] = span, time.monotonic()
-                context.attach(trace.set_span_in_context(span))  # for the step's own task, so nothing has to put it back
+                # for the step's own task, so nothing has to put it back
+                context.attach(trace.set_span_in_context(span))
             case StepRaised(workflow, token, key, error):
                 self._step_ended(workflow, token, key, error)
             case StepRecorded(workflow, token, key):
@@ -155,13 +179,17 @@ class Telemetry:
 
     def _pass_began(self, event: PassBegan) -> None:
         self._moved = time.monotonic()
-        inside = trace.set_span_in_context(trace.NonRecordingSpan(self._beginning_of(event.workflow)))
+        inside = trace.set_span_in_context(
+            trace.NonRecordingSpan(self._beginning_of(event.workflow))
+        )
         about: dict[str, str | int] = {
             "durable.workflow": event.workflow,
             "durable.token": event.token,
             "durable.attempt": event.attempt,
         }
-        span = self._tracer.start_span(f"{look.body_of(event.workflow)} pass", inside, attributes=about)
+        span = self._tracer.start_span(
+            f"{look.body_of(event.workflow)} pass", inside, attributes=about
+        )
         token = context.attach(trace.set_span_in_context(span))
         self._passes[event.workflow, event.token] = _Pass(span, token)
         if event.lapses:
@@ -188,7 +216,8 @@ class Telemetry:
         under_way = self._passes.get((workflow, token))
         if under_way is None or (begun := under_way.steps.pop(key, None)) is None:
             if under_way is not None and not is_reserved(key):
-                under_way.span.add_event(f"{key} recorded")  # an answer, or an effect inside the store's transaction
+                # an answer, or an effect inside the store's transaction
+                under_way.span.add_event(f"{key} recorded")
             return
         span, began = begun
         if error:
@@ -200,11 +229,20 @@ class Telemetry:
     # A whole life
 
     def _beginning_of(self, workflow: str) -> trace.SpanContext:
-        """Returns the parent of all passes. Whether a trace is sampled follows from its id, so all processes decide alike."""
+        """Returns the parent of all passes.
+
+        Whether a trace is sampled follows from its id, so all processes decide alike.
+        """
         flags = trace.TraceFlags.SAMPLED
         if isinstance(self._tracer, Tracer):
-            said = self._tracer.sampler.should_sample(Context(), link_to(workflow).trace_id, look.body_of(workflow))
-            flags = trace.TraceFlags.SAMPLED if said.decision is Decision.RECORD_AND_SAMPLE else trace.TraceFlags.DEFAULT
+            said = self._tracer.sampler.should_sample(
+                Context(), link_to(workflow).trace_id, look.body_of(workflow)
+            )
+            flags = (
+                trace.TraceFlags.SAMPLED
+                if said.decision is Decision.RECORD_AND_SAMPLE
+                else trace.TraceFlags.DEFAULT
+            )
         return _beginning_of(workflow, flags)
 
     def _tell_later(self, workflow: str, telling: Coroutine[object, object, None]) -> None:
@@ -213,9 +251,14 @@ class Telemetry:
         async def tell() -> None:
             try:
                 await telling
-            except Exception as error:  # the work goes on, or is done and recorded: only a span is missing
+            except Exception as error:
+                # the work goes on, or is done and recorded: only a span is missing
                 name = type(error).__name__
-                log.warning("%s: a span of its trace is missing, because the store does not answer: %s", workflow, name)
+                log.warning(
+                    "%s: a span of its trace is missing, because the store does not answer: %s",
+                    workflow,
+                    name,
+                )
 
         task = asyncio.create_task(tell())
         self._tasks.add(task)
@@ -227,7 +270,9 @@ class Telemetry:
         if one is None or one.first is None:
             return
         self._ids.given = link_to(workflow)
-        span = self._tracer.start_span(look.body_of(workflow), Context(), start_time=_nanoseconds(one.first))
+        span = self._tracer.start_span(
+            look.body_of(workflow), Context(), start_time=_nanoseconds(one.first)
+        )
         self._ids.given = None
         span.set_attribute("durable.workflow", workflow)
         if reason:
@@ -235,14 +280,29 @@ class Telemetry:
         span.end()
 
     async def _lapse(self, event: PassBegan, inside: Context, ended: int) -> None:
-        """Adds the span of a pass whose worker died. It lasts from the last earlier record until the new pass began."""
+        """Adds the span of a pass whose worker died.
+
+        It lasts from the last earlier record until the new pass began.
+        """
         history = await self._store.checkpointer.history(event.workflow)
-        last = max((_nanoseconds(written.at) for written in history.values() if written.token != event.token), default=ended)
+        last = max(
+            (
+                _nanoseconds(written.at)
+                for written in history.values()
+                if written.token != event.token
+            ),
+            default=ended,
+        )
         about = {"durable.workflow": event.workflow, "durable.ending": "lapsed"}
         span = self._tracer.start_span(
-            f"{look.body_of(event.workflow)} pass", inside, attributes=about, start_time=min(last, ended)
+            f"{look.body_of(event.workflow)} pass",
+            inside,
+            attributes=about,
+            start_time=min(last, ended),
         )
-        span.set_status(trace.StatusCode.ERROR, "its worker died, or stood still for longer than its lease")
+        span.set_status(
+            trace.StatusCode.ERROR, "its worker died, or stood still for longer than its lease"
+        )
         span.end(ended)
 
     # Whether it makes progress
@@ -261,7 +321,9 @@ class Telemetry:
         while True:
             try:
                 now = await self._store.scheduler.now()
-                first = [one.due for one in await self._store.due(now, limit=1) if one.due is not None]
+                first = [
+                    one.due for one in await self._store.due(now, limit=1) if one.due is not None
+                ]
                 self._waits = (now - first[0]).total_seconds() if first else 0.0
                 self._oldest.set(self._waits)
             except Exception as error:  # the worker notices by itself, and `health` says it
@@ -271,9 +333,12 @@ class Telemetry:
             self._lag.set(max(0.0, time.monotonic() - self._looked - every))
 
     def health(self) -> Health:
-        """Says whether the worker makes progress, which is more than being connected. It may be asked from any thread.
+        """Says whether the worker makes progress, which is more than being connected.
 
-        It needs `watching`. A worker that is busy with long steps is well, and so is one that has nothing to do.
+        It may be asked from any thread.
+
+        It needs `watching`. A worker that is busy with long steps is well, and so is one that has
+        nothing to do.
         """
         now = time.monotonic()
         if now - self._looked > _LONG:
@@ -281,7 +346,10 @@ class Telemetry:
         if self._store_lost is not None and now - self._store_lost > _LONG:
             return Health(False, f"the store has not answered for {now - self._store_lost:.0f} s")
         if self._waits > _LONG and not self._passes and now - self._moved > _LONG:
-            return Health(False, f"a workflow has been due for {self._waits:.0f} s, and this worker takes none")
+            return Health(
+                False,
+                f"a workflow has been due for {self._waits:.0f} s, and this worker takes none",
+            )
         return Health(True, f"{len(self._passes)} passes under way")
 
 

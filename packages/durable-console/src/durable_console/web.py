@@ -33,7 +33,8 @@ log: logging.Logger = logging.getLogger("durable_console")
 _PAGE = 50
 _FEW = 8
 _TOLD = 500  # entries that a page may show
-_OTHERS, _MOST_RECORDS = 20, 200  # how many workflows are searched for earlier answers, and their most records
+# how many workflows are searched for earlier answers, and their most records
+_OTHERS, _MOST_RECORDS = 20, 200
 _KEPT = 60.0  # seconds for which those answers are cached
 
 
@@ -43,7 +44,12 @@ class Site:
     def __init__(self, store: look.Store, name: str, product: str, *, may_write: bool) -> None:
         store = encoded.revealing(store)
         self._store, self._acts = store, Acts(store)
-        self._known: dict[str, object] = {"store": name, "product": product, "may_write": may_write, "states": words.STATES}
+        self._known: dict[str, object] = {
+            "store": name,
+            "product": product,
+            "may_write": may_write,
+            "states": words.STATES,
+        }
         self._may_write = may_write
         self._templates = pages.environment()
         self._streams: dict[tuple[str, datetime | None], deque[Published[object]]] = {}
@@ -54,14 +60,21 @@ class Site:
 
     def routes(self) -> list[Route]:
         """Returns where each view is."""
-        views = {"overview": self._overview, "list": self._list, "workflow": self._workflow, "failed": self._failed}
+        views = {
+            "overview": self._overview,
+            "list": self._list,
+            "workflow": self._workflow,
+            "failed": self._failed,
+        }
         return [
             Route("/", _always(RedirectResponse("overview", headers=HEADERS))),
             *(Route(f"/{name}", self._answering(view)) for name, view in views.items()),
             Route("/{act}", self._answering(self._act), methods=["POST"]),
         ]
 
-    def _answering(self, view: Callable[[Request], Awaitable[Response]]) -> Callable[[Request], Awaitable[Response]]:
+    def _answering(
+        self, view: Callable[[Request], Awaitable[Response]]
+    ) -> Callable[[Request], Awaitable[Response]]:
         """Wraps a view so that what goes wrong is a page with a sentence."""
 
         async def answer(request: Request) -> Response:
@@ -73,7 +86,9 @@ class Site:
                 return self._said(str(refused), 400)
             except Exception:
                 log.exception("the store did not answer")
-                return self._said("The store does not answer. The log of the console says why.", 503)
+                return self._said(
+                    "The store does not answer. The log of the console says why.", 503
+                )
 
         return answer
 
@@ -81,11 +96,19 @@ class Site:
         html = self._templates.get_template("said.html").render(**self._known, sentence=sentence)
         return Response(html, status, HEADERS, "text/html")
 
-    async def _page(self, request: Request, view: str, counts: Mapping[State, int] | None = None, **known: object) -> Response:
+    async def _page(
+        self,
+        request: Request,
+        view: str,
+        counts: Mapping[State, int] | None = None,
+        **known: object,
+    ) -> Response:
         """Answers with a page, or with 304 where nothing on it has changed but the time."""
         now = await self._store.scheduler.now()
         counts = counts or await self._store.counts()
-        html = self._templates.get_template(f"{view}.html").render(**self._known, view=view, now=now, counts=counts, **known)
+        html = self._templates.get_template(f"{view}.html").render(
+            **self._known, view=view, now=now, counts=counts, **known
+        )
         still = re.sub(r"(<time[^>]*>)[^<]*", r"\1", html)
         tag = f'"{hashlib.blake2b(still.encode(), digest_size=12).hexdigest()}"'
         headers = {**HEADERS, "ETag": tag, "X-Now": now.isoformat()}
@@ -107,25 +130,39 @@ class Site:
             asking=await look.asking(store, counts),
             few=_FEW,
             retrying=await store.workflows(state="retrying", limit=_FEW),
-            workers=sorted(await store.workers(), key=lambda one: (one.holds > 0, one.at), reverse=True),
+            workers=sorted(
+                await store.workers(), key=lambda one: (one.holds > 0, one.at), reverse=True
+            ),
             silent=now - look.SILENT,
         )
 
     async def _list(self, request: Request) -> Response:
-        """Workflows: what changed last, or before some time; or those of a state, or those whose id begins with something."""
+        """Workflows: what changed last, or before some time; or those of a state, or those whose id
+        begins with something.
+        """
         asked = request.query_params
         prefix, after, text = asked.get("prefix", ""), asked.get("after"), asked.get("before", "")
         state, before = _state(asked.get("state", "")), await look.moment(self._store, text, UTC)
         if before is not None and (state or prefix):
-            raise ValueError("Look for a time, or for a state and an id: the store cannot look for both at once")
+            raise ValueError(
+                "Look for a time, or for a state and an id: the store cannot look for both at once"
+            )
         if state is None and not prefix:
-            found = await look.latest(self._store, before=None if before is None else (before, after or ""), limit=_PAGE)
+            found = await look.latest(
+                self._store, before=None if before is None else (before, after or ""), limit=_PAGE
+            )
         else:
-            found = list(await self._store.workflows(prefix=prefix, state=state, after=after, limit=_PAGE))
+            found = list(
+                await self._store.workflows(prefix=prefix, state=state, after=after, limit=_PAGE)
+            )
         more: dict[str, str] = {}
         if len(found) == _PAGE:
             last = found[-1]
-            by_time = {"before": last.moved.isoformat()} if last.moved and not state and not prefix else {}
+            by_time = (
+                {"before": last.moved.isoformat()}
+                if last.moved and not state and not prefix
+                else {}
+            )
             more = {"state": state or "", "prefix": prefix, "after": last.workflow} | by_time
         return await self._page(
             request,
@@ -135,7 +172,8 @@ class Site:
             state=state,
             prefix=prefix,
             before=text if not after else "",
-            more=more and f"list?{urlencode({name: value for name, value in more.items() if value})}",
+            more=more
+            and f"list?{urlencode({name: value for name, value in more.items() if value})}",
         )
 
     async def _workflow(self, request: Request) -> Response:
@@ -162,7 +200,12 @@ class Site:
             asked=asked,
             types=types,
             questions={row.name: look.asked(history, row.name) for row in asked},
-            usual={row.name: await self._answers(look.body_of(workflow), row.name, types.get(row.name, "")) for row in asked},
+            usual={
+                row.name: await self._answers(
+                    look.body_of(workflow), row.name, types.get(row.name, "")
+                )
+                for row in asked
+            },
             failure=failure,
             facts=pages.facts(one, told),
             workers=pages.worker_names(told, axis),
@@ -170,12 +213,17 @@ class Site:
         )
 
     async def _stream(self, one: Listed) -> Sequence[Published[object]]:
-        """Returns the latest entries that its steps published. The stream is read once, and then only what is new."""
+        """Returns the latest entries that its steps published.
+
+        The stream is read once, and then only what is new.
+        """
         streams, name = self._store.checkpointer, (one.workflow, one.first)
         if not isinstance(streams, Streams):
             return ()
         told = self._streams.pop(name, None) or deque[Published[object]](maxlen=_TOLD)
-        while entries := await streams.published(one.workflow, after=told[-1].number if told else 0):
+        while entries := await streams.published(
+            one.workflow, after=told[-1].number if told else 0
+        ):
             told.extend(entries)
         self._streams[name] = told
         if len(self._streams) > _PAGE:
@@ -183,7 +231,8 @@ class Site:
         return told
 
     async def _answers(self, body: str, key: str, wanted: str) -> list[tuple[str, int]]:
-        """Returns the possible answers if they can be listed, or else the most frequent ones to other workflows of this body.
+        """Returns the possible answers if they can be listed, or else the most frequent ones to
+        other workflows of this body.
 
         These become buttons.
         """
@@ -192,11 +241,17 @@ class Site:
             return known
         choices = words.choices(wanted)
         answers = Counter(dict.fromkeys(choices, 0))
-        for other in await self._store.workflows(prefix=f"{body}/", state="finished", limit=_OTHERS):
+        for other in await self._store.workflows(
+            prefix=f"{body}/", state="finished", limit=_OTHERS
+        ):
             if other.records <= _MOST_RECORDS:
                 given = (await self._store.checkpointer.history(other.workflow)).get(key)
                 # What a pass recorded is the default, because nobody answered in time.
-                if given is not None and given.token is None and isinstance(given.value, (bool, int, float, str)):
+                if (
+                    given is not None
+                    and given.token is None
+                    and isinstance(given.value, (bool, int, float, str))
+                ):
                     answers[json.dumps(given.value, ensure_ascii=False)] += 1
         usual = [(answer, times) for answer, times in answers.most_common(4) if len(answer) <= 40]
         found = [(answer, answers[answer]) for answer in choices] or usual
@@ -208,12 +263,16 @@ class Site:
         text, reason = request.query_params.get("since", ""), request.query_params.get("reason", "")
         since = await look.moment(self._store, text, UTC)
         groups, jobs = await look.broken(self._store, since, reason), list(self._acts.jobs.values())
-        return await self._page(request, "failed", groups=groups, jobs=jobs, since=since, text=text, reason=reason)
+        return await self._page(
+            request, "failed", groups=groups, jobs=jobs, since=since, text=text, reason=reason
+        )
 
     async def _act(self, request: Request) -> Response:
         """Changes something, where that is allowed."""
         if not self._may_write:
-            return self._said("This console only shows. Start it with --write to change something.", 403)
+            return self._said(
+                "This console only shows. Start it with --write to change something.", 403
+            )
         act = self._acts.by_name.get(request.path_params["act"])
         if act is None:
             return self._said("There is no such thing to do.", 404)
@@ -248,12 +307,17 @@ def console(
 ) -> ASGIApp:
     """Returns the console of an open store as an ASGI application, to serve or to mount.
 
-    It only shows, unless `may_write`. It answers to the host names in `hosts`, without their port; an empty set means any, for
-    an application that looks after that itself. With `token`, only a browser that was opened with `?token=…` gets in. Who may
-    see and change what is otherwise up to the application that mounts it.
+    It only shows, unless `may_write`. It answers to the host names in `hosts`, without their port;
+    an empty set means any, for an application that looks after that itself. With `token`, only a
+    browser that was opened with `?token=…` gets in. Who may see and change what is otherwise up to
+    the application that mounts it.
     """
     routes = Site(store, name, product, may_write=may_write).routes()
     for file, kind in (("console.css", "text/css"), ("console.js", "text/javascript")):
-        answer = Response((files("durable_console") / "static" / file).read_bytes(), headers=HEADERS, media_type=kind)
+        answer = Response(
+            (files("durable_console") / "static" / file).read_bytes(),
+            headers=HEADERS,
+            media_type=kind,
+        )
         routes.append(Route(f"/{file}", _always(answer)))
     return Guard(Starlette(routes=routes), hosts, token)

@@ -8,7 +8,15 @@ from datetime import UTC, datetime, timedelta, tzinfo
 
 from durable_core.contract import State, Torn
 
-STATES: tuple[State, ...] = ("failed", "retrying", "due", "running", "waiting", "sleeping", "finished")
+STATES: tuple[State, ...] = (
+    "failed",
+    "retrying",
+    "due",
+    "running",
+    "waiting",
+    "sleeping",
+    "finished",
+)
 """The states, the most urgent first."""
 
 # Characters that cannot be seen, or that turn the direction of the text around them.
@@ -22,7 +30,9 @@ _AGO = re.compile(rf"(\d+(?:\.\d+)?)\s*({'|'.join(_UNITS)})")
 
 
 def spelled(text: str) -> str:
-    """Returns text for a terminal in which every character can be seen: no escape sequence gets through."""
+    """Returns text for a terminal in which every character can be seen: no escape sequence gets
+    through.
+    """
     return INVISIBLE.sub(lambda found: f"<{ord(found[0]):04X}>", text)
 
 
@@ -36,7 +46,11 @@ def shortened(text: str, most: int) -> str:
 
 def cut(text: str, most: int) -> str:
     """Returns the beginning of a long text, and how much more there is."""
-    return text if len(text) <= most else f"{text[:most]}\n… {count(len(text) - most, 'more character')}"
+    return (
+        text
+        if len(text) <= most
+        else f"{text[:most]}\n… {count(len(text) - most, 'more character')}"
+    )
 
 
 def count(number: int, one: str, many: str = "") -> str:
@@ -57,7 +71,11 @@ def length(duration: timedelta) -> str:
     if seconds < 59.5:
         return f"{seconds:.2f} s" if seconds < 9.995 else f"{seconds:.0f} s"
     whole = round(seconds)
-    for size, unit, part, smaller in ((_DAY, "d", _HOUR, "h"), (_HOUR, "h", _MINUTE, "min"), (_MINUTE, "min", 1, "s")):
+    for size, unit, part, smaller in (
+        (_DAY, "d", _HOUR, "h"),
+        (_HOUR, "h", _MINUTE, "min"),
+        (_MINUTE, "min", 1, "s"),
+    ):
         if whole >= size:
             rest = whole % size // part
             return f"{whole // size} {unit}" + (f" {rest} {smaller}" if rest else "")
@@ -71,7 +89,9 @@ def tick(duration: timedelta) -> str:
 
 
 def distance(duration: timedelta) -> str:
-    """Returns a distance in one unit, which changes late enough to stay precise: 95 s, 80 min, 36 h, 3 d."""
+    """Returns a distance in one unit, which changes late enough to stay precise: 95 s, 80 min, 36
+    h, 3 d.
+    """
     seconds = abs(duration.total_seconds())
     for size, unit, most in ((1, "s", 99.5), (_MINUTE, "min", 99.5), (_HOUR, "h", 47.5)):
         if seconds < size * most:
@@ -88,9 +108,18 @@ def relative(moment: datetime, now: datetime) -> str:
 
 
 def at(moment: datetime, now: datetime, zone: tzinfo | None = UTC) -> str:
-    """Returns a moment as a clock or a calendar shows it: 14:05, Sat 14:05, 16 Jan. `None` is the zone of this machine."""
+    """Returns a moment as a clock or a calendar shows it: 14:05, Sat 14:05, 16 Jan.
+
+    `None` is the zone of this machine.
+    """
     moment, now, days = moment.astimezone(zone), now.astimezone(zone), abs((moment - now).days)
-    return f"{moment:%H:%M}" if moment.date() == now.date() else f"{moment:%a %H:%M}" if days < 6 else f"{moment:%d %b}"
+    return (
+        f"{moment:%H:%M}"
+        if moment.date() == now.date()
+        else f"{moment:%a %H:%M}"
+        if days < 6
+        else f"{moment:%d %b}"
+    )
 
 
 def exact(moment: datetime) -> str:
@@ -100,14 +129,20 @@ def exact(moment: datetime) -> str:
 
 
 def as_text(value: object, *, lines: bool = False) -> str:
-    """Returns a value as JSON on one line, or on several where that is easier to read; a string is returned unchanged."""
+    """Returns a value as JSON on one line, or on several where that is easier to read; a string is
+    returned unchanged.
+    """
     if isinstance(value, str):
         return value
     if isinstance(value, Torn):
         return f"torn: {value.reason}"
     try:
         short = json.dumps(value, ensure_ascii=False)
-        return short if not lines or len(short) <= 72 else json.dumps(value, ensure_ascii=False, indent=2)
+        return (
+            short
+            if not lines or len(short) <= 72
+            else json.dumps(value, ensure_ascii=False, indent=2)
+        )
     except (TypeError, ValueError):  # a codec of one's own may carry more than JSON
         return repr(value)
 
@@ -117,7 +152,8 @@ _MEANT = {"true": "true", "yes": "true", "false": "false", "no": "false", "none"
 
 
 def value_of(text: str, wanted: str = "") -> object:
-    """Reads a value that somebody typed, as JSON. Where only text is wanted it needs no quotation marks.
+    """Reads a value that somebody typed, as JSON. Where only text is wanted it needs no quotation
+    marks.
 
     Nothing else is guessed: an answer cannot be taken back. Raises: `ValueError`.
     """
@@ -130,13 +166,25 @@ def value_of(text: str, wanted: str = "") -> object:
             return text
         meant = _MEANT.get(text.lower())
         hint = f": write {meant}, or" if meant else ":"
-        raise ValueError(f"{shortened(text, 80)!r} is not JSON{hint} put text into quotation marks") from None
+        raise ValueError(
+            f"{shortened(text, 80)!r} is not JSON{hint} put text into quotation marks"
+        ) from None
 
 
 def choices(wanted: str) -> list[str]:
-    """Returns all answers that a workflow takes, as JSON; none where they are too many for buttons, or cannot be listed."""
+    """Returns all answers that a workflow takes, as JSON; none where they are too many for buttons,
+    or cannot be listed.
+    """
     found = ["true", "false"] if wanted == "bool" else wanted.split("|")
-    if len(found) > _MOST_CHOICES or {"", "bool", "str", "int", "float", "list", "dict"}.intersection(found):
+    if len(found) > _MOST_CHOICES or {
+        "",
+        "bool",
+        "str",
+        "int",
+        "float",
+        "list",
+        "dict",
+    }.intersection(found):
         return []
     return [json.dumps(json.loads(one), ensure_ascii=False) for one in found]
 
@@ -147,7 +195,10 @@ def headline(reason: str) -> str:
 
 
 def pattern(reason: str) -> str:
-    """Returns what is alike in reasons that differ in numbers and ids only. The name of the error stays as it is."""
+    """Returns what is alike in reasons that differ in numbers and ids only.
+
+    The name of the error stays as it is.
+    """
     error, colon, message = headline(reason).partition(": ")
     if not error.isidentifier():
         error, colon, message = "", "", headline(reason)

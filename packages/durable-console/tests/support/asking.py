@@ -18,7 +18,9 @@ class Answer:
     text: str
 
 
-async def ask(app: ASGIApp, path: str, form: Mapping[str, str] | None = None, **headers: str) -> Answer:
+async def ask(
+    app: ASGIApp, path: str, form: Mapping[str, str] | None = None, **headers: str
+) -> Answer:
     """Sends a GET, or a POST with a form, as a browser does that is on this machine."""
     body = b"" if form is None else urlencode(form).encode()
     given = {"host": "localhost:8090", "content-type": "application/x-www-form-urlencoded"} | {
@@ -47,4 +49,6 @@ async def ask(app: ASGIApp, path: str, form: Mapping[str, str] | None = None, **
 
     await app(scope, receive, send)
     back = {name.decode(): value.decode() for name, value in sent[0]["headers"]}
-    return Answer(sent[0]["status"], back, b"".join(message.get("body", b"") for message in sent[1:]).decode())
+    return Answer(
+        sent[0]["status"], back, b"".join(message.get("body", b"") for message in sent[1:]).decode()
+    )

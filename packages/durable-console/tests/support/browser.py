@@ -17,9 +17,14 @@ from typing import cast
 
 CHROMIUM = shutil.which("chromium")
 DRIVER = shutil.which("chromedriver")
-MISSING = "" if CHROMIUM and DRIVER else "no chromium and chromedriver: apt-get install chromium chromium-driver"
+MISSING = (
+    ""
+    if CHROMIUM and DRIVER
+    else "no chromium and chromedriver: apt-get install chromium chromium-driver"
+)
 
-_ELEMENT = "element-6066-11e4-a52e-4f735466cecf"  # the key under which the protocol names an element
+# the key under which the protocol names an element
+_ELEMENT = "element-6066-11e4-a52e-4f735466cecf"
 _PATIENCE = 30.0
 _FLAGS = (
     "--headless",
@@ -37,8 +42,15 @@ class Browser:
 
     def __init__(self, port: int, profile: str) -> None:
         self._port = port
-        flags = [*_FLAGS, f"--user-data-dir={profile}", *(["--no-sandbox"] if os.geteuid() == 0 else [])]
-        options = {"goog:chromeOptions": {"binary": CHROMIUM, "args": flags}, "goog:loggingPrefs": {"browser": "ALL"}}
+        flags = [
+            *_FLAGS,
+            f"--user-data-dir={profile}",
+            *(["--no-sandbox"] if os.geteuid() == 0 else []),
+        ]
+        options = {
+            "goog:chromeOptions": {"binary": CHROMIUM, "args": flags},
+            "goog:loggingPrefs": {"browser": "ALL"},
+        }
         begun = self._send("POST", "/session", {"capabilities": {"alwaysMatch": options}})
         self._session = f"/session/{cast('dict[str, str]', begun)['sessionId']}"
 
@@ -53,12 +65,19 @@ class Browser:
     def text(self, selector: str) -> str:
         """Returns the text of the first element, with single spaces; empty where there is none."""
         return str(
-            self.run("return (document.querySelector(arguments[0])?.innerText ?? '').replace(/\\s+/g, ' ').trim()", selector)
+            self.run(
+                "return (document.querySelector(arguments[0])?.innerText ?? '').replace(/\\s+/g, "
+                "' ').trim()",
+                selector,
+            )
         )
 
     def wait_for(self, selector: str, text: str) -> None:
         """Waits until the element has a text in it."""
-        self.wait(lambda: text in self.text(selector), lambda: f"{text!r} in {selector}, which says {self.text(selector)!r}")
+        self.wait(
+            lambda: text in self.text(selector),
+            lambda: f"{text!r} in {selector}, which says {self.text(selector)!r}",
+        )
 
     def wait(self, is_there: Callable[[], object], what: Callable[[], str]) -> None:
         """Waits until something is true."""
@@ -85,15 +104,22 @@ class Browser:
         metrics = {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 500}
         self._tell("Emulation.setDeviceMetricsOverride", metrics)
         self._tell("Emulation.setScrollbarsHidden", {"hidden": True})
-        self._tell("Emulation.setEmulatedMedia", {"features": [{"name": "prefers-color-scheme", "value": scheme}]})
+        self._tell(
+            "Emulation.setEmulatedMedia",
+            {"features": [{"name": "prefers-color-scheme", "value": scheme}]},
+        )
 
     def picture(self, path: Path, *, whole: bool = True) -> None:
         """Takes a picture of the page."""
-        taken = self._tell("Page.captureScreenshot", {"captureBeyondViewport": whole, "format": "png"})
+        taken = self._tell(
+            "Page.captureScreenshot", {"captureBeyondViewport": whole, "format": "png"}
+        )
         path.write_bytes(base64.b64decode(cast("dict[str, str]", taken)["data"]))
 
     def complaints(self) -> list[str]:
-        """Returns what the page wrote to the console since the last call: errors, and what the policy refused."""
+        """Returns what the page wrote to the console since the last call: errors, and what the
+        policy refused.
+        """
         entries = cast("list[dict[str, str]]", self._do("/se/log", type="browser"))
         return [entry["message"] for entry in entries]
 
@@ -111,7 +137,9 @@ class Browser:
     def _do(self, path: str, **parameters: object) -> object:
         return self._send("POST", self._session + path, parameters)
 
-    def _send(self, method: str, path: str, parameters: Mapping[str, object] | None = None) -> object:
+    def _send(
+        self, method: str, path: str, parameters: Mapping[str, object] | None = None
+    ) -> object:
         connection = HTTPConnection("127.0.0.1", self._port, timeout=60)
         try:
             connection.request(method, path, None if parameters is None else json.dumps(parameters))

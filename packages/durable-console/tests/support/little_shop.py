@@ -100,7 +100,9 @@ BODIES: dict[str, Body] = {
 
 
 async def fill(durable: Durable) -> None:
-    """Puts workflows of every state into a store, but for running ones; one is new and has no worker yet."""
+    """Puts workflows of every state into a store, but for running ones; one is new and has no
+    worker yet.
+    """
     for number in range(1, 10):
         await start(durable, f"invoice/{number}", number)
     for number, answer in enumerate((True, True, False)):

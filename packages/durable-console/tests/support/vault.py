@@ -72,7 +72,12 @@ async def payout(run: Run) -> None:
 
 
 async def patient(run: Run) -> None:
-    await run.step("transfer", transfer, await run.input(str), retry=Retry(first=timedelta(hours=1), most=timedelta(hours=1)))
+    await run.step(
+        "transfer",
+        transfer,
+        await run.input(str),
+        retry=Retry(first=timedelta(hours=1), most=timedelta(hours=1)),
+    )
 
 
 async def parent(run: Run) -> None:

@@ -1,6 +1,7 @@
 """Durable workflows without a server: the names that a workflow and its application rely on.
 
-Everything else is imported by module: `durable_core.contract` and `.errors` (the whole of both), `.events`, `.execution`.
+Everything else is imported by module: `durable_core.contract` and `.errors` (the whole of both),
+`.events`, `.execution`.
 """
 
 import os
@@ -8,9 +9,34 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 from durable_core._stream import tell
-from durable_core.client import Store, answer, cancel, delete, joined, open, result, revive, send, signal, start, status, told
+from durable_core.client import (
+    Store,
+    answer,
+    cancel,
+    delete,
+    joined,
+    open,
+    result,
+    revive,
+    send,
+    signal,
+    start,
+    status,
+    told,
+)
 from durable_core.codec import JsonCodec
-from durable_core.contract import Catalog, Checkpointer, Client, Durable, Entry, Failed, Finished, Listed, Recorded, Scheduler
+from durable_core.contract import (
+    Catalog,
+    Checkpointer,
+    Client,
+    Durable,
+    Entry,
+    Failed,
+    Finished,
+    Listed,
+    Recorded,
+    Scheduler,
+)
 from durable_core.deprecation import former_names
 from durable_core.errors import (
     Cancelled,
@@ -40,23 +66,57 @@ __all__ = ["Again", "JsonCodec", "Retry", "Run", "Worker", "in_thread", "optiona
 # One pass, for an application with a queue of its own
 __all__ += ["Blocked", "Completed", "Outcome", "Sleeping", "resume"]
 # What an application does with workflows, and what it is told
-__all__ += ["answer", "cancel", "delete", "joined", "open", "result", "revive", "send", "signal", "start", "status", "told"]
+__all__ += [
+    "answer",
+    "cancel",
+    "delete",
+    "joined",
+    "open",
+    "result",
+    "revive",
+    "send",
+    "signal",
+    "start",
+    "status",
+    "told",
+]
 __all__ += ["Entry", "Failed", "Finished", "Listed", "Recorded"]
 # What can go wrong; `durable_core.errors` has the others
-__all__ += ["Cancelled", "DurableError", "EffectTorn", "Fenced", "GiveUp", "NotAsked", "NotEncodable", "NotParsed"]
+__all__ += [
+    "Cancelled",
+    "DurableError",
+    "EffectTorn",
+    "Fenced",
+    "GiveUp",
+    "NotAsked",
+    "NotEncodable",
+    "NotParsed",
+]
 __all__ += ["Contended", "OutcomeUnknown", "StepFailed", "Suspended", "Swallowed"]
 # What a store is
 __all__ += ["Catalog", "Checkpointer", "Client", "Durable", "Scheduler", "Store"]
 
-_ENGINE = {"Again": "run", "Run": "run", "in_thread": "_thread", "Retry": "_backoff", "Worker": "worker", "serve": "worker"}
-_ENGINE.update(dict.fromkeys(("Blocked", "Completed", "Outcome", "Sleeping", "resume"), "execution"))
+_ENGINE = {
+    "Again": "run",
+    "Run": "run",
+    "in_thread": "_thread",
+    "Retry": "_backoff",
+    "Worker": "worker",
+    "serve": "worker",
+}
+_ENGINE.update(
+    dict.fromkeys(("Blocked", "Completed", "Outcome", "Sleeping", "resume"), "execution")
+)
 
 _DEPRECATED = ("dict_of", "fork", "list_of", "moment", "nothing")
-__path__.append(os.path.join(os.path.dirname(__file__), "_compat", "modules"))  # deprecated modules, such as `memory`
+# deprecated modules, such as `memory`
+__path__.append(os.path.join(os.path.dirname(__file__), "_compat", "modules"))
 
 
 def __getattr__(name: str) -> object:
-    """Loads the engine when it is asked for: a web handler that only starts workflows does without it."""
+    """Loads the engine when it is asked for: a web handler that only starts workflows does without
+    it.
+    """
     if name in _DEPRECATED:
         return former_names(__name__, "durable_core._compat.names")(name)
     if name not in _ENGINE:

@@ -1,4 +1,7 @@
-"""Checks an answer against what the workflow waits for, before it is written. [RUN-ANSWER] [RUN-ANSWER-FIELDS]"""
+"""Checks an answer against what the workflow waits for, before it is written.
+
+Clauses: [RUN-ANSWER] [RUN-ANSWER-FIELDS]
+"""
 
 from durable_core._plain_form import plain
 from durable_core._values.notes import without_notes
@@ -11,7 +14,9 @@ _MOST_PROBLEMS = 5
 
 
 def check_answer(listed: Listed | None, key: str, value: object) -> None:
-    """Refuses a value that a wait of the workflow could not read. Without a wait under the key, any value passes.
+    """Refuses a value that a wait of the workflow could not read.
+
+    Without a wait under the key, any value passes.
 
     Raises: `NotAsked`, `NotEncodable`.
     """
@@ -23,10 +28,14 @@ def check_answer(listed: Listed | None, key: str, value: object) -> None:
         plain_types, shape = split_type(wait.type)
         given = _plain_answer(listed.workflow, key, value)
         if not _has_type(given, plain_types):
-            raise NotAsked(listed.workflow, key, listed.state, (key,), plain_types, shortened(value))
+            raise NotAsked(
+                listed.workflow, key, listed.state, (key,), plain_types, shortened(value)
+            )
         if shape is not None and (found := problems(shape, given)):
             problem = "; ".join(map(str, found[:_MOST_PROBLEMS]))
-            raise NotAsked(listed.workflow, key, listed.state, (key,), plain_types, shortened(value), problem)
+            raise NotAsked(
+                listed.workflow, key, listed.state, (key,), plain_types, shortened(value), problem
+            )
 
 
 def _plain_answer(workflow: str, key: str, value: object) -> object:

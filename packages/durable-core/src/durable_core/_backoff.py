@@ -15,16 +15,19 @@ SOON = _SECOND
 
 @dataclass(frozen=True, slots=True)
 class Retry:
-    """When a failed attempt is tried again: after `first`, then after twice as long each time, up to `most`.
+    """When a failed attempt is tried again: after `first`, then after twice as long each time, up
+    to `most`.
 
-    Each wait is shortened at random by up to half, so that what failed together is not tried again together. If the exception has
-    an attribute `retry_after`, the wait lasts at least that many seconds, but never longer than `most`. An exception whose
-    attribute `durable_final` is `True` is not retried.
+    Each wait is shortened at random by up to half, so that what failed together is not tried again
+    together. If the exception has an attribute `retry_after`, the wait lasts at least that many
+    seconds, but never longer than `most`. An exception whose attribute `durable_final` is `True` is
+    not retried.
 
-    After `attempts` failures in a row a step has failed for good, and a worker gives the workflow up. The worker begins its count
-    again after a pass that recorded anything new.
+    After `attempts` failures in a row a step has failed for good, and a worker gives the workflow
+    up. The worker begins its count again after a pass that recorded anything new.
 
-    Raises: `ValueError` for durations of zero or less, for `first` above `most`, and for fewer attempts than one.
+    Raises: `ValueError` for durations of zero or less, for `first` above `most`, and for fewer
+    attempts than one.
     """
 
     first: timedelta = _SECOND
@@ -45,7 +48,10 @@ class Retry:
         asked = 0 if error is None else _retry_after(error)
         if not asked:
             return self.delay(failures)
-        return max(self.delay(failures), timedelta(seconds=min(asked * random.uniform(1, 1.5), self.most.total_seconds())))
+        return max(
+            self.delay(failures),
+            timedelta(seconds=min(asked * random.uniform(1, 1.5), self.most.total_seconds())),
+        )
 
     def delay(self, failures: int) -> timedelta:
         """Returns how long to wait after so many failures in a row."""
@@ -55,21 +61,31 @@ class Retry:
 
 
 def _retry_after(error: BaseException) -> float:
-    """Returns the longest wait in seconds that an exception asks for, or one in its group; 0 if none does."""
+    """Returns the longest wait in seconds that an exception asks for, or one in its group; 0 if
+    none does.
+    """
     asked = [getattr(one, "retry_after", None) for one in (error, *leaves(error))]
-    return max((seconds for seconds in asked if isinstance(seconds, int | float) and seconds > 0), default=0)
+    return max(
+        (seconds for seconds in asked if isinstance(seconds, int | float) and seconds > 0),
+        default=0,
+    )
 
 
 def without_body(met_for: float) -> timedelta:
-    """Returns how long to postpone a workflow that has no body here. This worker first saw it `met_for` seconds ago.
+    """Returns how long to postpone a workflow that has no body here.
 
-    The delay is short at first, so that a worker that has the body gets the workflow within a few tries. It does not grow with
-    the number of workflows: a deploy that takes seconds delays each of them by seconds only.
+    This worker first saw it `met_for` seconds ago.
+
+    The delay is short at first, so that a worker that has the body gets the workflow within a few
+    tries. It does not grow with the number of workflows: a deploy that takes seconds delays each of
+    them by seconds only.
     """
     return min(max(met_for, 0.25), 60.0) * random.uniform(0.5, 1) * _SECOND
 
 
 def while_store_is_away(lease: timedelta) -> Retry:
-    """Returns how often to ask a store that does not answer: several times a lease, so that a short outage costs no workflow."""
+    """Returns how often to ask a store that does not answer: several times a lease, so that a short
+    outage costs no workflow.
+    """
     most = min(2 * _SECOND, lease / 6)
     return Retry(first=min(_SECOND / 10, most), most=most)

@@ -1,4 +1,6 @@
-"""What a pass knows of its own claim without asking the store: how long it surely lasts, by monotonic time alone."""
+"""What a pass knows of its own claim without asking the store: how long it surely lasts, by
+monotonic time alone.
+"""
 
 import asyncio
 import math
@@ -15,26 +17,37 @@ _TICK = timedelta(microseconds=1)  # a store refuses a duration that was rounded
 
 
 class Claim:
-    """The last confirmed sign of life and the granted budget of one pass. [RUN-STEP-BUDGET] [RUN-STEP-FRESH] [RUN-CLOCK]
+    """The last confirmed sign of life and the granted budget of one pass.
 
-    Both count from when a call was *sent*: the store granted no later than the reply and no earlier than the request. `arrived`
-    is when the claim's reply came, so that `now()` is never ahead of the store.
+    Clauses: [RUN-STEP-BUDGET] [RUN-STEP-FRESH] [RUN-CLOCK]
+
+    Both count from when a call was *sent*: the store granted no later than the reply and no earlier
+    than the request. `arrived` is when the claim's reply came, so that `now()` is never ahead of
+    the store.
     """
 
     def __init__(
-        self, holder: Pass, budget: timedelta, alive: timedelta, monotonic: Callable[[], float], sent: float, arrived: float
+        self,
+        holder: Pass,
+        budget: timedelta,
+        alive: timedelta,
+        monotonic: Callable[[], float],
+        sent: float,
+        arrived: float,
     ) -> None:
         self.holder: Pass = holder
         self.budget: timedelta = budget
         self.alive: timedelta = alive
-        self.monotonic: Callable[[], float] = monotonic  # the clock in which `since`, `confirm` and `wrote` take their times
+        # the clock in which `since`, `confirm` and `wrote` take their times
+        self.monotonic: Callable[[], float] = monotonic
         self._arrived = arrived
         self._last = sent
         self._end = sent + budget.total_seconds()
         self._window, self._half = alive.total_seconds(), budget.total_seconds() / 2
         self._promised = self._end  # when the step that began last has had the whole budget
         self._asking = asyncio.Lock()
-        self.gate: StepGate | None = None  # of the worker that holds the claim, which may be shutting down
+        # of the worker that holds the claim, which may be shutting down
+        self.gate: StepGate | None = None
 
     @property
     def spent(self) -> bool:
@@ -43,7 +56,9 @@ class Claim:
 
     @property
     def window_left(self) -> float:
-        """Seconds until the last confirmed sign of life is a whole window old; negative afterwards."""
+        """Seconds until the last confirmed sign of life is a whole window old; negative
+        afterwards.
+        """
         return self._last + self._window - self.monotonic()
 
     def since(self, began: float) -> timedelta:
@@ -59,18 +74,28 @@ class Claim:
         self._last = max(self._last, sent)
 
     def wrote(self, sent: float) -> None:
-        """Notes an accepted write. The store need not update a sign of life that is younger than a third of the window."""
+        """Notes an accepted write.
+
+        The store need not update a sign of life that is younger than a third of the window.
+        """
         self.confirm(sent - self._window / 3)
 
     async def ready(self, checkpointer: Checkpointer, key: str, within: timedelta | None) -> None:
-        """Extends the claim if needed: on return it is held, and lasts long enough for the effect that is about to run."""
+        """Extends the claim if needed: on return it is held, and lasts long enough for the effect
+        that is about to run.
+        """
         while self._is_short(within):
             async with self._asking:  # many branches at once need one answer
                 if self._is_short(within):
-                    # A window more than `within`, because the effect starts after the reply and is covered from the request.
-                    granted = self.budget if within is None else max(self.budget, within + self.alive)
+                    # A window more than `within`, because the effect starts after the reply and is
+                    # covered from the request.
+                    granted = (
+                        self.budget if within is None else max(self.budget, within + self.alive)
+                    )
                     sent = self.monotonic()
-                    if not await self.insist(key, partial(checkpointer.extend, self.holder, granted, self.alive)):
+                    if not await self.insist(
+                        key, partial(checkpointer.extend, self.holder, granted, self.alive)
+                    ):
                         raise Fenced(self.holder.workflow, self.holder.token, key)
                     self.confirm(sent)
                     self._end = max(self._end, sent + granted.total_seconds())
@@ -78,27 +103,35 @@ class Claim:
             self._promised = self.monotonic() + self.budget.total_seconds()
 
     async def top_up(self, checkpointer: Checkpointer) -> None:
-        """Extends a claim that is about to end before its last step has had the whole budget. [RUN-STEP-BUDGET]
+        """Extends a claim that is about to end before its last step has had the whole budget.
+
+        Clauses: [RUN-STEP-BUDGET]
 
         The heartbeat calls this, so that only slow steps cost a store call, and none waits for it.
         """
         sent, promised = self.monotonic(), self._promised
         is_needed = self._end - self._window < sent < promised and self._end < promised
-        if is_needed and await checkpointer.extend(self.holder, timedelta(seconds=promised - sent) + _TICK, self.alive):
+        if is_needed and await checkpointer.extend(
+            self.holder, timedelta(seconds=promised - sent) + _TICK, self.alive
+        ):
             self._end = max(self._end, promised)
 
     async def insist(self, key: str | None, ask: Callable[[], Awaitable[T]]) -> T:
-        """Asks the store until it answers, for as long as a claim lives without a sign of life. [RUN-STORE]
+        """Asks the store until it answers, for as long as a claim lives without a sign of life.
 
-        Why not raise what the store raises: the body would take it for a failure of its step, and what the effect did should not
-        be done again. Errors of this library, `ValueError` and `TypeError` are not retried: they would only come again.
+        Clauses: [RUN-STORE]
+
+        Why not raise what the store raises: the body would take it for a failure of its step, and
+        what the effect did should not be done again. Errors of this library, `ValueError` and
+        `TypeError` are not retried: they would only come again.
         """
         failures, until = 0, math.inf
         while True:
             try:
                 return await ask()
             except Exception as error:
-                is_closed = isinstance(error, (Misconfigured, SchemaMismatch))  # by the application, for instance
+                # by the application, for instance
+                is_closed = isinstance(error, (Misconfigured, SchemaMismatch))
                 if isinstance(error, (DurableError, ValueError, TypeError)) and not is_closed:
                     raise
                 now = asyncio.get_running_loop().time()  # a test may have stopped the store's clock

@@ -1,4 +1,7 @@
-"""Finds the workflows whose body kills its process, so that they do not do so for ever. [RUN-WORK-SUSPECT]"""
+"""Finds the workflows whose body kills its process, so that they do not do so for ever.
+
+Clauses: [RUN-WORK-SUSPECT]
+"""
 
 from __future__ import annotations
 
@@ -24,11 +27,13 @@ _MOST_FACTORS = 3  # so that nobody waits for longer than 64 thirds of a lease
 class Suspects(Generic[E]):
     """Counts the crashes of a workflow, and says whether its body may run again.
 
-    A lapsed delivery does not prove that the body ran: the store may have been unreachable, or the reply to `begin` too late. So
-    after two lapses a record is written before the body runs, and only lapses after that record count as crashes.
+    A lapsed delivery does not prove that the body ran: the store may have been unreachable, or the
+    reply to `begin` too late. So after two lapses a record is written before the body runs, and
+    only lapses after that record count as crashes.
 
-    A crash does not prove that the body caused it: the application may always end after a while. So the workflow runs again only
-    in a process that has survived without it: for a third of a lease, and four times as long after each further crash.
+    A crash does not prove that the body caused it: the application may always end after a while. So
+    the workflow runs again only in a process that has survived without it: for a third of a lease,
+    and four times as long after each further crash.
     """
 
     def __init__(self, worker: Worker[E], outage: Outage, *, settling: bool) -> None:
@@ -37,7 +42,10 @@ class Suspects(Generic[E]):
         self._running: Pass | None = None
 
     async def refusal(self, turn: Turn, records: Mapping[str, object]) -> Fail | HandBack | None:
-        """Returns the answer where the body may not run now. Otherwise it records that the body is about to run."""
+        """Returns the answer where the body may not run now.
+
+        Otherwise it records that the body is about to run.
+        """
         holder, lapses = turn.holder, turn.delivery.lapses
         if lapses < _LOOKED_AT:
             return None
@@ -47,18 +55,29 @@ class Suspects(Generic[E]):
             case _:
                 crashes = 0
         if crashes >= self._worker.crashes:
-            how = f"each of the last {crashes} times that the body ran, its process ended or was blocked for longer than a lease"
+            how = (
+                f"each of the last {crashes} times that the body ran, its process ended or was "
+                "blocked for longer than a lease"
+            )
             return Fail(f"{how}, and nothing was recorded: the body kills its process", None)
         if crashes:
             alone = self._worker.lease / 3 * 4 ** min(crashes - 1, _MOST_FACTORS)
             if (left := self._began + alone.total_seconds() - self._worker.monotonic()) > 0:
-                why = "its last process ended while it ran: it waits until this one has lived for a while without it"
+                why = (
+                    "its last process ended while it ran: it waits until this one has lived for a "
+                    "while without it"
+                )
                 return HandBack(why, timedelta(seconds=left))
             if self._running is not None:
-                why = "its last process ended while it ran, and so did that of another workflow, which runs first"
+                why = (
+                    "its last process ended while it ran, and so did that of another workflow, "
+                    "which runs first"
+                )
                 return HandBack(why, SOON)
             self._running = holder
-        await self._worker.durable.checkpointer.record(holder, f"{BEGAN}{holder.token}", {"lapses": lapses, "crashes": crashes})
+        await self._worker.durable.checkpointer.record(
+            holder, f"{BEGAN}{holder.token}", {"lapses": lapses, "crashes": crashes}
+        )
         return None
 
     def ended(self, holder: Pass) -> None:

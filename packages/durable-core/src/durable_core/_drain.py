@@ -40,14 +40,18 @@ class StepGate:
     `is_busy` says whether other steps of the pass are running, and `hand_back` ends the pass.
     """
 
-    def __init__(self, grace: Grace, is_busy: Callable[[], bool], hand_back: Callable[[], object]) -> None:
+    def __init__(
+        self, grace: Grace, is_busy: Callable[[], bool], hand_back: Callable[[], object]
+    ) -> None:
         self._grace, self._is_busy, self._hand_back = grace, is_busy, hand_back
         self._slowest = 0.0
         self._stopped = 0  # steps that wait in `stop`
         self._timer: asyncio.TimerHandle | None = None
 
     def note(self, began: float) -> None:
-        """Notes that a step has returned which began at this reading of `time.monotonic`, the clock of the grace period."""
+        """Notes that a step has returned which began at this reading of `time.monotonic`, the clock
+        of the grace period.
+        """
         self._slowest = max(self._slowest, time.monotonic() - began)
 
     def admits(self, within: timedelta | None) -> bool:
@@ -56,7 +60,9 @@ class StepGate:
         return self._grace.covers(expected)
 
     async def stop(self) -> None:
-        """Holds a step until the pass is cancelled, which happens as soon as its running steps have ended."""
+        """Holds a step until the pass is cancelled, which happens as soon as its running steps have
+        ended.
+        """
         loop = asyncio.get_running_loop()
         self._stopped += 1
         if self._timer is None:

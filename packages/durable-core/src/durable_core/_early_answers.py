@@ -10,11 +10,22 @@ from durable_core._versions import copied_from_pass
 from durable_core.contract import E_contra
 from durable_core.errors import NotParsed
 from durable_core.parsing import Parser, parsed
-from durable_core.signalling import Signal, carrier, holds_signals, signals_at, signals_in, unread_signals
+from durable_core.signalling import (
+    Signal,
+    carrier,
+    holds_signals,
+    signals_at,
+    signals_in,
+    unread_signals,
+)
 
 
 class EarlyAnswers(Generic[E_contra]):
-    """Knows which answers the body has read, delivers signals, and carries the unread ones across `Again`. [RUN-SIGNAL]"""
+    """Knows which answers the body has read, delivers signals, and carries the unread ones across
+    `Again`.
+
+    Clauses: [RUN-SIGNAL]
+    """
 
     def __init__(self, records: Records[E_contra]) -> None:
         self._records = records
@@ -30,7 +41,8 @@ class EarlyAnswers(Generic[E_contra]):
     def signal_for(self, key: str, returns: Parser[object]) -> Signal | None:
         """Returns the oldest signal that the wait can read, if there is one.
 
-        Raises: `NotParsed` if there are only others. Nothing is recorded then, so that a corrected signal counts.
+        Raises: `NotParsed` if there are only others. Nothing is recorded then, so that a corrected
+        signal counts.
         """
         refused: NotParsed | None = None
         for signal in signals_in(self._records) if self._records.has_signals else ():
@@ -42,11 +54,18 @@ class EarlyAnswers(Generic[E_contra]):
                 else:
                     return signal
         if refused is not None:
-            raise NotParsed(self._workflow, key, refused.stored, f"{refused.reason}. It came as a signal: send a corrected one")
+            raise NotParsed(
+                self._workflow,
+                key,
+                refused.stored,
+                f"{refused.reason}. It came as a signal: send a corrected one",
+            )
         return None
 
     def skip_signals(self, seen: str | None, *, until: Collection[Signal] = ()) -> str | None:
-        """Returns how far the inbox is read, counting the signals that directly follow, up to the first of those in `until`."""
+        """Returns how far the inbox is read, counting the signals that directly follow, up to the
+        first of those in `until`.
+        """
         if seen is None or not self._records.has_signals:
             return seen
         stops = {signal.entry for signal in until}
@@ -60,13 +79,18 @@ class EarlyAnswers(Generic[E_contra]):
         return sorted(key for key in self._records if key.startswith(keys.INBOX) and key > seen)
 
     async def carry_over(self, seen: str | None) -> str | None:
-        """Makes the coming restart keep exactly the unread signals. Returns up to which entry it removes the inbox."""
+        """Makes the coming restart keep exactly the unread signals.
+
+        Returns up to which entry it removes the inbox.
+        """
         records = self._records
         while records.has_signals:
             unread = unread_signals(records, self.read)
             removed = self.skip_signals(seen or "", until=unread) or ""
             remaining = self._entries_after(removed)
-            staying = {signal.origin for entry in remaining for signal in signals_at(records, entry)}
+            staying = {
+                signal.origin for entry in remaining for signal in signals_at(records, entry)
+            }
             kept = [signal for signal in unread if signal.origin not in staying]
             unwanted = staying - {signal.origin for signal in unread}
             spent = [signal for signal in signals_in(records) if signal.origin in unwanted]
@@ -80,18 +104,30 @@ class EarlyAnswers(Generic[E_contra]):
         return seen
 
     async def record_positions(self, calls: Iterable[str], *, has_failed: bool) -> None:
-        """Records, for each answer that came early, which later records precede its wait. A fork needs that. [RUN-EARLY]
+        """Records, for each answer that came early, which later records precede its wait.
 
-        `calls` are the names of the body's calls, in the order in which it made them. An answer that a failed pass could not
-        read always gets the record, so that a fork can tell that a worker has looked.
+        A fork needs that. [RUN-EARLY]
+
+        `calls` are the names of the body's calls, in the order in which it made them. An answer
+        that a failed pass could not read always gets the record, so that a fork can tell that a
+        worker has looked.
         """
         records = self._records
-        answers = {key for key, was_there in self._asked.items() if was_there and keys.ASKED + key not in records}
+        answers = {
+            key
+            for key, was_there in self._asked.items()
+            if was_there and keys.ASKED + key not in records
+        }
         if not answers:
             return
         ranks = {name: rank for rank, name in enumerate(calls)}
-        ranks |= {f"{keys.ENDED}{child}": ranks[name] for name, child in records.children().items() if name in ranks}
-        # This pass does not know where the store has an answer that came meanwhile: perhaps before all that the pass wrote.
+        ranks |= {
+            f"{keys.ENDED}{child}": ranks[name]
+            for name, child in records.children().items()
+            if name in ranks
+        }
+        # This pass does not know where the store has an answer that came meanwhile: perhaps before
+        # all that the pass wrote.
         newer = [key for key in records if key not in records.loaded]
         ordered = [*records.loaded, *sorted(newer, key=lambda key: key not in answers)]
         later: dict[str, int] = {}
@@ -101,18 +137,30 @@ class EarlyAnswers(Generic[E_contra]):
             if rank < 0:
                 rank = ranks.get(keys.call_of(key), len(ranks))
             elif key in answers and (lowest < rank or (has_failed and key not in self.read)):
-                await records.record(keys.ASKED + key, [other for other in reversed(later) if later[other] < rank])
+                await records.record(
+                    keys.ASKED + key, [other for other in reversed(later) if later[other] < rank]
+                )
             later[key] = rank
             lowest = min(lowest, rank)
 
     async def discarded(self, calls: Iterable[str]) -> list[str]:
-        """Returns the keys of the answers that the body has not read. Unlike a result of a step, an answer has no token."""
+        """Returns the keys of the answers that the body has not read.
+
+        Unlike a result of a step, an answer has no token.
+        """
         records = self._records
-        used = {keys.INPUT, *self.read, *copied_from_pass(records), *(name for name in calls if name not in self._asked)}
+        used = {
+            keys.INPUT,
+            *self.read,
+            *copied_from_pass(records),
+            *(name for name in calls if name not in self._asked),
+        }
         names = [key for key in records if key not in used and not keys.is_reserved(key)]
         if not names:
             return []
-        history = await records.claim.insist(None, lambda: records.checkpointer.history(self._workflow))
+        history = await records.claim.insist(
+            None, lambda: records.checkpointer.history(self._workflow)
+        )
         return [name for name in names if name in history and history[name].token is None]
 
     def log_unread_signals(self) -> None:
@@ -125,5 +173,8 @@ class EarlyAnswers(Generic[E_contra]):
 def log_discarded(workflow: str, answers: list[str]) -> None:
     """Logs the answers that a restart has removed unread. [RUN-EARLY]"""
     if answers:
-        said = "%s: Again discarded the unread answer %s. To keep an answer for a later iteration, send it with signal()"
+        said = (
+            "%s: Again discarded the unread answer %s. To keep an answer for a later iteration, "
+            "send it with signal()"
+        )
         log.warning(said, workflow, ", ".join(map(repr, answers)))

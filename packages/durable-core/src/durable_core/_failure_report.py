@@ -1,4 +1,6 @@
-"""What is said of a failure, to the log and to the store: the reason, the step, the line of code and the traceback."""
+"""What is said of a failure, to the log and to the store: the reason, the step, the line of code
+and the traceback.
+"""
 
 import logging
 import os
@@ -19,18 +21,27 @@ _MOST_LEAVES = 10
 _MOST_SHOWN = 10_000
 
 _CORE = os.path.dirname(__file__)
-_OURS = tuple(f"durable_{name}" for name in ("core", "sqlite", "postgres", "redis", "split", "flow", "ai", "conformance"))
+_OURS = tuple(
+    f"durable_{name}"
+    for name in ("core", "sqlite", "postgres", "redis", "split", "flow", "ai", "conformance")
+)
 _PYTHON = os.path.dirname(os.__file__)
 _shown: set[tuple[object, ...]] = set()  # what the log has said once, and need not say again
 
 
-log: logging.Logger = logging.getLogger("durable_core")  # no handler: Python prints warnings and errors where none is set up
+# no handler: Python prints warnings and errors where none is set up
+log: logging.Logger = logging.getLogger("durable_core")
 
 
 def _on_one_line(record: logging.LogRecord) -> bool:
-    """Escapes control characters: ids and messages come from outside, and must not look like lines of the log."""
+    """Escapes control characters: ids and messages come from outside, and must not look like lines
+    of the log.
+    """
     if isinstance(record.args, tuple):
-        record.args = tuple(repr(one)[1:-1] if isinstance(one, str) and not one.isprintable() else one for one in record.args)
+        record.args = tuple(
+            repr(one)[1:-1] if isinstance(one, str) and not one.isprintable() else one
+            for one in record.args
+        )
     return True
 
 
@@ -38,7 +49,11 @@ log.addFilter(_on_one_line)
 
 
 def reason_of(error: BaseException) -> str:
-    """Puts an exception into words that every store can hold: at most 4 000 characters, whatever it is. [RUN-WORK-RETRY]"""
+    """Puts an exception into words that every store can hold: at most 4 000 characters, whatever it
+    is.
+
+    Clauses: [RUN-WORK-RETRY]
+    """
     message = message_of(error)
     if isinstance(error, GiveUp):
         return message
@@ -51,11 +66,15 @@ def message_of(error: BaseException) -> str:
         if isinstance(error, GiveUp):
             message = error.reason
         elif is_group(error):
-            message = f"{error.message}: {'; '.join(reason_of(leaf) for leaf in islice(leaves(error), _MOST_LEAVES))}"
+            message = (
+                f"{error.message}: "
+                f"{'; '.join(reason_of(leaf) for leaf in islice(leaves(error), _MOST_LEAVES))}"
+            )
         else:
             message = str(error)
         return _cut(storable(message[: MOST_REASON + 1]))
-    except BaseException as broken:  # what an exception's own methods raise is no reason to lose a workflow
+    except BaseException as broken:
+        # what an exception's own methods raise is no reason to lose a workflow
         return f"<its message raises {type(broken).__name__}>"
 
 
@@ -78,9 +97,11 @@ def is_group(error: BaseException) -> TypeGuard[BaseExceptionGroup[BaseException
 
 
 def trace_of(error: BaseException) -> str:
-    """Returns the traceback as text, at most the last 16 000 characters, without the frames of this library.
+    """Returns the traceback as text, at most the last 16 000 characters, without the frames of this
+    library.
 
-    Its last line names the step that failed, if one did: `in step 'charge'`. Operators are shown that.
+    Its last line names the step that failed, if one did: `in step 'charge'`. Operators are shown
+    that.
     """
     try:
         leave_out_our_frames(error)
@@ -98,7 +119,9 @@ def step_of(error: BaseException) -> str | None:
 
 
 def leave_out_our_frames(error: BaseException) -> None:
-    """Takes our frames out of the tracebacks of an exception and of all that led to it: they are many, and say nothing."""
+    """Takes our frames out of the tracebacks of an exception and of all that led to it: they are
+    many, and say nothing.
+    """
     seen: set[int] = set()
     left: list[BaseException | None] = [error]
     while left:
@@ -124,48 +147,75 @@ def _is_ours(frame: FrameType) -> bool:
 
 
 def is_final(error: BaseException, give_up_on: tuple[type[BaseException], ...]) -> bool:
-    """Says whether a retry is useless. For a group, that must be true of every exception in it. [RUN-WORK-RETRY]"""
+    """Says whether a retry is useless.
+
+    For a group, that must be true of every exception in it. [RUN-WORK-RETRY]
+    """
     if is_group(error):
         return all(is_final(inner, give_up_on) for inner in error.exceptions)
     if is_marked_final(error):
         return True
-    if isinstance(error, NotParsed):  # another version of the code may be able to read an older record
+    # another version of the code may be able to read an older record
+    if isinstance(error, NotParsed):
         return error.fresh or isinstance(error, give_up_on)
     return isinstance(error, (*SAME_EVERY_PASS, *give_up_on)) or _is_misuse(error)
 
 
 def is_marked_final(error: BaseException) -> bool:
-    """Says whether a library marked the exception, or all in a group, as not worth a retry. It keeps its type for the body."""
+    """Says whether a library marked the exception, or all in a group, as not worth a retry.
+
+    It keeps its type for the body.
+    """
     return all(getattr(leaf, "durable_final", False) is True for leaf in leaves(error))
 
 
 def _is_misuse(error: BaseException) -> bool:
-    """Says whether this library raised it itself because of what it was given: `run.sleep("x", 5)` will not get better."""
-    if type(error) is TypeError and str(error).startswith(("Run.", "RunSteps.")):  # Python raised it at the call
+    """Says whether this library raised it itself because of what it was given: `run.sleep("x", 5)`
+    will not get better.
+    """
+    # Python raised it at the call
+    if type(error) is TypeError and str(error).startswith(("Run.", "RunSteps.")):
         return True
     files = [frame.f_code.co_filename for frame, _ in traceback.walk_tb(error.__traceback__)]
-    return isinstance(error, (TypeError, ValueError)) and bool(files) and files[-1].startswith(_CORE)
+    return (
+        isinstance(error, (TypeError, ValueError)) and bool(files) and files[-1].startswith(_CORE)
+    )
 
 
 def place_of(error: BaseException) -> str:
-    """Returns the innermost line of the application that the exception passed, such as `shop.py:8`."""
-    frame, line = min([*traceback.walk_tb(error.__traceback__)][::-1], key=lambda one: _distance(one[0]), default=(None, 0))
+    """Returns the innermost line of the application that the exception passed, such as
+    `shop.py:8`.
+    """
+    frame, line = min(
+        [*traceback.walk_tb(error.__traceback__)][::-1],
+        key=lambda one: _distance(one[0]),
+        default=(None, 0),
+    )
     return "" if frame is None else f"{os.path.basename(frame.f_code.co_filename)}:{line}"
 
 
 def _distance(frame: FrameType) -> int:
-    """Returns 0 for a line of the application, 1 for one of an installed package, and 2 for one of Python's own."""
+    """Returns 0 for a line of the application, 1 for one of an installed package, and 2 for one of
+    Python's own.
+    """
     file = frame.f_code.co_filename
     return 1 if "site-packages" in file or _is_ours(frame) else 2 if file.startswith(_PYTHON) else 0
 
 
 def log_failure(
-    delivery: Delivery, reason: str, error: BaseException | None, again_in: timedelta | None, *, messages: bool, step: str = ""
+    delivery: Delivery,
+    reason: str,
+    error: BaseException | None,
+    again_in: timedelta | None,
+    *,
+    messages: bool,
+    step: str = "",
 ) -> None:
-    """Logs in one line that an attempt of a workflow failed, or that of a step with `retry`, which `step` names.
+    """Logs in one line that an attempt of a workflow failed, or that of a step with `retry`, which
+    `step` names.
 
-    A process logs the traceback only once for each type of exception and line of code. Otherwise a service that is down would
-    fill the log with a thousand equal tracebacks.
+    A process logs the traceback only once for each type of exception and line of code. Otherwise a
+    service that is down would fill the log with a thousand equal tracebacks.
     """
     leaf = None if error is None else next(leaves(error))
     what, after = f"{step} failed", "not tried again"
@@ -180,27 +230,61 @@ def log_failure(
     said = reason if messages or leaf is None else type(leaf).__name__
     extra = {"durable_workflow": delivery.workflow, "durable_attempt": delivery.attempt}
     write = log.warning if step or again_in else log.error
-    write("%s: %s: %s%s; %s", delivery.workflow, what, said, line and f" ({line})", after, exc_info=trace, extra=extra)
+    write(
+        "%s: %s: %s%s; %s",
+        delivery.workflow,
+        what,
+        said,
+        line and f" ({line})",
+        after,
+        exc_info=trace,
+        extra=extra,
+    )
 
 
 def log_unasked(workflow: str, names: tuple[str, ...]) -> None:
-    """Logs, once for each function, which saved results a body that has ended did not ask for. [RUN-WORK-LOG]"""
+    """Logs, once for each function, which saved results a body that has ended did not ask for.
+
+    Clauses: [RUN-WORK-LOG]
+    """
     if names and _is_first(workflow.partition("/")[0], *names):
         why = "a step that was renamed has run again; one that was removed does no harm"
-        log.warning("%s: ended, and did not ask for what is saved as %s: %s", workflow, ", ".join(map(repr, names)), why)
+        log.warning(
+            "%s: ended, and did not ask for what is saved as %s: %s",
+            workflow,
+            ", ".join(map(repr, names)),
+            why,
+        )
 
 
 def log_hidden(workflow: str, keys: tuple[str, ...]) -> None:
-    """Logs, once for each function, that a body returned after it had hidden a suspension. [RUN-RESUME-SWALLOWED]"""
+    """Logs, once for each function, that a body returned after it had hidden a suspension.
+
+    Clauses: [RUN-RESUME-SWALLOWED]
+    """
     if keys and _is_first(Swallowed, workflow.partition("/")[0]):
-        log.warning("%s. What it returned is ignored, and the workflow waits", str(Swallowed(workflow, keys)))
+        log.warning(
+            "%s. What it returned is ignored, and the workflow waits",
+            str(Swallowed(workflow, keys)),
+        )
 
 
 def log_timer(workflow: str, key: str) -> None:
-    """Logs, once for each function and call, that something outside the run has cancelled a call. [RUN-ORDER-TIMER]"""
+    """Logs, once for each function and call, that something outside the run has cancelled a call.
+
+    Clauses: [RUN-ORDER-TIMER]
+    """
     if _is_first("timer", workflow.partition("/")[0], key):
-        advice = "which every later pass has to repeat: prefer `timeout=` at the call, or a race against `run.sleep`"
-        log.warning("%s: %r was cancelled by a timer of asyncio or by something else outside the run, %s", workflow, key, advice)
+        advice = (
+            "which every later pass has to repeat: prefer `timeout=` at the call, or a race "
+            "against `run.sleep`"
+        )
+        log.warning(
+            "%s: %r was cancelled by a timer of asyncio or by something else outside the run, %s",
+            workflow,
+            key,
+            advice,
+        )
 
 
 def _is_first(*said: object) -> bool:

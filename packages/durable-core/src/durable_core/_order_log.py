@@ -1,12 +1,15 @@
-"""The recorded order of a workflow's parallel calls: its format in the store, and the position of one pass in it.
+"""The recorded order of a workflow's parallel calls: its format in the store, and the position of
+one pass in it.
 
-The order is a list of events. The records `life:order:1`, `life:order:2` and so on each hold some changes to that list:
+The order is a list of events. The records `life:order:1`, `life:order:2` and so on each hold some
+changes to that list:
 
     {"order": ["quote", {"event": "cancelled", "call": "timer"}], "waiting": ["approval"]}
 
-A name alone appends the return of that call. `{"event": ..., "call": ...}` appends any event, or inserts it if it has an `at`.
-`{"skip": 3}` removes the event at that index. `waiting` names calls that were open, so that a later pass can tell them from
-calls that a new version of the code has added.
+A name alone appends the return of that call. `{"event": ..., "call": ...}` appends any event, or
+inserts it if it has an `at`. `{"skip": 3}` removes the event at that index. `waiting` names calls
+that were open, so that a later pass can tell them from calls that a new version of the code has
+added.
 """
 
 from __future__ import annotations
@@ -29,9 +32,9 @@ Kind: TypeAlias = Literal["returned", "cancelled", "began", "interrupted"]
 class Event(NamedTuple):
     """Something that happened between a call and the body.
 
-    Two kinds are the engine's to time: the call `returned` (or raised), or it was `cancelled` and raised `CancelledError`. With
-    the other two the body moved because of something outside the run, such as a timer of asyncio: the call `began`, or it was
-    `interrupted` by a request to cancel it.
+    Two kinds are the engine's to time: the call `returned` (or raised), or it was `cancelled` and
+    raised `CancelledError`. With the other two the body moved because of something outside the run,
+    such as a timer of asyncio: the call `began`, or it was `interrupted` by a request to cancel it.
     """
 
     kind: Kind
@@ -42,9 +45,10 @@ class Event(NamedTuple):
 class Entry:
     """An event in the order.
 
-    `is_inline` says that it happened without a release [RUN-ORDER-OLD], and `turns` how many turns of the event loop such a
-    cancellation took. `timer` is the asyncio timeout that interrupted the call, counted from the outermost one. `change` is the
-    number of the change with which this pass added it.
+    `is_inline` says that it happened without a release [RUN-ORDER-OLD], and `turns` how many turns
+    of the event loop such a cancellation took. `timer` is the asyncio timeout that interrupted the
+    call, counted from the outermost one. `change` is the number of the change with which this pass
+    added it.
     """
 
     event: Event
@@ -58,8 +62,8 @@ class Entry:
 class OrderLog(Generic[E_contra]):
     """The order as earlier passes recorded it, and what this pass adds.
 
-    `known` are the calls that it names, `unnoted` those that have overlapped with others and are not among them yet, and
-    `skipped` those that this pass gave up waiting for.
+    `known` are the calls that it names, `unnoted` those that have overlapped with others and are
+    not among them yet, and `skipped` those that this pass gave up waiting for.
     """
 
     def __init__(self, records: Records[E_contra]) -> None:
@@ -123,7 +127,9 @@ class OrderLog(Generic[E_contra]):
         self.required = max(self.required, entry.change)
 
     def repeat_inline_cancellation(self, event: Event) -> bool:
-        """Notes that a cancellation happens now, if it is among the inline ones that come next. Returns whether it is.
+        """Notes that a cancellation happens now, if it is among the inline ones that come next.
+
+        Returns whether it is.
 
         Their order is not kept: a `TaskGroup` cancels its tasks in the order of a set.
         """
@@ -156,7 +162,9 @@ class OrderLog(Generic[E_contra]):
         self._forget(event)
 
     def retract(self, event: Event) -> None:
-        """Removes the last occurrence of an event that has happened, because a later pass is not to repeat it."""
+        """Removes the last occurrence of an event that has happened, because a later pass is not to
+        repeat it.
+        """
         for index in reversed(range(self._position)):
             if self._entries[index].event == event:
                 self._position -= 1
@@ -197,7 +205,10 @@ class OrderLog(Generic[E_contra]):
     # The store
 
     async def save(self) -> None:
-        """Returns once all that has happened is recorded. Branches that ask at the same time share one write."""
+        """Returns once all that has happened is recorded.
+
+        Branches that ask at the same time share one write.
+        """
         required = self.required
         while self.saved < required:
             await asyncio.shield(self._writing())
@@ -207,9 +218,14 @@ class OrderLog(Generic[E_contra]):
         _ = self._writing()
 
     def _writing(self) -> asyncio.Task[None]:
-        """Returns the task that records the changes, started if needed. One that has failed stays: nothing may follow a gap."""
+        """Returns the task that records the changes, started if needed.
+
+        One that has failed stays: nothing may follow a gap.
+        """
         writer = self._writer
-        if writer is None or (writer.done() and not writer.cancelled() and writer.exception() is None):
+        if writer is None or (
+            writer.done() and not writer.cancelled() and writer.exception() is None
+        ):
             writer = self._writer = asyncio.Task(self._write(), context=self._context)
         return writer
 
@@ -239,13 +255,16 @@ class OrderLog(Generic[E_contra]):
             self._notes += 1
             stored = self._records[key]
             try:
-                note = cast("Mapping[str, Iterable[object]]", stored)  # as `_write` made it, or this fails
+                # as `_write` made it, or this fails
+                note = cast("Mapping[str, Iterable[object]]", stored)
                 for change in note["order"]:
                     self._apply(change)
                 self.known.update(map(str, note.get("waiting", ())))
             except (LookupError, TypeError, AttributeError):
                 workflow = self._records.claim.holder.workflow
-                raise NotParsed(workflow, key, shortened(stored), "it is no record of the order of calls") from None
+                raise NotParsed(
+                    workflow, key, shortened(stored), "it is no record of the order of calls"
+                ) from None
         self._pending = dict(Counter(entry.event for entry in self._entries))
 
     def _apply(self, change: object) -> None:
@@ -256,9 +275,17 @@ class OrderLog(Generic[E_contra]):
             case {"skip": int(skipped)}:
                 del self._entries[skipped]
                 return
-            case {"event": "returned" | "cancelled" | "began" | "interrupted" as kind, "call": str(key)}:
+            case {
+                "event": "returned" | "cancelled" | "began" | "interrupted" as kind,
+                "call": str(key),
+            }:
                 rest = cast("Mapping[str, int]", change)
-                entry = Entry(Event(kind, key), bool(rest.get("inline")), rest.get("timer"), rest.get("turns", 0))
+                entry = Entry(
+                    Event(kind, key),
+                    bool(rest.get("inline")),
+                    rest.get("timer"),
+                    rest.get("turns", 0),
+                )
                 index = rest.get("at", index)
             case _:
                 raise TypeError
@@ -268,7 +295,12 @@ class OrderLog(Generic[E_contra]):
 
 def _written(entry: Entry, index: int | None) -> object:
     """Returns the stored form of an entry that is inserted at an index, or appended."""
-    details = {"inline": entry.is_inline or None, "timer": entry.timer, "turns": entry.turns or None, "at": index}
+    details = {
+        "inline": entry.is_inline or None,
+        "timer": entry.timer,
+        "turns": entry.turns or None,
+        "at": index,
+    }
     given = {name: value for name, value in details.items() if value is not None}
     if entry.event.kind == "returned" and not given:
         return entry.event.key

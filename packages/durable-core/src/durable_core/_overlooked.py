@@ -1,7 +1,10 @@
-"""Finds the cancellation of a workflow that its body has overlooked in the result of `asyncio.wait`. [RUN-CANCEL-RACE]
+"""Finds the cancellation of a workflow that its body has overlooked in the result of
+`asyncio.wait`.
 
-`asyncio.wait` reports a task that raised `Cancelled` as done. A body that only asks which task that is would take the cancelled
-call for the winner of its race.
+Clauses: [RUN-CANCEL-RACE]
+
+`asyncio.wait` reports a task that raised `Cancelled` as done. A body that only asks which task that
+is would take the cancelled call for the winner of its race.
 """
 
 import asyncio
@@ -20,7 +23,9 @@ class _Race:
 
 
 class Overlooked:
-    """Watches the calls of `asyncio.wait` that were under way when the body was told of the cancellation."""
+    """Watches the calls of `asyncio.wait` that were under way when the body was told of the
+    cancellation.
+    """
 
     def __init__(self) -> None:
         self._races: list[_Race] = []
@@ -32,11 +37,18 @@ class Overlooked:
                 self._races.append(_Race(decided, awaited_futures(task)))
 
     def take(self) -> Cancelled | None:
-        """Returns the cancellation if a race has ended with it and nobody has looked at it. It is returned only once."""
+        """Returns the cancellation if a race has ended with it and nobody has looked at it.
+
+        It is returned only once.
+        """
         tasks = [task for race in self._races if race.decided.done() for task in race.tasks]
         for task in tasks:
             # asyncio has no public way to ask whether an exception was retrieved.
-            if asyncio.isfuture(task) and getattr(task, "_log_traceback", False) and (error := task.exception()) is not None:
+            if (
+                asyncio.isfuture(task)
+                and getattr(task, "_log_traceback", False)
+                and (error := task.exception()) is not None
+            ):
                 for leaf in leaves(error):
                     if isinstance(leaf, Cancelled):
                         self.forget()

@@ -1,4 +1,7 @@
-"""The plain form of a value: what JSON has, and nothing else. `durable_core.parsing` makes the value again."""
+"""The plain form of a value: what JSON has, and nothing else.
+
+`durable_core.parsing` makes the value again.
+"""
 
 import dataclasses
 import math
@@ -8,9 +11,23 @@ from enum import Enum
 from types import CoroutineType
 from typing import TypeGuard, cast
 
-from durable_core._values.classes import SCALARS, cached_by_class, is_model, is_named_tuple, is_stored_as_text, is_struct
+from durable_core._values.classes import (
+    SCALARS,
+    cached_by_class,
+    is_model,
+    is_named_tuple,
+    is_stored_as_text,
+    is_struct,
+)
 from durable_core._values.dumps import dump
-from durable_core._values.notes import Noted, NotedDict, NotedList, type_of, with_note, without_own_note
+from durable_core._values.notes import (
+    Noted,
+    NotedDict,
+    NotedList,
+    type_of,
+    with_note,
+    without_own_note,
+)
 from durable_core._values.zones import note_zone, zone_name
 from durable_core.errors import INSTEAD, NotEncodable
 
@@ -21,7 +38,9 @@ _FIRST_TOO_LONG = 10**MAX_DIGITS
 
 
 def plain(value: object, converted: list[object] | None = None) -> object:
-    """Returns the plain form of a value: a copy, with its notes. Each part that JSON does not have is added to `converted`.
+    """Returns the plain form of a value: a copy, with its notes.
+
+    Each part that JSON does not have is added to `converted`.
 
     Raises: `NotEncodable`, naming the part that has no plain form.
     """
@@ -60,17 +79,27 @@ def _plain(value: object, depth: int, converted: list[object]) -> object:
             made: dict[str, object] = {}
             for name, part in cast("dict[object, object]", value).items():
                 if type(name) is not str:
-                    raise NotEncodable(f"has a key of type {type(name).__qualname__}, and keys must be str")
+                    raise NotEncodable(
+                        f"has a key of type {type(name).__qualname__}, and keys must be str"
+                    )
                 if not name.isascii():
                     _plain(name, 0, converted)
                 made[name] = _plain(part, depth - 1, converted)
-            return with_note(made, {}) if len(converted) > count and any(map(_is_noted, made.values())) else made
+            return (
+                with_note(made, {})
+                if len(converted) > count and any(map(_is_noted, made.values()))
+                else made
+            )
         if is_list(value):
             parts: list[object] = []
             for part in value:
                 name = len(parts)
                 parts.append(_plain(part, depth - 1, converted))
-            return with_note(parts, {}) if len(converted) > count and any(map(_is_noted, parts)) else parts
+            return (
+                with_note(parts, {})
+                if len(converted) > count and any(map(_is_noted, parts))
+                else parts
+            )
     except NotEncodable as refused:
         came_up_in(name, refused)
         raise
@@ -83,12 +112,18 @@ def _is_noted(value: object) -> bool:
 
 
 def _form(value: object) -> object:
-    """Returns what stands for a value that JSON does not have. Its parts may have to be turned into their plain form too."""
+    """Returns what stands for a value that JSON does not have.
+
+    Its parts may have to be turned into their plain form too.
+    """
     kind = type(value)
     if isinstance(value, Enum):
         return cast("object", value.value)
     if isinstance(value, datetime) and value.utcoffset() is None:
-        raise NotEncodable("is a datetime that has no time zone, so its meaning depends on the machine: use datetime.now(UTC)")
+        raise NotEncodable(
+            "is a datetime that has no time zone, so its meaning depends on the machine: use "
+            "datetime.now(UTC)"
+        )
     if isinstance(value, (datetime, time)):
         return note_zone(value, value.isoformat())
     if isinstance(value, date):
@@ -103,7 +138,11 @@ def _form(value: object) -> object:
         return str(value)
     if (zone := zone_name(value)) is not None:
         return zone
-    name = kind.__qualname__ if kind.__module__ == "builtins" else f"{kind.__module__}.{kind.__qualname__}"
+    name = (
+        kind.__qualname__
+        if kind.__module__ == "builtins"
+        else f"{kind.__module__}.{kind.__qualname__}"
+    )
     hint = "is an `await` missing?" if kind is CoroutineType else INSTEAD
     raise NotEncodable(f"is of type {name}, which has no form in JSON: {hint}")
 
@@ -118,7 +157,11 @@ def is_plain(value: object, depth: int = MAX_DEPTH) -> bool:
     kind = type(value)
     if kind is not dict and kind is not list and kind is not tuple:
         return kind in SCALARS
-    parts = cast("dict[object, object]", value).values() if kind is dict else cast("list[object]", value)
+    parts = (
+        cast("dict[object, object]", value).values()
+        if kind is dict
+        else cast("list[object]", value)
+    )
     for part in parts:  # noqa: SIM110 a generator takes twice as long, and this runs for every step
         if type(part) not in SCALARS and not (depth and is_plain(part, depth - 1)):
             return False
@@ -126,14 +169,18 @@ def is_plain(value: object, depth: int = MAX_DEPTH) -> bool:
 
 
 def is_same_value(one: object, other: object) -> bool:
-    """Returns whether two decoded values are equal, type for type at every level. The order of a dict does not count.
+    """Returns whether two decoded values are equal, type for type at every level.
+
+    The order of a dict does not count.
 
     `1`, `1.0` and `True` are three values, and `0.0` and `-0.0` are two. [CKP-RECORD-FIRST]
     """
     if type_of(one) is not type_of(other):
         return False
     if is_dict(one) and is_dict(other):
-        return one.keys() == other.keys() and all(is_same_value(part, other[name]) for name, part in one.items())
+        return one.keys() == other.keys() and all(
+            is_same_value(part, other[name]) for name, part in one.items()
+        )
     if is_list(one) and is_list(other):
         return len(one) == len(other) and all(map(is_same_value, one, other))
     if type_of(one) is float:
@@ -160,5 +207,7 @@ def is_dict(value: object) -> TypeGuard[dict[object, object]]:
 
 
 def is_list(value: object) -> TypeGuard[list[object] | tuple[object, ...]]:
-    """Lists, tuples and named tuples; any other subclass of the application's may mean something else."""
+    """Lists, tuples and named tuples; any other subclass of the application's may mean something
+    else.
+    """
     return type(value) in (list, tuple, NotedList) or is_named_tuple(type(value))

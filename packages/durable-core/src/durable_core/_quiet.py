@@ -1,4 +1,6 @@
-"""Whether a pass is quiet: none of its tasks or callbacks is about to run. asyncio has no public way to ask."""
+"""Whether a pass is quiet: none of its tasks or callbacks is about to run. asyncio has no public
+way to ask.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +15,8 @@ from typing import Protocol
 from durable_core._branches import Task, scope
 from durable_core._stream import current
 
-_BLIND_TURNS = 40  # how long to wait on an event loop that does not show what it is about to run, such as uvloop
+# how long to wait on an event loop that does not show what it is about to run, such as uvloop
+_BLIND_TURNS = 40
 _MOST_TURNS = 200  # a task that spins on `sleep(0)` must not hold up the others for ever
 _FEW_CALLBACKS = 16  # to look through more takes longer than to count references
 
@@ -22,14 +25,18 @@ _context_of: Callable[[asyncio.Handle], Context] = attrgetter("_context")
 
 
 def context_for_effect() -> Context:
-    """Returns a copy of the current context, whose tasks do not keep the pass from being quiet: they run no code of the body."""
+    """Returns a copy of the current context, whose tasks do not keep the pass from being quiet:
+    they run no code of the body.
+    """
     context = copy_context()
     context.run(_is_effect.set, True)
     return context
 
 
 def begin_body() -> None:
-    """Notes that the calling task runs a body, even if an effect of another workflow has called for that."""
+    """Notes that the calling task runs a body, even if an effect of another workflow has called for
+    that.
+    """
     if _is_effect.get():
         _is_effect.set(False)
 
@@ -42,7 +49,10 @@ class Marked(Protocol):
 
 
 class Quiet:
-    """Looks at the event loop's queue of callbacks. Those of the pass are known by `stream` in their context."""
+    """Looks at the event loop's queue of callbacks.
+
+    Those of the pass are known by `stream` in their context.
+    """
 
     def __init__(self, marked: Marked, stream: object) -> None:
         self._marked, self._stream = marked, stream
@@ -52,18 +62,26 @@ class Quiet:
         self._last_foreign: asyncio.Handle | None = None
 
     def now(self) -> bool:
-        """Says whether nothing else of the pass will run once the calling task waits. If unsure, it says no."""
+        """Says whether nothing else of the pass will run once the calling task waits.
+
+        If unsure, it says no.
+        """
         if self._may_be_eager and asyncio.current_task() is not self._marked.body:
-            return False  # it may run inside the task that made it, which goes on without being in the queue
+            # it may run inside the task that made it, which goes on without being in the queue
+            return False
         ready = self._ready
         if ready is None:
             return self.is_only_branch()
         if not ready or ready[-1] is self._last_foreign:  # nothing was added since the last look
             return True
-        return (len(ready) > _FEW_CALLBACKS and self.is_only_branch()) or self._has_no_callback(ready)
+        return (len(ready) > _FEW_CALLBACKS and self.is_only_branch()) or self._has_no_callback(
+            ready
+        )
 
     def after(self, turns: int) -> bool:
-        """Says whether the pass is quiet, to a callback that has waited for so many turns of the event loop."""
+        """Says whether the pass is quiet, to a callback that has waited for so many turns of the
+        event loop.
+        """
         if self._ready is None:
             return turns >= _BLIND_TURNS
         return turns >= _MOST_TURNS or self._has_no_callback(self._ready)
@@ -72,7 +90,9 @@ class Quiet:
         handle = None
         try:
             for handle in ready:
-                if (context := _context_of(handle)).get(current) is self._stream and not context.get(_is_effect):
+                if (context := _context_of(handle)).get(
+                    current
+                ) is self._stream and not context.get(_is_effect):
                     return False
         except RuntimeError:  # a thread has added to it
             return False
@@ -80,7 +100,9 @@ class Quiet:
         return True
 
     def is_only_branch(self) -> bool:
-        """Says whether the calling task is the only branch of the body: any other one refers to the mark."""
+        """Says whether the calling task is the only branch of the body: any other one refers to the
+        mark.
+        """
         token = scope.set(None)
         try:
             return sys.getrefcount(self._marked.mark) <= 3  # its owner, the token and the argument

@@ -9,17 +9,20 @@ from durable_core.contract import E_contra
 
 
 class Rejections(Generic[E_contra]):
-    """Lets a library do a step again, under another name, when the step's result has made a pass fail.
+    """Lets a library do a step again, under another name, when the step's result has made a pass
+    fail.
 
-    A rejection is recorded only if the pass fails before the body makes another call. A body that caught the error and went on
-    has acted on the result, so later passes have to see the same one.
+    A rejection is recorded only if the pass fails before the body makes another call. A body that
+    caught the error and went on has acted on the result, so later passes have to see the same one.
 
-    The record is the one that begins a new round of attempts, so this is only for steps without `retry`.
+    The record is the one that begins a new round of attempts, so this is only for steps without
+    `retry`.
     """
 
     def __init__(self, records: Records[E_contra]) -> None:
         self._records = records
-        self.pending: dict[str, int] = {}  # the number of the attempt, by the key of the step; each call of the body clears it
+        # the number of the attempt, by the key of the step; each call of the body clears it
+        self.pending: dict[str, int] = {}
 
     def __contains__(self, key: str) -> bool:
         """Says whether an earlier pass rejected the result of the step."""
@@ -32,7 +35,10 @@ class Rejections(Generic[E_contra]):
 
     @property
     def failures(self) -> int:
-        """How many results in a row were unusable. Each was a new record, but a worker must not take that for progress."""
+        """How many results in a row were unusable.
+
+        Each was a new record, but a worker must not take that for progress.
+        """
         return max(self.pending.values(), default=0)
 
     async def record(self) -> None:

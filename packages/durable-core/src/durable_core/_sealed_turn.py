@@ -1,4 +1,7 @@
-"""What a worker does so that nothing of a turn gets past the store's codec. [RUN-SEAL] [RUN-CODEC-NOTE]"""
+"""What a worker does so that nothing of a turn gets past the store's codec.
+
+Clauses: [RUN-SEAL] [RUN-CODEC-NOTE]
+"""
 
 from collections.abc import Mapping
 
@@ -14,14 +17,23 @@ def kind_of(error: BaseException) -> str:
 
 
 def seal_failure(sealer: Sealer, reason: str, error: BaseException | None) -> str:
-    """Returns what to store as the reason of a failed pass. Without an exception the engine wrote it, and it holds no value."""
+    """Returns what to store as the reason of a failed pass.
+
+    Without an exception the engine wrote it, and it holds no value.
+    """
     return reason if error is None else sealer.seal(reason, f"{kind_of(error)}: ")
 
 
-def seal_retry(sealer: Sealer, reason: str | None, records: Records[E_contra], key: str) -> str | None:
+def seal_retry(
+    sealer: Sealer, reason: str | None, records: Records[E_contra], key: str
+) -> str | None:
     """Returns what to store as the reason why a step waits for its next attempt."""
     attempt = None if reason is None else last_attempt(records, key)[1]
-    return reason if reason is None or attempt is None else sealer.seal(reason, f"step {key!r}: {attempt['kind']}: ")
+    return (
+        reason
+        if reason is None or attempt is None
+        else sealer.seal(reason, f"step {key!r}: {attempt['kind']}: ")
+    )
 
 
 def observable(sealer: Sealer, reason: str, error: BaseException | None) -> str:
@@ -29,12 +41,23 @@ def observable(sealer: Sealer, reason: str, error: BaseException | None) -> str:
     return kind_of(error) if error is not None and sealer.hides_values else reason
 
 
-async def note_codec(sealer: Sealer, checkpointer: Checkpointer[E_contra], holder: Pass, records: Mapping[str, object]) -> None:
-    """Records a known value, if a client with the default codec could not tell otherwise that it has the wrong one.
+async def note_codec(
+    sealer: Sealer,
+    checkpointer: Checkpointer[E_contra],
+    holder: Pass,
+    records: Mapping[str, object],
+) -> None:
+    """Records a known value, if a client with the default codec could not tell otherwise that it
+    has the wrong one.
 
-    [RUN-CODEC-NOTE] With a custom codec, a worker records `None` under `life:codec` before the body runs if the workflow has no
-        records, or if the codec's output is valid JSON for another value. So the default codec fails on every workflow that has
-        run, or reads something else than `None` there.
+    [RUN-CODEC-NOTE] With a custom codec, a worker records `None` under `life:codec` before the body
+        runs if the workflow has no records, or if the codec's output is valid JSON for another
+        value. So the default codec fails on every workflow that has run, or reads something else
+        than `None` there.
     """
-    if sealer.has_custom_codec and CODEC_NOTE not in records and (not records or sealer.looks_like_json):
+    if (
+        sealer.has_custom_codec
+        and CODEC_NOTE not in records
+        and (not records or sealer.looks_like_json)
+    ):
         await checkpointer.record(holder, CODEC_NOTE, None)

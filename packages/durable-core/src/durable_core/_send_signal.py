@@ -1,4 +1,7 @@
-"""The client's half of a signal: see `durable_core.signalling` for how it is stored. [RUN-SIGNAL]"""
+"""The client's half of a signal: see `durable_core.signalling` for how it is stored.
+
+Clauses: [RUN-SIGNAL]
+"""
 
 from typing import cast
 
@@ -12,18 +15,23 @@ from durable_core.signalling import Signal, signals_in
 
 
 def waits_only_for(listed: Listed | None, key: str) -> bool:
-    """Says whether the workflow cannot go on, and so cannot begin again, without reading what is recorded under the key."""
+    """Says whether the workflow cannot go on, and so cannot begin again, without reading what is
+    recorded under the key.
+    """
     if listed is None or listed.state not in ("waiting", "sleeping"):
         return False
     return [(wait.kind, wait.key) for wait in listed.waiting] == [("value", key)]
 
 
-async def keep_signal(client: Client, workflow: str, key: str, value: object, once: str | None) -> Recorded:
+async def keep_signal(
+    client: Client, workflow: str, key: str, value: object, once: str | None
+) -> Recorded:
     """Puts a signal into the inbox, unless it repeats one. Returns the value that comes first.
 
     Raises: `NotAsked`, `NotEncodable`.
     """
-    durable = cast("Durable", client) if hasattr(client, "checkpointer") else None  # a joined client can only write
+    # a joined client can only write
+    durable = cast("Durable", client) if hasattr(client, "checkpointer") else None
     message_id = None if once is None else _message_id(key, once)
     earlier: list[object] = []
     if durable is not None:
@@ -32,9 +40,13 @@ async def keep_signal(client: Client, workflow: str, key: str, value: object, on
             records = await durable.checkpointer.load(workflow)
             if key in records:
                 return Recorded(records[key], is_same_value(records[key], stored))
-            # Repeats get the same id, and so do rivals that come at the same moment: the store then keeps one of them.
+            # Repeats get the same id, and so do rivals that come at the same moment: the store then
+            # keeps one of them.
             earlier = [signal.value for signal in signals_in(records) if signal.key == key]
-            number = next((number for number, other in enumerate(earlier) if is_same_value(other, stored)), len(earlier))
+            number = next(
+                (number for number, other in enumerate(earlier) if is_same_value(other, stored)),
+                len(earlier),
+            )
             message_id = _message_id(key, records.get(LIFE), number)
 
     message = Signal(key, value, once is not None).as_message()
@@ -46,20 +58,27 @@ async def keep_signal(client: Client, workflow: str, key: str, value: object, on
     return first_by_value(client, value, Recorded(earlier[0] if earlier else kept, False))
 
 
-async def _deliver(client: Client, durable: Durable | None, workflow: str, message: object, once: str | None) -> Entry[object]:
-    """Delivers to a workflow that has not finished. A failed one keeps the message for when it is revived."""
+async def _deliver(
+    client: Client, durable: Durable | None, workflow: str, message: object, once: str | None
+) -> Entry[object]:
+    """Delivers to a workflow that has not finished.
+
+    A failed one keeps the message for when it is revived.
+    """
     try:
         return await client.deliver(workflow, message, once=once, asked=True)
     except NotAsked as refused:
         if refused.state != "failed" or durable is None:
             raise
-    entry = await durable.checkpointer.append(workflow, message, once=once)  # which wakes nothing, and so starts nothing
+    # which wakes nothing, and so starts nothing
+    entry = await durable.checkpointer.append(workflow, message, once=once)
     if isinstance(await durable.result(workflow), Failed):
         return entry
     if list(await durable.checkpointer.load(workflow)) == [entry.key]:  # it was deleted meanwhile
         await durable.checkpointer.discard(workflow)
         raise NotAsked(workflow)
-    return await client.deliver(workflow, message, once=once, asked=True)  # it was revived meanwhile: this repeat wakes it
+    # it was revived meanwhile: this repeat wakes it
+    return await client.deliver(workflow, message, once=once, asked=True)
 
 
 def _message_id(*parts: object) -> str:

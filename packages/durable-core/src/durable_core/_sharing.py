@@ -1,11 +1,16 @@
-"""Whether a lock, semaphore, queue or event belongs to one pass, or may be used by other workflows too. [RUN-SUSPEND-SHARED]
+"""Whether a lock, semaphore, queue or event belongs to one pass, or may be used by other workflows
+too.
 
-Nothing tells the engine who has made an object. So this does what the garbage collector does: it counts the references among the
-objects that the branches can reach. An object with more references than that is also held from elsewhere, and so is all that it
-leads to. Any reference that is missed makes an object count as shared, which only costs time.
+Clauses: [RUN-SUSPEND-SHARED]
 
-Contexts are the exception. Every task, timer and thread that a body starts has a copy of its context, so a reference from a
-context says nothing. Only what the pass found in its context when it began is shared for that reason.
+Nothing tells the engine who has made an object. So this does what the garbage collector does: it
+counts the references among the objects that the branches can reach. An object with more references
+than that is also held from elsewhere, and so is all that it leads to. Any reference that is missed
+makes an object count as shared, which only costs time.
+
+Contexts are the exception. Every task, timer and thread that a body starts has a copy of its
+context, so a reference from a context says nothing. Only what the pass found in its context when it
+began is shared for that reason.
 """
 
 import asyncio
@@ -26,24 +31,29 @@ from durable_core._branches import Task, context_of, running, running_in
 _MOST_OBJECTS = 50_000
 _COLLECT_EVERY = 10.0  # seconds; a collection stops the whole process for a moment
 _NOT_FOLLOWED = (type, ModuleType, CodeType, asyncio.AbstractEventLoop)
-_NEVER_HELD = (asyncio.Future, FrameType)  # the event loop holds these, and lends nothing out of them
+# the event loop holds these, and lends nothing out of them
+_NEVER_HELD = (asyncio.Future, FrameType)
 
 _collected = -math.inf
 _confirmed: WeakValueDictionary[int, object] = WeakValueDictionary()
 
 
-def shared_among(candidates: Collection[int], branches: Collection[Task], inherited: Context, *, thorough: bool) -> set[int]:
+def shared_among(
+    candidates: Collection[int], branches: Collection[Task], inherited: Context, *, thorough: bool
+) -> set[int]:
     """Returns which of some objects, given by their ids, something outside the branches refers to.
 
-    `inherited` is the context in which the pass began. With `thorough` it searches the whole heap for other contexts, unless an
-    earlier search has found the object to be shared.
+    `inherited` is the context in which the pass began. With `thorough` it searches the whole heap
+    for other contexts, unless an earlier search has found the object to be shared.
     """
     roots = {id(root): root for root in _roots(branches)}
     objects, edges = _reachable(roots)
     references = Counter(target for targets in edges.values() for target in targets)
     holders: defaultdict[int, list[int]] = defaultdict(list)
     for holder, targets in edges.items():
-        for target in targets if holder in objects and not _is_part_of_context(objects[holder]) else ():
+        for target in (
+            targets if holder in objects and not _is_part_of_context(objects[holder]) else ()
+        ):
             holders[target].append(holder)
     shared: set[int] = set()
     for candidate in candidates:
@@ -51,7 +61,11 @@ def shared_among(candidates: Collection[int], branches: Collection[Task], inheri
             shared.add(candidate)
             continue
         leading = _leading_to(candidate, holders)
-        held = {one: extra for one in leading if (extra := _extra_references(objects, one, references[one])) > 0}
+        held = {
+            one: extra
+            for one in leading
+            if (extra := _extra_references(objects, one, references[one])) > 0
+        }
         if held and thorough:
             in_contexts = _references_from_contexts([objects[one] for one in held], edges)
             held = {one: extra for one, extra in held.items() if extra > in_contexts[one]}
@@ -77,22 +91,32 @@ def _extra_references(objects: Mapping[int, object], one: int, counted: int) -> 
     """Returns how many references to an object are not among those that were counted."""
     if issubclass(type(objects[one]), _NEVER_HELD):
         return 0
-    return sys.getrefcount(objects[one]) - counted - 2  # the dict of objects, and the argument of `getrefcount`
+    # the dict of objects, and the argument of `getrefcount`
+    return sys.getrefcount(objects[one]) - counted - 2
 
 
 def _references_from_contexts(targets: list[object], counted: Container[int]) -> Counter[int]:
     """Returns how often each of some objects is in a context that was not counted yet."""
-    parts = [holder for holder in gc.get_referrers(*targets) if _is_part_of_context(holder) and id(holder) not in counted]
+    parts = [
+        holder
+        for holder in gc.get_referrers(*targets)
+        if _is_part_of_context(holder) and id(holder) not in counted
+    ]
     return Counter(map(id, gc.get_referents(*parts)))
 
 
 def _is_part_of_context(one: object) -> bool:
     kind = type(one)
-    return kind in (Context, Token) or (kind.__module__ == "builtins" and kind.__name__.startswith("hamt"))
+    return kind in (Context, Token) or (
+        kind.__module__ == "builtins" and kind.__name__.startswith("hamt")
+    )
 
 
 def collect_garbage(since: float) -> bool:
-    """Collects garbage, whose references count too, unless a pass has just done so. Returns whether one has `since` then."""
+    """Collects garbage, whose references count too, unless a pass has just done so.
+
+    Returns whether one has `since` then.
+    """
     global _collected
     if time.monotonic() - _collected >= _COLLECT_EVERY:
         gc.collect()
@@ -102,7 +126,10 @@ def collect_garbage(since: float) -> bool:
 
 
 def _roots(branches: Collection[Task]) -> Iterator[object]:
-    """Returns what belongs to the pass for certain. Its run is among that, because it keeps the arguments of steps."""
+    """Returns what belongs to the pass for certain.
+
+    Its run is among that, because it keeps the arguments of steps.
+    """
     for task in branches:
         yield task
         yield from running_in(task)
@@ -112,7 +139,9 @@ def _roots(branches: Collection[Task]) -> Iterator[object]:
 
 
 def _reachable(roots: dict[int, object]) -> tuple[dict[int, object], dict[int, list[int]]]:
-    """Returns the objects that the roots lead to, the nearest first, and what each of them and each root refers to."""
+    """Returns the objects that the roots lead to, the nearest first, and what each of them and each
+    root refers to.
+    """
     objects: dict[int, object] = {}
     edges: dict[int, list[int]] = {}
     unvisited = deque(roots.values())
@@ -134,6 +163,9 @@ def _is_followed(holder: object, held: object) -> bool:
         return False
     if issubclass(kind, asyncio.Task):
         return asyncio.Task.done(held)  # type: ignore[arg-type] # pyright: ignore # a branch is a root already
-    if issubclass(kind, BaseException):  # also a suspension: its traceback holds the frames of a branch that has ended
+    # also a suspension: its traceback holds the frames of a branch that has ended
+    if issubclass(kind, BaseException):
         return True
-    return not issubclass(kind, _NOT_FOLLOWED) and not str(kind.__module__).startswith("durable_core.")
+    return not issubclass(kind, _NOT_FOLLOWED) and not str(kind.__module__).startswith(
+        "durable_core."
+    )

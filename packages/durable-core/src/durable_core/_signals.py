@@ -15,7 +15,8 @@ from durable_core.events import log
 def quiet_interrupt() -> Generator[None]:
     """Makes Ctrl+C end the program without a traceback: it is the normal way to stop, not an error.
 
-    `asyncio.run` answers Ctrl+C by cancelling the block, and would raise `KeyboardInterrupt` afterwards.
+    `asyncio.run` answers Ctrl+C by cancelling the block, and would raise `KeyboardInterrupt`
+    afterwards.
     """
     before, interrupted = signal.getsignal(signal.SIGINT), list[int]()
 
@@ -30,7 +31,9 @@ def quiet_interrupt() -> Generator[None]:
     except asyncio.CancelledError:
         if not interrupted:
             raise
-        log.warning("stopped by Ctrl+C: workflows that have not ended go on when a worker runs again")
+        log.warning(
+            "stopped by Ctrl+C: workflows that have not ended go on when a worker runs again"
+        )
         raise SystemExit(128 + signal.SIGINT) from None
 
 
@@ -38,8 +41,9 @@ def quiet_interrupt() -> Generator[None]:
 def signals_call(call: Callable[[], object], signals: Sequence[Signals]) -> Generator[None]:
     """Calls `call` in the running loop for each signal that comes.
 
-    It needs nothing of the loop, so that it works on loops without signal handlers; handlers of the loop's own are called too.
-    Outside the main thread Python allows no handlers: that is logged, and nothing else. [RUN-WORK-DRAIN]
+    It needs nothing of the loop, so that it works on loops without signal handlers; handlers of the
+    loop's own are called too. Outside the main thread Python allows no handlers: that is logged,
+    and nothing else. [RUN-WORK-DRAIN]
     """
     loop = asyncio.get_running_loop()
     if signals and not _is_main():
@@ -50,7 +54,9 @@ def signals_call(call: Callable[[], object], signals: Sequence[Signals]) -> Gene
 
 
 @contextmanager
-def _handled(handle: Callable[[int, FrameType | None], object], signals: Sequence[Signals]) -> Generator[None]:
+def _handled(
+    handle: Callable[[int, FrameType | None], object], signals: Sequence[Signals]
+) -> Generator[None]:
     before = {number: signal.signal(number, handle) for number in signals}
     try:
         yield

@@ -1,4 +1,7 @@
-"""What effects tell while they run: gathered for a moment, and then published together. [RUN-TELL]"""
+"""What effects tell while they run: gathered for a moment, and then published together.
+
+Clauses: [RUN-TELL]
+"""
 
 import asyncio
 from collections import deque
@@ -15,19 +18,28 @@ from durable_core.contract import Checkpointer, E_contra, Pass, Streams
 from durable_core.errors import Fenced, Misconfigured, NotEncodable
 
 _EVERY = 0.1  # seconds for which entries are gathered
-_KEPT = 10_000  # a store has to keep only this many entries, so buffering more is useless [STR-PUBLISH-KEEP]
+# a store has to keep only this many entries, so buffering more is useless [STR-PUBLISH-KEEP]
+_KEPT = 10_000
 
 
 class Stream(Generic[E_contra]):
-    """The entries of one pass that are not published yet. Effects add to it, also from their threads.
+    """The entries of one pass that are not published yet.
 
-    It has no reference to the records: a task that an effect leaves behind keeps this object alive, and would keep them too.
+    Effects add to it, also from their threads.
+
+    It has no reference to the records: a task that an effect leaves behind keeps this object alive,
+    and would keep them too.
     """
 
     def __init__(self, checkpointer: Checkpointer[E_contra], holder: Pass) -> None:
-        self._checkpointer, self._holder, self._loop = checkpointer, holder, asyncio.get_running_loop()
+        self._checkpointer, self._holder, self._loop = (
+            checkpointer,
+            holder,
+            asyncio.get_running_loop(),
+        )
         self.entries: deque[tuple[str, object]] = deque()
-        self.names: dict[str, str] = {}  # names with the attempt's number, for retries within this pass and its token
+        # names with the attempt's number, for retries within this pass and its token
+        self.names: dict[str, str] = {}
         self.publishing: asyncio.Lock = asyncio.Lock()
         self._is_due = False
         self._task: asyncio.Task[None] | None = None
@@ -36,7 +48,8 @@ class Stream(Generic[E_contra]):
         """Adds a value, which is published soon."""
         streams_of(self._checkpointer)
         # What is kept is a copy: the effect may go on to change what it told.
-        copy = without_notes(plain_form_in(self._checkpointer, self._holder.workflow, step, value))  # readers have no parser
+        # readers have no parser
+        copy = without_notes(plain_form_in(self._checkpointer, self._holder.workflow, step, value))
         self.entries.append((self.names.get(step, step), copy))
         if len(self.entries) > _KEPT:
             self.entries.popleft()
@@ -50,13 +63,18 @@ class Stream(Generic[E_contra]):
             self._task = self._loop.create_task(self.publish())
 
     async def publish(self) -> None:
-        """Publishes what was gathered. What a store does not take stays for the next time: a step does not fail for that."""
+        """Publishes what was gathered.
+
+        What a store does not take stays for the next time: a step does not fail for that.
+        """
         async with self.publishing:
             batch = [self.entries.popleft() for _ in range(len(self.entries))]
             try:
                 for step, entries in groupby(list(batch), key=itemgetter(0)):
                     values = [value for _, value in entries]
-                    await streams_of(self._checkpointer).publish(self._holder, step, values, keep=_KEPT)
+                    await streams_of(self._checkpointer).publish(
+                        self._holder, step, values, keep=_KEPT
+                    )
                     del batch[: len(values)]
             except Fenced:
                 pass  # the next write of the pass finds out, and says so
@@ -68,15 +86,17 @@ current: ContextVar[Stream[Never] | None] = ContextVar("durable_stream", default
 
 
 def tell(value: object, /) -> None:
-    """Publishes a value to whoever watches the workflow: the progress of an effect, the next word, a line.
+    """Publishes a value to whoever watches the workflow: the progress of an effect, the next word,
+    a line.
 
-    It is for effects, and for functions in their threads; a body has `run.tell`. Outside of a workflow it does nothing, so that
-    an effect can be called by itself. `durable_core.told` reads what was told.
+    It is for effects, and for functions in their threads; a body has `run.tell`. Outside of a
+    workflow it does nothing, so that an effect can be called by itself. `durable_core.told` reads
+    what was told.
 
-    [RUN-TELL] Entries are published together several times a second, in their order, under the name of the step, and before
-        its result is recorded. An effect that runs again tells again: its entries have a higher token, and from the second
-        attempt of a `retry` on they say so in the name: `answer, attempt 2`. While the store is unreachable they are kept, and
-        sent later.
+    [RUN-TELL] Entries are published together several times a second, in their order, under the name
+        of the step, and before its result is recorded. An effect that runs again tells again: its
+        entries have a higher token, and from the second attempt of a `retry` on they say so in
+        the name: `answer, attempt 2`. While the store is unreachable they are kept, and sent later.
 
     Raises: `NotEncodable`, and `Misconfigured` in a body and on a store without streams.
     """
@@ -85,7 +105,8 @@ def tell(value: object, /) -> None:
         return
     if not isinstance(step, str):
         raise Misconfigured(
-            "`tell` is for effects: a body runs again after each wait and would tell it again. Use `run.tell` there"
+            "`tell` is for effects: a body runs again after each wait and would tell it again. "
+            "Use `run.tell` there"
         )
     stream.add(step, value)
 
@@ -93,12 +114,19 @@ def tell(value: object, /) -> None:
 def streams_of(checkpointer: object) -> Streams:
     """Returns the half of a store that has streams. Raises: `Misconfigured` when it has none."""
     if not isinstance(checkpointer, Streams):
-        raise Misconfigured(f"{type(checkpointer).__name__} has no streams, so `tell` and `told` cannot be used with it")
+        raise Misconfigured(
+            f"{type(checkpointer).__name__} has no streams, so `tell` and `told` cannot be used "
+            "with it"
+        )
     return checkpointer
 
 
-def as_stored(checkpointer: Checkpointer[E_contra], workflow: str, key: str, value: object) -> object:
-    """Returns a value as it would come back from the store, and checks it as a write does. [RUN-VALUE]
+def as_stored(
+    checkpointer: Checkpointer[E_contra], workflow: str, key: str, value: object
+) -> object:
+    """Returns a value as it would come back from the store, and checks it as a write does.
+
+    Clauses: [RUN-VALUE]
 
     Raises: `NotEncodable`, which names the key.
     """
@@ -108,8 +136,13 @@ def as_stored(checkpointer: Checkpointer[E_contra], workflow: str, key: str, val
     return stored
 
 
-def plain_form_in(checkpointer: Checkpointer[E_contra], workflow: str, key: str, value: object) -> object:
-    """Returns what the store's codec makes of a value. Raises: `NotEncodable`, which names the key."""
+def plain_form_in(
+    checkpointer: Checkpointer[E_contra], workflow: str, key: str, value: object
+) -> object:
+    """Returns what the store's codec makes of a value.
+
+    Raises: `NotEncodable`, which names the key.
+    """
     try:
         return checkpointer.roundtrip(value)
     except NotEncodable as refused:

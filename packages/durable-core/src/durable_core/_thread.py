@@ -15,9 +15,14 @@ from durable_core.errors import Misconfigured
 P = ParamSpec("P")
 R = TypeVar("R")
 
-executor: contextvars.ContextVar[Executor | None] = contextvars.ContextVar("durable_executor", default=None)
-# One for each thread of the executor. A blocking step takes one before it begins, so that it then need not queue.
-slots: contextvars.ContextVar[asyncio.Semaphore | None] = contextvars.ContextVar("durable_slots", default=None)
+executor: contextvars.ContextVar[Executor | None] = contextvars.ContextVar(
+    "durable_executor", default=None
+)
+# One for each thread of the executor. A blocking step takes one before it begins, so that it then
+# need not queue.
+slots: contextvars.ContextVar[asyncio.Semaphore | None] = contextvars.ContextVar(
+    "durable_slots", default=None
+)
 
 
 class ReturnedLate(asyncio.CancelledError):
@@ -36,9 +41,9 @@ def is_blocking(function: object) -> bool:
 def in_thread(function: Callable[P, R], /) -> Callable[P, Awaitable[R]]:
     """Makes a step function of a blocking function.
 
-    It runs in one of the worker's threads, so that the event loop can renew the lease. A thread cannot be stopped: when the step
-    is cancelled or times out, a function that has begun is waited for, and what it returns is recorded. [RUN-STEP-KEPT]
-    [RUN-CLOSED] [RUN-WORK-THREADS]
+    It runs in one of the worker's threads, so that the event loop can renew the lease. A thread
+    cannot be stopped: when the step is cancelled or times out, a function that has begun is waited
+    for, and what it returns is recorded. [RUN-STEP-KEPT] [RUN-CLOSED] [RUN-WORK-THREADS]
 
     Args:
         function: A plain function that may block.
@@ -50,12 +55,15 @@ def in_thread(function: Callable[P, R], /) -> Callable[P, Awaitable[R]]:
         await run.step("resized", in_thread(resize), path)
     """
     if inspect.iscoroutinefunction(function):
-        raise Misconfigured(f"{function.__qualname__} is async: give it to the step as it is, without in_thread")
+        raise Misconfigured(
+            f"{function.__qualname__} is async: give it to the step as it is, without in_thread"
+        )
 
     @functools.wraps(function)
     async def effect(*args: P.args, **kwargs: P.kwargs) -> R:
         context = contextvars.copy_context()
-        decided = threading.Lock()  # taken by what comes first: the start of the function, or a cancellation
+        # taken by what comes first: the start of the function, or a cancellation
+        decided = threading.Lock()
 
         def call() -> R:
             if not decided.acquire(blocking=False):
@@ -81,4 +89,5 @@ def in_thread(function: Callable[P, R], /) -> Callable[P, Awaitable[R]]:
     return effect
 
 
-_EFFECT_CODE = in_thread(print).__code__  # all that `in_thread` returns share it, and decorators around them do not
+# all that `in_thread` returns share it, and decorators around them do not
+_EFFECT_CODE = in_thread(print).__code__

@@ -1,4 +1,5 @@
-"""The timers of asyncio that a body has set around its calls: `timeout`, `wait_for`, and `wait` with a timeout.
+"""The timers of asyncio that a body has set around its calls: `timeout`, `wait_for`, and `wait`
+with a timeout.
 
 They are found in the frames of its tasks, which is the only place where asyncio keeps them.
 """
@@ -9,14 +10,23 @@ import asyncio
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 
-from durable_core._branches import Task, awaited_futures, frame_of, is_library, managers_of, running_in
+from durable_core._branches import (
+    Task,
+    awaited_futures,
+    frame_of,
+    is_library,
+    managers_of,
+    running_in,
+)
 
 
 @dataclass(frozen=True, slots=True)
 class Timer:
-    """An `asyncio.Timeout`, or the future that the timer of `wait` sets; before Python 3.12 also that of `wait_for`.
+    """An `asyncio.Timeout`, or the future that the timer of `wait` sets; before Python 3.12 also
+    that of `wait_for`.
 
-    `when` is its deadline by the event loop's clock. `cancels` says whether it cancels what it is around.
+    `when` is its deadline by the event loop's clock. `cancels` says whether it cancels what it is
+    around.
     """
 
     of: asyncio.Timeout | asyncio.Future[None]
@@ -44,8 +54,16 @@ def timers_in(task: Task) -> Iterator[Timer]:
                 yield Timer(manager, when)
         frame = frame_of(running)
         name = None if frame is None or not is_library(frame) else frame.f_code.co_qualname
-        if frame is not None and name in ("wait_for", "_wait") and frame.f_locals.get("timeout_handle") is not None:
-            yield Timer(frame.f_locals["waiter"], frame.f_locals["timeout_handle"].when(), cancels=name == "wait_for")
+        if (
+            frame is not None
+            and name in ("wait_for", "_wait")
+            and frame.f_locals.get("timeout_handle") is not None
+        ):
+            yield Timer(
+                frame.f_locals["waiter"],
+                frame.f_locals["timeout_handle"].when(),
+                cancels=name == "wait_for",
+            )
 
 
 def awaiters_among(branches: Collection[Task]) -> dict[object, Task]:
@@ -54,7 +72,9 @@ def awaiters_among(branches: Collection[Task]) -> dict[object, Task]:
 
 
 def timers_around(task: Task | None, awaiters: Mapping[object, Task]) -> list[Timer]:
-    """Returns the timers that can cancel a task: those of the branches that await it, the outermost first, and its own."""
+    """Returns the timers that can cancel a task: those of the branches that await it, the outermost
+    first, and its own.
+    """
     if task is None:
         return []
     chain = [task]
@@ -64,7 +84,9 @@ def timers_around(task: Task | None, awaiters: Mapping[object, Task]) -> list[Ti
 
 
 def in_timeout(waiting: Collection[Task], branches: Collection[Task]) -> Collection[Task]:
-    """Returns which waiting tasks are inside a timeout: all of them, when it is around another branch that awaits them."""
+    """Returns which waiting tasks are inside a timeout: all of them, when it is around another
+    branch that awaits them.
+    """
     if inside := [task for task in waiting if _is_timed(task)]:
         return inside
     found, others = set[object](waiting), set(branches) - set(waiting)

@@ -11,16 +11,24 @@ from durable_core.contract import E_contra
 
 
 async def unreached_calls(records: Records[E_contra], reached: Collection[str]) -> list[str]:
-    """Returns the calls for which an earlier pass recorded something, and which this pass has not reached.
+    """Returns the calls for which an earlier pass recorded something, and which this pass has not
+    reached.
 
-    An answer shows nothing of the kind, because it may come early. Only `history` tells it from a step: it has no token. Neither
-    has anything that a fork copied, so a fork lists the answers among its copies under `keys.FORK`.
+    An answer shows nothing of the kind, because it may come early. Only `history` tells it from
+    a step: it has no token. Neither has anything that a fork copied, so a fork lists the answers
+    among its copies under `keys.FORK`.
     """
     names = {key: keys.call_of(key) for key in records.loaded if key != keys.INPUT}
-    unreached = [key for key, name in names.items() if not keys.is_reserved(name) and name not in reached]
+    unreached = [
+        key for key, name in names.items() if not keys.is_reserved(name) and name not in reached
+    ]
     if not all(map(keys.is_reserved, unreached)):
-        history = await records.claim.insist(None, partial(records.checkpointer.history, records.claim.holder.workflow))
-        written_by_pass = {key for key, written in history.items() if written.token is not None} | copied_from_pass(records)
+        history = await records.claim.insist(
+            None, partial(records.checkpointer.history, records.claim.holder.workflow)
+        )
+        written_by_pass = {
+            key for key, written in history.items() if written.token is not None
+        } | copied_from_pass(records)
         unreached = [key for key in unreached if keys.is_reserved(key) or key in written_by_pass]
     return list(dict.fromkeys(names[key] for key in unreached))
 

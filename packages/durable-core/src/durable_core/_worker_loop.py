@@ -42,7 +42,10 @@ def body_of_schedules() -> Callable[..., object] | None:
         try:
             return cast("Callable[..., object]", point.load())
         except Exception as error:  # the other workflows of the worker go on
-            why = f"are left to other workers, because {point.value} cannot be imported: {reason_of(error)}"
+            why = (
+                f"are left to other workers, because {point.value} cannot be imported: "
+                f"{reason_of(error)}"
+            )
     log.warning("schedules %s", why)
     return None
 
@@ -60,13 +63,19 @@ class Outage:
     """Tracks whether the store answers, separately for `begin` and `renew`."""
 
     def __init__(self, lease: timedelta, observer: Observer | None) -> None:
-        self._retry, self._lease, self._observer = while_store_is_away(lease), lease.total_seconds(), observer
+        self._retry, self._lease, self._observer = (
+            while_store_is_away(lease),
+            lease.total_seconds(),
+            observer,
+        )
         self._failing: dict[str, int] = {}
         self._began = self._ended = float("-inf")
 
     @property
     def is_recent(self) -> bool:
-        """Whether the store was unreachable so recently that workflows may have lapsed because of that."""
+        """Whether the store was unreachable so recently that workflows may have lapsed because of
+        that.
+        """
         return bool(self._failing) or time.monotonic() - self._ended < 2 * self._lease
 
     def lost(self, asked: str, error: Exception) -> float:
@@ -74,7 +83,9 @@ class Outage:
         if not self._failing:
             self._began = time.monotonic()
             reason = reason_of(error)
-            log.warning("the store does not answer (%s): %s; the worker keeps trying", asked, reason)
+            log.warning(
+                "the store does not answer (%s): %s; the worker keeps trying", asked, reason
+            )
             notify(self._observer, StoreLost(reason))
         self._failing[asked] = self._failing.get(asked, 0) + 1
         return self.delay(self._failing[asked])
@@ -83,7 +94,9 @@ class Outage:
         """Notes that a call was answered."""
         if self._failing.pop(asked, None) is not None and not self._failing:
             self._ended = time.monotonic()
-            log.warning("the store answers again, %.1f s after the first error", self._ended - self._began)
+            log.warning(
+                "the store answers again, %.1f s after the first error", self._ended - self._began
+            )
             notify(self._observer, StoreBack())
 
     def delay(self, failures: int) -> float:
@@ -97,7 +110,9 @@ class Loop(Generic[E]):
     With `settling` it ends when nothing is due, and raises what the store raises. [RUN-SETTLE]
     """
 
-    def __init__(self, worker: Worker[E], bodies: Mapping[str, Body[E]] | Body[E], *, settling: bool) -> None:
+    def __init__(
+        self, worker: Worker[E], bodies: Mapping[str, Body[E]] | Body[E], *, settling: bool
+    ) -> None:
         self.worker = worker
         self.outage: Outage = Outage(worker.lease, worker.observer)
         self.suspects: Suspects[E] = Suspects(worker, self.outage, settling=settling)
@@ -130,7 +145,12 @@ class Loop(Generic[E]):
         while True:  # a cancellation is not the end: a turn that nobody answers would lapse
             try:
                 while self._turns or not self._taking.done():
-                    await asyncio.wait([self._taking, *(turn.task for turn in self._turns if turn.task is not None)])
+                    await asyncio.wait(
+                        [
+                            self._taking,
+                            *(turn.task for turn in self._turns if turn.task is not None),
+                        ]
+                    )
                 heartbeat.cancel()
                 await asyncio.wait((heartbeat,))
                 break
@@ -153,7 +173,8 @@ class Loop(Generic[E]):
             self._runs_in.call_soon_threadsafe(self.end, Stage.DRAINING)
 
     def end(self, stage: Stage | None = None) -> None:
-        """Moves to a later stage of the shutdown, or for a signal to the next one, in which no step begins.
+        """Moves to a later stage of the shutdown, or for a signal to the next one, in which no step
+        begins.
 
         The grace time starts when `WORKING` is left. [RUN-WORK-BOUNDARY]
         """
@@ -167,7 +188,8 @@ class Loop(Generic[E]):
             self.grace.start()
             self._runs_in.call_later(self.worker.grace.total_seconds(), self.end, Stage.LEAVING)
         self._stage = stage
-        if self._taking is not None:  # `begin` may have taken turns all the same: `_start` hands them back
+        # `begin` may have taken turns all the same: `_start` hands them back
+        if self._taking is not None:
             self._taking.cancel()
         if stage >= Stage.HANDING_BACK:
             for turn in tuple(self._turns):
@@ -199,7 +221,9 @@ class Loop(Generic[E]):
                 async with asyncio.timeout((wait + worker.lease).total_seconds()):
                     room = worker.limit - len(self._turns)
                     waited = timedelta(0) if is_first else wait
-                    taken = await worker.durable.begin(waited, worker.budget, limit=room, worker=worker.name)
+                    taken = await worker.durable.begin(
+                        waited, worker.budget, limit=room, worker=worker.name
+                    )
             except Exception as error:
                 if self._stage >= Stage.DRAINING:
                     return
@@ -212,10 +236,15 @@ class Loop(Generic[E]):
                 outage.answered("renew")
             for turn in taken:
                 self._start(ActiveTurn(self, turn, sent))
-            # Only with room left: work comes first. By then a store that detects dead processes has given out their workflows.
+            # Only with room left: work comes first. By then a store that detects dead processes has
+            # given out their workflows.
             if is_first and len(taken) < room:
                 is_first = False
-                await look_around(worker.durable, self._body_of, {turn.turn.delivery.workflow for turn in self._turns})
+                await look_around(
+                    worker.durable,
+                    self._body_of,
+                    {turn.turn.delivery.workflow for turn in self._turns},
+                )
             if self._settling and not taken:
                 if not self._turns:
                     return
@@ -241,15 +270,21 @@ class Loop(Generic[E]):
         turn.task.add_done_callback(partial(self._task_ended, turn))
 
     def _body_of(self, workflow: str) -> Body[E] | None:
-        if workflow.startswith(SCHEDULE):  # every worker has the body of schedules, where the package for it is installed
+        # every worker has the body of schedules, where the package for it is installed
+        if workflow.startswith(SCHEDULE):
             make = body_of_schedules()
-            return None if make is None else cast("Body[E]", make(self.worker.durable, self._body_of))
+            return (
+                None if make is None else cast("Body[E]", make(self.worker.durable, self._body_of))
+            )
         name = workflow.partition("/")[0]
         body = self._only_body or self._bodies.get(name)
         return self._bodies.get("") if body is None and name == workflow else body
 
     def _without_body(self, workflow: str) -> HandBack:
-        """Puts the workflow off: another worker, newer or older than this one, may have its body. [RUN-WORK-UNKNOWN]"""
+        """Puts the workflow off: another worker, newer or older than this one, may have its body.
+
+        Clauses: [RUN-WORK-UNKNOWN]
+        """
         name, worker, now = workflow.partition("/")[0], self.worker, self.worker.monotonic()
         known = ", ".join(sorted(filter(None, self._bodies))) or "none"
         if len(worker.put_off) == _MOST_PUT_OFF:
@@ -258,10 +293,16 @@ class Loop(Generic[E]):
         if name not in worker.unknown:
             worker.unknown.add(name)
             log.warning(
-                "%s: this worker has no function called %r, and leaves the workflow to others; it has: %s", workflow, name, known
+                "%s: this worker has no function called %r, and leaves the workflow to others; it "
+                "has: %s",
+                workflow,
+                name,
+                known,
             )
         since, until = worker.put_off.get(workflow, (now, now))
-        if now < until:  # somebody has woken it, perhaps a worker that has its body, and this one was faster: step aside
+        # somebody has woken it, perhaps a worker that has its body, and this one was faster: step
+        # aside
+        if now < until:
             since = now
         delay = without_body(now - since)
         worker.put_off[workflow] = since, now + delay.total_seconds()
@@ -269,7 +310,8 @@ class Loop(Generic[E]):
         return HandBack(reason, delay, is_shown=True)
 
     def _task_ended(self, turn: ActiveTurn[E], task: asyncio.Task[object]) -> None:
-        if task.cancelled() and turn.answering is None:  # before its first line, so nobody has answered
+        # before its first line, so nobody has answered
+        if task.cancelled() and turn.answering is None:
             return self._start_task(turn, turn.answer(HandBack("the worker ends")))
         del self._turns[turn]
         self._one_ended.set()
@@ -278,10 +320,13 @@ class Loop(Generic[E]):
     # Signs of life
 
     async def _renew_all(self) -> None:
-        """Renews turns, and ends the passes of those that are lost, until it is cancelled. [RUN-WORK]
+        """Renews turns, and ends the passes of those that are lost, until it is cancelled.
 
-        A renewal is never cancelled: on a slow network it may need several round trips, and its answer counts whenever it comes.
-        Another one is sent beside it, and the pass ends only when none was confirmed for a whole lease.
+        Clauses: [RUN-WORK]
+
+        A renewal is never cancelled: on a slow network it may need several round trips, and its
+        answer counts whenever it comes. Another one is sent beside it, and the pass ends only when
+        none was confirmed for a whole lease.
         """
         worker, third = self.worker, self.worker.lease.total_seconds() / 3
         pause = min(third / 10, 1.0) if worker.monotonic is time.monotonic else _MOVED_CLOCK
@@ -293,12 +338,19 @@ class Loop(Generic[E]):
                 late = self._runs_in.time() - due
                 if late >= third:
                     advice = "use in_thread for what blocks"
-                    log.warning("the event loop was blocked for %.1f s, longer than a third of the lease: %s", late, advice)
+                    log.warning(
+                        "the event loop was blocked for %.1f s, longer than a third of the lease: "
+                        "%s",
+                        late,
+                        advice,
+                    )
                 was_late = late >= third / 2 and not was_late
                 if was_late:
                     continue  # the answers to renewals may be here already, unread: they come first
                 now = worker.monotonic()
-                for turn in [turn for turn in self._turns if turn.due <= now or turn.questions() is not None]:
+                for turn in [
+                    turn for turn in self._turns if turn.due <= now or turn.questions() is not None
+                ]:
                     turn.due = now + third
                     if turn.unconfirmed and turn.claim.window_left <= 0:
                         turn.lose()

@@ -32,8 +32,10 @@ class AnswerType(Value):
     """What a wait takes.
 
     Attributes:
-        plain_types: The plain types and values, with `|` between them, such as `dict` or `"yes"|"no"`. It may be empty.
-        description: The format in words, such as "a date such as 2026-12-25"; empty where `plain_types` says it all.
+        plain_types: The plain types and values, with `|` between them, such as `dict` or
+            `"yes"|"no"`. It may be empty.
+        description: The format in words, such as "a date such as 2026-12-25"; empty where
+            `plain_types` says it all.
         fields: The fields, if it takes one class.
     """
 
@@ -64,14 +66,19 @@ def answer_type(wait_type: str, /) -> AnswerType:
 def _field(field: FieldShape) -> AnswerField:
     shape = field["shape"]
     members = _members(shape)
-    listed = [[True, False] if member.get("type") == "bool" else member.get("choices", []) for member in members]
+    listed = [
+        [True, False] if member.get("type") == "bool" else member.get("choices", [])
+        for member in members
+    ]
     return AnswerField(
         name=field["keys"][0],
         description=describe(shape),
         is_required=not field.get("optional"),
         takes_none=any(one.get("type") == "null" for one in _alternatives(shape)),
         is_text=all(member.get("type") in _TEXTS for member in members),
-        choices=tuple(choice for of_member in listed for choice in of_member) if all(listed) else (),
+        choices=tuple(choice for of_member in listed for choice in of_member)
+        if all(listed)
+        else (),
     )
 
 

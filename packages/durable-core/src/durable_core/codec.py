@@ -1,4 +1,6 @@
-"""How a value becomes what a store holds: `JsonCodec`, and `Coding`, through which every store uses a codec."""
+"""How a value becomes what a store holds: `JsonCodec`, and `Coding`, through which every store uses
+a codec.
+"""
 
 import json
 from collections.abc import Callable, Iterator, Mapping
@@ -18,16 +20,20 @@ __all__ = ["Coding", "Decoded", "JsonCodec", "first_by_value", "is_same_value"]
 
 
 class JsonCodec:
-    """JSON text by the standard library: None, bool, int, float, str, list, and dict with str keys, of exactly these types.
+    """JSON text by the standard library: None, bool, int, float, str, list, and dict with str keys,
+    of exactly these types.
 
-    Dataclasses, named tuples, pydantic models, msgspec structs, enums, datetime, date, time, timedelta, Decimal and UUID are held
-    in their plain form, and that is what comes back: the parser makes them again, and any other language can read them.
-    [CDC-PLAIN] A dict keeps its order, and -0.0 its sign. Everything else is refused: other types and subclasses, sets, bytes,
-    a datetime without a time zone, NaN and infinities, lone surrogates, keys that are not str, integers of more than 4 300
-    digits, nesting deeper than 200 levels. [CDC-ROUND] [CDC-SAME] [CDC-REFUSE]
+    Dataclasses, named tuples, pydantic models, msgspec structs, enums, datetime, date, time,
+    timedelta, Decimal and UUID are held in their plain form, and that is what comes back: the
+    parser makes them again, and any other language can read them.
+    [CDC-PLAIN] A dict keeps its order, and -0.0 its sign. Everything else is refused: other types
+    and subclasses, sets, bytes, a datetime without a time zone, NaN and infinities, lone
+    surrogates, keys that are not str, integers of more than 4 300 digits, nesting deeper than 200
+    levels. [CDC-ROUND] [CDC-SAME] [CDC-REFUSE]
 
-    The zone of a datetime and the unset fields of a model are noted in spaces and tabs after the JSON text, which other readers
-    ignore. A codec that wraps this one keeps them if it leaves the text as it is. [RUN-VALUE-NOTES]
+    The zone of a datetime and the unset fields of a model are noted in spaces and tabs after the
+    JSON text, which other readers ignore. A codec that wraps this one keeps them if it leaves the
+    text as it is. [RUN-VALUE-NOTES]
     """
 
     def __repr__(self) -> str:
@@ -40,7 +46,8 @@ class JsonCodec:
     def decode(self, encoded: str, /) -> object:
         """Returns the value. Raises: `ValueError` for a text that is not JSON."""
         try:
-            value, end = _scan(encoded, 0)  # without the search for white space, which takes longer than a small value
+            # without the search for white space, which takes longer than a small value
+            value, end = _scan(encoded, 0)
         except StopIteration:  # it begins with white space, or is not JSON
             value, end = None, -1
         if end == len(encoded):
@@ -51,22 +58,30 @@ class JsonCodec:
 
 
 class Coding(Generic[Encoded]):
-    """A codec as a store uses it: each error names workflow and key. `held` are the types that the store can hold."""
+    """A codec as a store uses it: each error names workflow and key.
+
+    `held` are the types that the store can hold.
+    """
 
     def __init__(self, codec: CheckpointCodec[Encoded] | None, *held: type) -> None:
-        self.codec: CheckpointCodec[Encoded] = cast("CheckpointCodec[Encoded]", JsonCodec()) if codec is None else codec
+        self.codec: CheckpointCodec[Encoded] = (
+            cast("CheckpointCodec[Encoded]", JsonCodec()) if codec is None else codec
+        )
         self.is_json: bool = type(cast("object", self.codec)) is JsonCodec and issubclass(str, held)
         self._held = held
 
-    def encode(self, workflow: str | None, key: str | None, value: object) -> tuple[Encoded, object]:
+    def encode(
+        self, workflow: str | None, key: str | None, value: object
+    ) -> tuple[Encoded, object]:
         """Returns the encoding of a value, and the value as it will come back.
 
-        Raises: `NotEncodable`, also where the encoding does not decode, and where a model, dataclass or struct would come back as
-        something else. [CKP-RECORD-REFUSED] [RUN-VALUE]
+        Raises: `NotEncodable`, also where the encoding does not decode, and where a model,
+        dataclass or struct would come back as something else. [CKP-RECORD-REFUSED] [RUN-VALUE]
         """
         converted: list[object] = []
         try:
-            if self.is_json:  # the plain form is what decoding would give, and every store can hold its text
+            # the plain form is what decoding would give, and every store can hold its text
+            if self.is_json:
                 decoded = plain(value, converted)
                 encoded = cast("Encoded", _text_of(decoded) if converted else _encode(decoded))
             else:
@@ -74,7 +89,9 @@ class Coding(Generic[Encoded]):
         except NotEncodable as refused:
             raise NotEncodable(refused.reason, workflow, key) from refused.__cause__
         except Exception as refused:
-            raise NotEncodable(redacted(refused, value), workflow, key) from safe_cause(refused, value)
+            raise NotEncodable(redacted(refused, value), workflow, key) from safe_cause(
+                refused, value
+            )
         is_typed = converted or not (self.is_json or is_plain(value))
         if is_typed and workflow is not None and key is not None:
             verify(workflow, key, value, decoded)
@@ -82,20 +99,28 @@ class Coding(Generic[Encoded]):
 
     def _encode_with_codec(self, value: object) -> tuple[Encoded, object]:
         encoded = self.codec.encode(value)
-        if isinstance(encoded, str) and b"\0" in encoded.encode():  # `encode` refuses one half of a character
+        # `encode` refuses one half of a character
+        if isinstance(encoded, str) and b"\0" in encoded.encode():
             raise NotEncodable("the encoded text contains NUL, which not every store can hold")
         if not isinstance(encoded, self._held):
             wanted = " or ".join(one.__name__ for one in self._held)
-            raise NotEncodable(f"the codec gave {type(encoded).__name__}, and this store holds {wanted}")
+            raise NotEncodable(
+                f"the codec gave {type(encoded).__name__}, and this store holds {wanted}"
+            )
         try:
             return encoded, self.codec.decode(encoded)
         except Exception as refused:
-            raise NotEncodable(f"its encoding cannot be decoded: {redacted(refused, value)}") from safe_cause(refused, value)
+            raise NotEncodable(
+                f"its encoding cannot be decoded: {redacted(refused, value)}"
+            ) from safe_cause(refused, value)
 
     def roundtrip(self, value: object) -> object:
-        """Returns a value as it would come back from the store. Raises: `NotEncodable`, without workflow and key.
+        """Returns a value as it would come back from the store.
 
-        For the class `Coding` it returns this object: that is how the engine finds the codec of any store, see `Sealer.of`.
+        Raises: `NotEncodable`, without workflow and key.
+
+        For the class `Coding` it returns this object: that is how the engine finds the codec of any
+        store, see `Sealer.of`.
         """
         if value is Coding:
             return self
@@ -106,22 +131,33 @@ class Coding(Generic[Encoded]):
         try:
             return self.codec.decode(encoded)
         except Exception as refused:
-            if key == "life:format":  # `keys.FORMAT`: a migration writes it as JSON, without knowing the codec
+            # `keys.FORMAT`: a migration writes it as JSON, without knowing the codec
+            if key == "life:format":
                 return 1
-            raise NotParsed(workflow, key, shortened(encoded), f"{type(refused).__name__}: {refused}") from refused
+            raise NotParsed(
+                workflow, key, shortened(encoded), f"{type(refused).__name__}: {refused}"
+            ) from refused
 
     def decode_all(self, workflow: str, records: Mapping[str, Encoded]) -> dict[str, object]:
         """Returns the value under each key. Raises: `NotParsed`."""
         if self.is_json:
-            with suppress(Exception):  # this way is faster. If it fails, the one below says which record is wrong
+            # this way is faster. If it fails, the one below says which record is wrong
+            with suppress(Exception):
                 texts = cast("Mapping[str, str]", records).values()
-                return dict(zip(records, [read[0] for text in texts if (read := _scan(text, 0))[1] == len(text)], strict=True))
+                return dict(
+                    zip(
+                        records,
+                        [read[0] for text in texts if (read := _scan(text, 0))[1] == len(text)],
+                        strict=True,
+                    )
+                )
         return {key: self.decode(workflow, key, encoded) for key, encoded in records.items()}
 
     def recorded(self, workflow: str, key: str, value: object, other: Encoded | None) -> Recorded:
         """Returns the answer to a write. [CKP-RECORD-FIRST]
 
-        `value` is the decoded value that `encode` gave. `other` is the encoding that the store held instead, if any.
+        `value` is the decoded value that `encode` gave. `other` is the encoding that the store held
+        instead, if any.
         """
         if other is None:
             return Recorded(value, True)
@@ -130,10 +166,12 @@ class Coding(Generic[Encoded]):
 
 
 def first_by_value(store: object, value: object, recorded: Recorded) -> Recorded:
-    """Returns a store's answer to a write, with `first` true whenever the store holds a value equal to the written one.
+    """Returns a store's answer to a write, with `first` true whenever the store holds a value equal
+    to the written one.
 
-    A store may compare only encodings, which differ for a dict in another order and for a codec with a random nonce. The engine
-    and the client functions call this, so repeating a write is safe on every store. [CKP-RECORD-FIRST]
+    A store may compare only encodings, which differ for a dict in another order and for a codec
+    with a random nonce. The engine and the client functions call this, so repeating a write is safe
+    on every store. [CKP-RECORD-FIRST]
 
     Args:
         store: The store, checkpointer or joined client that was written to.
@@ -143,7 +181,8 @@ def first_by_value(store: object, value: object, recorded: Recorded) -> Recorded
     if recorded.first:
         return recorded
     checkpointer = getattr(store, "checkpointer", store)
-    roundtrip: Callable[[object], object] = getattr(checkpointer, "roundtrip", plain)  # a joined client does not show its codec
+    # a joined client does not show its codec
+    roundtrip: Callable[[object], object] = getattr(checkpointer, "roundtrip", plain)
     try:
         written = roundtrip(value)
     except NotEncodable:  # the codec of a joined client carries more than JSON
@@ -157,7 +196,12 @@ class Decoded(Mapping[str, object], Generic[Encoded]):
     `decode` takes the workflow, a key and what the store holds under it, in `stored`.
     """
 
-    def __init__(self, decode: Callable[[str, str, Encoded], object], workflow: str, stored: Mapping[str, Encoded]) -> None:
+    def __init__(
+        self,
+        decode: Callable[[str, str, Encoded], object],
+        workflow: str,
+        stored: Mapping[str, Encoded],
+    ) -> None:
         self._decode, self._workflow, self._stored = decode, workflow, stored
 
     def __repr__(self) -> str:
@@ -184,7 +228,9 @@ def _no_constant(name: str) -> NoReturn:
     raise ValueError(f"{name} is not JSON")
 
 
-_encode = json.JSONEncoder(ensure_ascii=False, check_circular=False, allow_nan=False, separators=(",", ":")).encode
+_encode = json.JSONEncoder(
+    ensure_ascii=False, check_circular=False, allow_nan=False, separators=(",", ":")
+).encode
 _decoder = json.JSONDecoder(parse_constant=_no_constant)
 _scan = make_scanner(_decoder)  # type: ignore[arg-type] # pyright: ignore[reportArgumentType] # their stub wants a scanner
 

@@ -1,27 +1,42 @@
 """THE CONTRACT: what a store owes, clause by clause, and the values that cross the interface.
 
-A clause is a line that begins with its id in brackets. Ids are never reused or renamed. These rules hold for every method here.
+A clause is a line that begins with its id in brackets. Ids are never reused or renamed. These rules
+hold for every method here.
 
-[ANY-CLOCK] The store's clock is the only clock: durations cross the interface, and where an instant must, it is the store's.
-    The engine's clock within a pass is `Pass.at` plus monotonic time since the claim was granted.
-[ANY-REPEAT] Every write MUST be safe to repeat. Repeated by the store's own client after a lost reply, it gives the same
-    answer. Repeated by the caller, it leaves the same state; only `publish`, and `append` and `deliver` without `once`, may add
-    entries again, `discard` and `delete` answer what this call removed, `make_due` may cause one delivery more, and a second
+[ANY-CLOCK] The store's clock is the only clock: durations cross the interface, and where an instant
+    must, it is the store's. The engine's clock within a pass is `Pass.at` plus monotonic time since
+    the claim was granted.
+[ANY-REPEAT] Every write MUST be safe to repeat. Repeated by the store's own client after a lost
+    reply, it gives the same answer. Repeated by the caller, it leaves the same state; only
+    `publish`, and `append` and `deliver` without `once`, may add entries again, `discard` and
+    `delete` answer what this call removed, `make_due` may cause one delivery more, and a second
     `claim` is refused until the window ends.
-[ANY-VALID] Bad input MUST be refused with `ValueError` before anything is done, with one verdict for all stores: see
-    `durable_core.keys`. Texts for people (a reason, a traceback, the name of a worker) are never refused: they MUST be kept as
-    `durable_core.keys.storable` gives them.
-[ANY-POSITIONAL] Parameters are positional-only and attributes are properties, so that a store may use names of its own.
-[ANY-HOME] A store belongs to the process and the event loop that opened it. A call from a forked process, from another event
-    loop or from another thread MUST raise `Misconfigured` at once, and change nothing.
-[ANY-ENDS] Every call MUST end within a time that the store documents, with an answer or an error: also when the server is
-    frozen, the network is silent, or somebody else holds a lock.
+[ANY-VALID] Bad input MUST be refused with `ValueError` before anything is done, with one verdict
+    for all stores: see `durable_core.keys`. Texts for people (a reason, a traceback, the name of a
+    worker) are never refused: they MUST be kept as `durable_core.keys.storable` gives them.
+[ANY-POSITIONAL] Parameters are positional-only and attributes are properties, so that a store may
+    use names of its own.
+[ANY-HOME] A store belongs to the process and the event loop that opened it. A call from a forked
+    process, from another event loop or from another thread MUST raise `Misconfigured` at once, and
+    change nothing.
+[ANY-ENDS] Every call MUST end within a time that the store documents, with an answer or an error:
+    also when the server is frozen, the network is silent, or somebody else holds a lock.
 """
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Generic, Literal, Never, Protocol, TypeAlias, TypeVar, dataclass_transform, runtime_checkable
+from typing import (
+    TYPE_CHECKING,
+    Generic,
+    Literal,
+    Never,
+    Protocol,
+    TypeAlias,
+    TypeVar,
+    dataclass_transform,
+    runtime_checkable,
+)
 
 T = TypeVar("T")
 E = TypeVar("E")  # the effects that a store takes
@@ -35,19 +50,23 @@ else:  # a default says something to type checkers only, while a class has no ot
     E_contra = TypeVar("E_contra", contravariant=True)
 
 Word: TypeAlias = Literal["yes", "no", "unknown"]
-State: TypeAlias = Literal["due", "running", "retrying", "sleeping", "waiting", "failed", "finished"]
+State: TypeAlias = Literal[
+    "due", "running", "retrying", "sleeping", "waiting", "failed", "finished"
+]
 
 
 @dataclass_transform(frozen_default=True)
 class Value:
     """Makes each of its subclasses in this package a frozen dataclass.
 
-    Why not the decorator: it compiles the last three methods again for each class, and every import would wait for that.
+    Why not the decorator: it compiles the last three methods again for each class, and every import
+    would wait for that.
     """
 
     def __init_subclass__(cls) -> None:
         super().__init_subclass__()
-        if cls.__module__.startswith("durable_core"):  # others use the decorator, which refuses to work twice
+        # others use the decorator, which refuses to work twice
+        if cls.__module__.startswith("durable_core"):
             dataclass(frozen=True, eq=False, repr=False)(cls)
 
     def __eq__(self, other: object) -> bool:
@@ -63,8 +82,8 @@ class Value:
 class Pass(Value):
     """One granted attempt to advance a workflow: the holder of its claim.
 
-    `token` is the fencing number; `at` is the store's clock when the claim was granted; `worker` names who holds it, as `claim`
-    or `begin` was told.
+    `token` is the fencing number; `at` is the store's clock when the claim was granted; `worker`
+    names who holds it, as `claim` or `begin` was told.
     """
 
     workflow: str
@@ -76,8 +95,8 @@ class Pass(Value):
 class Delivery(Value):
     """A wakeup that was taken and not yet answered.
 
-    `receipt` names it for as long as it lives; `attempt` counts from one; `lapses` is how often in a row it was given out and
-    went unanswered; `due` is when it might first be given out.
+    `receipt` names it for as long as it lives; `attempt` counts from one; `lapses` is how often in
+    a row it was given out and went unanswered; `due` is when it might first be given out.
     """
 
     workflow: str
@@ -99,7 +118,9 @@ class Turn(Value):
 
 
 class Recorded(Value):
-    """What the store holds under a key after a write; `first` says that it equals the value of this write."""
+    """What the store holds under a key after a write; `first` says that it equals the value of this
+    write.
+    """
 
     value: object
     first: bool
@@ -115,8 +136,8 @@ class Entry(Value, Generic[T_co]):
 class Written(Value):
     """A record's value, and how it came about. [CKP-HISTORY-TIME] [CKP-HISTORY-MAKER]
 
-    `at` is the store's clock when it was written (UTC); `took` is how long its effect ran before that; `token` and `worker` are
-    those of the pass that wrote it.
+    `at` is the store's clock when it was written (UTC); `took` is how long its effect ran before
+    that; `token` and `worker` are those of the pass that wrote it.
     """
 
     value: object
@@ -127,7 +148,9 @@ class Written(Value):
 
 
 class Torn(Value):
-    """Takes the place of a record when an effect failed after it had written and the store cannot undo."""
+    """Takes the place of a record when an effect failed after it had written and the store cannot
+    undo.
+    """
 
     reason: str
 
@@ -148,11 +171,12 @@ class Failed(Value):
 class Description(Value):
     """What a store is, and what it promises as it is configured now.
 
-    `survives_*` say what an acknowledged write survives: the kill of the server's (or, embedded, the application's) process, a
-    power cut, a failover. `transacts`: it takes effects. `undoes`: one that fails leaves nothing. `interleaves`: others write
-    while one runs. `co_commits`: each call of `Durable` is one commit. `joins`: a `Client` can write in the application's
-    transaction. `lists`: it is a `Catalog`. `poll` is how long a wakeup from another process may go unnoticed; zero where it is
-    announced.
+    `survives_*` say what an acknowledged write survives: the kill of the server's (or, embedded,
+    the application's) process, a power cut, a failover. `transacts`: it takes effects. `undoes`:
+    one that fails leaves nothing. `interleaves`: others write while one runs. `co_commits`: each
+    call of `Durable` is one commit. `joins`: a `Client` can write in the application's transaction.
+    `lists`: it is a `Catalog`. `poll` is how long a wakeup from another process may go unnoticed;
+    zero where it is announced.
     """
 
     product: str
@@ -172,10 +196,12 @@ class Description(Value):
 class Wait(Value):
     """Something that a workflow waits for, until `due` where there is a time limit.
 
-    `kind` says what: a "value" that somebody sends under the key, the next "message" of its inbox, a "time", or the end of a
-    "child". `type` says what the value may be: `bool`, `int`, `float`, `str`, `list`, `dict`, or certain values as JSON, with `|`
-    between them, as in `bool|str` or `"yes"|"no"`. It has no spaces, and is empty where nobody can say. A last alternative
-    may describe fields and formats: `durable_core.answer_types.answer_type` reads it. A store keeps the text as it is.
+    `kind` says what: a "value" that somebody sends under the key, the next "message" of its inbox,
+    a "time", or the end of a "child". `type` says what the value may be: `bool`, `int`, `float`,
+    `str`, `list`, `dict`, or certain values as JSON, with `|` between them, as in `bool|str` or
+    `"yes"|"no"`. It has no spaces, and is empty where nobody can say. A last alternative may
+    describe fields and formats: `durable_core.answer_types.answer_type` reads it. A store keeps the
+    text as it is.
     """
 
     kind: Literal["value", "message", "time", "child"]
@@ -187,9 +213,10 @@ class Wait(Value):
 class Listed(Value):
     """One workflow as an operator sees it. What does not apply is `None` or empty.
 
-    `worker` holds it until `held_until`. `waiting` is what the last pass waited for. `reason` is the last failure and `failed_at`
-    its time, while the workflow is tried again and when it has failed. `moved` is when its last pass began or, if that has
-    ended, when it ended. `other_queue` is its queue, if that is not the one that this store was opened for.
+    `worker` holds it until `held_until`. `waiting` is what the last pass waited for. `reason` is
+    the last failure and `failed_at` its time, while the workflow is tried again and when it has
+    failed. `moved` is when its last pass began or, if that has ended, when it ended. `other_queue`
+    is its queue, if that is not the one that this store was opened for.
     """
 
     workflow: str
@@ -209,7 +236,9 @@ class Listed(Value):
 
 
 class Failure(Value):
-    """The last failure of a workflow: what went wrong, when, and the traceback, empty where there is none."""
+    """The last failure of a workflow: what went wrong, when, and the traceback, empty where there
+    is none.
+    """
 
     reason: str
     at: datetime
@@ -217,7 +246,9 @@ class Failure(Value):
 
 
 class Published(Value, Generic[T_co]):
-    """One entry of a workflow's stream: its number, when it was written, by which step of which pass, and the value."""
+    """One entry of a workflow's stream: its number, when it was written, by which step of which
+    pass, and the value.
+    """
 
     number: int
     at: datetime
@@ -245,14 +276,16 @@ class WorkerSeen(Value):
 class CheckpointCodec(Protocol[Encoded]):
     """Turns a step's result into what the store holds, and back.
 
-    [CDC-ROUND] `decode(encode(x))` MUST equal x, type for type at every level, for every value that the codec documents as
-        carried.
-    [CDC-SAME] Equal values of the same types MUST decode to equal values, whatever the order of insertion. Their encodings may
-        differ: a codec should keep the order of a dict, and may encrypt with a random nonce.
-    [CDC-REFUSE] What the codec cannot carry it MUST refuse when it encodes, with a `NotEncodable` that names the part. It MUST
-        NOT change a value in silence.
-    [CDC-PLAIN] A codec may hold a model, a date or an enum in its plain form (a mapping, a text, a number). Then `decode` MUST
-        return that plain form, as `durable_core.codec.JsonCodec` has it, and a parser makes the value again.
+    [CDC-ROUND] `decode(encode(x))` MUST equal x, type for type at every level, for every value that
+        the codec documents as carried.
+    [CDC-SAME] Equal values of the same types MUST decode to equal values, whatever the order of
+        insertion. Their encodings may differ: a codec should keep the order of a dict, and may
+        encrypt with a random nonce.
+    [CDC-REFUSE] What the codec cannot carry it MUST refuse when it encodes, with a `NotEncodable`
+        that names the part. It MUST NOT change a value in silence.
+    [CDC-PLAIN] A codec may hold a model, a date or an enum in its plain form (a mapping, a text, a
+        number). Then `decode` MUST return that plain form, as `durable_core.codec.JsonCodec` has
+        it, and a parser makes the value again.
     """
 
     def encode(self, value: object, /) -> Encoded:
@@ -267,8 +300,9 @@ class CheckpointCodec(Protocol[Encoded]):
 class Checkpointer(Protocol[E_contra]):
     """Keeps a workflow's records, and lets one pass at a time write them.
 
-    [CKP-KEY-RESERVED] The methods here MUST accept reserved keys (an `inbox:` key only with twenty digits below 2^53), and
-        `load` and `history` MUST show them in place; `Run`, `arrive` and joined clients refuse them with `ReservedKey`.
+    [CKP-KEY-RESERVED] The methods here MUST accept reserved keys (an `inbox:` key only with twenty
+        digits below 2^53), and `load` and `history` MUST show them in place; `Run`, `arrive` and
+        joined clients refuse them with `ReservedKey`.
     """
 
     def roundtrip(self, value: object, /) -> object:
@@ -279,136 +313,168 @@ class Checkpointer(Protocol[E_contra]):
         """Returns every record of the workflow, decoded, except for the first `skip`.
 
         [CKP-LOAD-EMPTY] Without records it MUST be an empty dict, and reading MUST create nothing.
-        [CKP-LOAD-ORDER] Keys MUST come in the order in which each was first recorded, by whichever method. `skip` leaves out
-            that many from the front.
-        [CKP-LOAD-PREFIX] What a load returned MUST stay in front, unchanged, in every later load, until a discard or a restart;
-            only an operator may replace a value that is torn or unreadable, where the store offers that. So the writers of one
-            workflow commit one after the other.
-        [CKP-LOAD-SKIP] The cost of a load MUST depend only on what it returns: what `skip` leaves out is neither read from the
-            store nor decoded. So a reader that keeps count can ask for what is new, however long the history is.
-        [CKP-LOAD-CODEC] Every value but a `Torn` MUST have been encoded and decoded: no caller gets back the object that was
-            handed in.
-        [CKP-LOAD-ISOLATED] No id, however strange, MUST see or disturb another id's records, claim or wakeups.
-        [CKP-LOAD-SHARED] A second instance, a second process and an instance opened after a restart MUST see the same.
+        [CKP-LOAD-ORDER] Keys MUST come in the order in which each was first recorded, by whichever
+            method. `skip` leaves out that many from the front.
+        [CKP-LOAD-PREFIX] What a load returned MUST stay in front, unchanged, in every later load,
+            until a discard or a restart; only an operator may replace a value that is torn or
+            unreadable, where the store offers that. So the writers of one workflow commit one after
+            the other.
+        [CKP-LOAD-SKIP] The cost of a load MUST depend only on what it returns: what `skip` leaves
+            out is neither read from the store nor decoded. So a reader that keeps count can ask for
+            what is new, however long the history is.
+        [CKP-LOAD-CODEC] Every value but a `Torn` MUST have been encoded and decoded: no caller gets
+            back the object that was handed in.
+        [CKP-LOAD-ISOLATED] No id, however strange, MUST see or disturb another id's records, claim
+            or wakeups.
+        [CKP-LOAD-SHARED] A second instance, a second process and an instance opened after a restart
+            MUST see the same.
 
         Raises: `NotParsed` when a stored value cannot be decoded.
         """
         ...
 
-    async def record(self, holder: Pass, key: str, value: object, /, *, took: timedelta | None = None) -> Recorded:
-        """Records a value as the holder of the claim, and returns what the store holds under the key.
+    async def record(
+        self, holder: Pass, key: str, value: object, /, *, took: timedelta | None = None
+    ) -> Recorded:
+        """Records a value as the holder of the claim, and returns what the store holds under the
+        key.
 
         `took` is how long the effect ran that gave the value.
 
-        [CKP-RECORD-DURABLE] The record MUST be durable before the call returns, as far as `describe()` says.
-        [CKP-RECORD-ONCE] The first writer MUST win, and winner and loser MUST both get the stored value, in every interleaving.
-        [CKP-RECORD-FIRST] `first` MUST be true when the stored encoding is equal to this call's, and false when the decoded
-            values differ, type for type. Where only the encodings differ it should be true, as `codec.Coding.recorded` has it.
-        [CKP-RECORD-FENCED] A write MUST be refused with `Fenced` when its token is not the last one issued, or when the store
-            has lost the claim. It then changes nothing: no record, no order, no sign of life.
-        [CKP-RECORD-LAPSED] A pass whose claim has lapsed MUST still be able to write, as long as nobody else has claimed the
-            workflow.
-        [CKP-RECORD-LIVE] An accepted write MUST count as a sign of life, but not beyond the budget and not after the release.
-            The store may leave this out while the last sign of life is younger than a third of the window.
-        [CKP-RECORD-STILL] A write that loses, or is repeated, MUST NOT change the value, its place in the order, or its time.
-        [CKP-RECORD-CONCURRENT] Records that one pass writes at the same time MUST all land, none twice. A store may write
-            several in one commit: then nothing is acknowledged before the commit, and a record that fails, or whose caller is
-            cancelled, does not disturb the others. While an open transaction of the application holds one workflow, records of
+        [CKP-RECORD-DURABLE] The record MUST be durable before the call returns, as far as
+            `describe()` says.
+        [CKP-RECORD-ONCE] The first writer MUST win, and winner and loser MUST both get the stored
+            value, in every interleaving.
+        [CKP-RECORD-FIRST] `first` MUST be true when the stored encoding is equal to this call's,
+            and false when the decoded values differ, type for type. Where only the encodings differ
+            it should be true, as `codec.Coding.recorded` has it.
+        [CKP-RECORD-FENCED] A write MUST be refused with `Fenced` when its token is not the last one
+            issued, or when the store has lost the claim. It then changes nothing: no record, no
+            order, no sign of life.
+        [CKP-RECORD-LAPSED] A pass whose claim has lapsed MUST still be able to write, as long as
+            nobody else has claimed the workflow.
+        [CKP-RECORD-LIVE] An accepted write MUST count as a sign of life, but not beyond the budget
+            and not after the release. The store may leave this out while the last sign of life is
+            younger than a third of the window.
+        [CKP-RECORD-STILL] A write that loses, or is repeated, MUST NOT change the value, its place
+            in the order, or its time.
+        [CKP-RECORD-CONCURRENT] Records that one pass writes at the same time MUST all land, none
+            twice. A store may write several in one commit: then nothing is acknowledged before the
+            commit, and a record that fails, or whose caller is cancelled, does not disturb the
+            others. While an open transaction of the application holds one workflow, records of
             other workflows go on.
-        [CKP-RECORD-REFUSED] A value that the codec refuses, or could not decode again, MUST be refused before anything is
-            written, with an error that names workflow and key. The claim stays usable.
+        [CKP-RECORD-REFUSED] A value that the codec refuses, or could not decode again, MUST be
+            refused before anything is written, with an error that names workflow and key. The claim
+            stays usable.
 
         Raises: `Fenced`, `NotEncodable`, `EffectTorn`.
         """
         ...
 
     async def transact(self, holder: Pass, key: str, effect: E_contra, /) -> object:
-        """Applies an effect and records its result in one commit, and returns what the store holds under the key.
+        """Applies an effect and records its result in one commit, and returns what the store holds
+        under the key.
 
-        [CKP-TRANSACT-ONCE] Across all passes and all crashes the effect MUST be applied exactly once.
-        [CKP-TRANSACT-ATOMIC] Effect and record MUST land together or not at all: also when the effect raises (its own error
-            passes through), when its result cannot be encoded, when a process dies, and when the caller is cancelled. The one
-            exception is CKP-TRANSACT-TORN.
-        [CKP-TRANSACT-RECORDED] The fencing token MUST be checked first. Then, if the key is recorded, its value is returned and
-            the effect does not run.
-        [CKP-TRANSACT-FENCED] A pass that another one has superseded MUST get `Fenced`, with nothing applied; where effects
-            interleave, also when that happened while the effect was running. Such a store holds no lock of its own while an
-            effect runs.
-        [CKP-TRANSACT-SUPPLIED] When somebody supplies a value under the key while the effect runs, the first writer MUST win.
-            If that is the supply, the effect is undone.
-        [CKP-TRANSACT-OWN] An effect MUST NOT be able to commit or end the transaction that it was handed, nor to use it
-            afterwards, and what it wrote in such an attempt MUST NOT last. A database error that the effect swallowed MUST NOT
-            become a record.
-        [CKP-TRANSACT-TORN] Where the store cannot undo: an effect that fails before its first write MUST leave nothing. One
-            that fails later MUST leave its key torn: `Torn` takes the key, its place and its time, and every later write or
-            step under the key raises `EffectTorn`.
+        [CKP-TRANSACT-ONCE] Across all passes and all crashes the effect MUST be applied exactly
+            once.
+        [CKP-TRANSACT-ATOMIC] Effect and record MUST land together or not at all: also when the
+            effect raises (its own error passes through), when its result cannot be encoded, when a
+            process dies, and when the caller is cancelled. The one exception is CKP-TRANSACT-TORN.
+        [CKP-TRANSACT-RECORDED] The fencing token MUST be checked first. Then, if the key is
+            recorded, its value is returned and the effect does not run.
+        [CKP-TRANSACT-FENCED] A pass that another one has superseded MUST get `Fenced`, with nothing
+            applied; where effects interleave, also when that happened while the effect was running.
+            Such a store holds no lock of its own while an effect runs.
+        [CKP-TRANSACT-SUPPLIED] When somebody supplies a value under the key while the effect runs,
+            the first writer MUST win. If that is the supply, the effect is undone.
+        [CKP-TRANSACT-OWN] An effect MUST NOT be able to commit or end the transaction that it was
+            handed, nor to use it afterwards, and what it wrote in such an attempt MUST NOT last. A
+            database error that the effect swallowed MUST NOT become a record.
+        [CKP-TRANSACT-TORN] Where the store cannot undo: an effect that fails before its first write
+            MUST leave nothing. One that fails later MUST leave its key torn: `Torn` takes the key,
+            its place and its time, and every later write or step under the key raises `EffectTorn`.
         [CKP-TRANSACT-LIVE] As CKP-RECORD-LIVE.
-        [CKP-TRANSACT-NEVER] A store without effects MUST refuse with `Misconfigured`, and write nothing.
+        [CKP-TRANSACT-NEVER] A store without effects MUST refuse with `Misconfigured`, and write
+            nothing.
 
-        Raises: `Fenced`, `NotEncodable`, `EffectTorn`, `Misconfigured`, and whatever the effect raises.
+        Raises: `Fenced`, `NotEncodable`, `EffectTorn`, `Misconfigured`, and whatever the effect
+        raises.
         """
         ...
 
     async def supply(self, workflow: str, key: str, value: object, /) -> Recorded:
         """Records a value from outside any pass.
 
-        [CKP-SUPPLY-FREE] It MUST need no claim, and MUST NOT be held up by a pass; where effects interleave, not even by a long
-            `transact`.
-        [CKP-SUPPLY-ONCE] The first writer MUST win against `record`, `transact` and other supplies. `first` is as in
-            CKP-RECORD-FIRST.
+        [CKP-SUPPLY-FREE] It MUST need no claim, and MUST NOT be held up by a pass; where effects
+            interleave, not even by a long `transact`.
+        [CKP-SUPPLY-ONCE] The first writer MUST win against `record`, `transact` and other supplies.
+            `first` is as in CKP-RECORD-FIRST.
         [CKP-SUPPLY-DURABLE] As CKP-RECORD-DURABLE.
 
         Raises: `NotEncodable`, `EffectTorn`.
         """
         ...
 
-    async def append(self, workflow: str, value: object, /, *, once: str | None = None) -> Entry[object]:
+    async def append(
+        self, workflow: str, value: object, /, *, once: str | None = None
+    ) -> Entry[object]:
         """Adds a message to the workflow's inbox.
 
         [CKP-APPEND-KEY] The key MUST be `inbox:` and twenty digits, the number below 2^53.
         [CKP-APPEND-FREE] As CKP-SUPPLY-FREE.
         [CKP-APPEND-DISTINCT] Concurrent appends MUST get distinct keys, and none is lost.
-        [CKP-APPEND-SORTED] Keys MUST sort in the order of the appends, which is their order in `load`. An append that starts
-            after another one has returned sorts after it.
-        [CKP-APPEND-ABOVE] A new entry MUST sort above every inbox key already there, however it came, and above those that a
-            restart removed: a body may keep the key of the last message that it read.
-        [CKP-APPEND-ONCE] With `once`, a repeat MUST return the first entry and add none, as long as the workflow has records.
-            The sender's id is kept beside the entry and is no record.
+        [CKP-APPEND-SORTED] Keys MUST sort in the order of the appends, which is their order in
+            `load`. An append that starts after another one has returned sorts after it.
+        [CKP-APPEND-ABOVE] A new entry MUST sort above every inbox key already there, however it
+            came, and above those that a restart removed: a body may keep the key of the last
+            message that it read.
+        [CKP-APPEND-ONCE] With `once`, a repeat MUST return the first entry and add none, as long as
+            the workflow has records. The sender's id is kept beside the entry and is no record.
         [CKP-APPEND-REPEAT] A repeat by the store's own client MUST NOT make a second entry.
-        [CKP-APPEND-RECORD] The entry MUST be an ordinary record: `load` and `history` show it in place, and nothing consumes it.
-        [CKP-APPEND-CURSOR] A reader that asks for keys later than the last one it saw MUST NOT miss an entry.
+        [CKP-APPEND-RECORD] The entry MUST be an ordinary record: `load` and `history` show it in
+            place, and nothing consumes it.
+        [CKP-APPEND-CURSOR] A reader that asks for keys later than the last one it saw MUST NOT miss
+            an entry.
 
         Raises: `NotEncodable`.
         """
         ...
 
-    async def claim(self, workflow: str, budget: timedelta, alive: timedelta, /, *, worker: str = "") -> Pass | None:
+    async def claim(
+        self, workflow: str, budget: timedelta, alive: timedelta, /, *, worker: str = ""
+    ) -> Pass | None:
         """Takes the workflow for one pass, or returns `None` while another pass holds it.
 
         `worker` names who takes it, for operators.
 
-        [CKP-CLAIM-ONE] At most one pass of a workflow MUST hold it at a time, however many processes claim it.
-        [CKP-CLAIM-RISING] The tokens of a workflow MUST rise, for ever: across release, lapse, discard and restart, and when
-            the claim's own storage is lost.
-        [CKP-CLAIM-REFUSED] While another pass holds the workflow it MUST return `None` and change nothing. It may wait for
-            commits that are under way, and for nothing else.
-        [CKP-CLAIM-LAPSE] A claim MUST lapse when nothing was heard of its pass for `alive`, and at the end of its budget at the
-            latest; or sooner, when the store can prove that the process which holds it has died.
+        [CKP-CLAIM-ONE] At most one pass of a workflow MUST hold it at a time, however many
+            processes claim it.
+        [CKP-CLAIM-RISING] The tokens of a workflow MUST rise, for ever: across release, lapse,
+            discard and restart, and when the claim's own storage is lost.
+        [CKP-CLAIM-REFUSED] While another pass holds the workflow it MUST return `None` and change
+            nothing. It may wait for commits that are under way, and for nothing else.
+        [CKP-CLAIM-LAPSE] A claim MUST lapse when nothing was heard of its pass for `alive`, and at
+            the end of its budget at the latest; or sooner, when the store can prove that the
+            process which holds it has died.
         [CKP-CLAIM-CLOCK] The store's clock MUST decide, and is read at the moment of the decision.
-        [CKP-CLAIM-BACK] When the store's clock is set back, the claim of a dead worker MUST still lapse within its window,
-            counted from the first time that somebody asks for the workflow. It does not wait until the clock has caught up.
-        [CKP-CLAIM-KEPT] Where finished or discarded workflows expire after a time, a claim MUST stop that.
-        [CKP-CLAIM-REPEAT] A claim repeated by the store's own client MUST give the same token, not a refusal.
+        [CKP-CLAIM-BACK] When the store's clock is set back, the claim of a dead worker MUST still
+            lapse within its window, counted from the first time that somebody asks for the
+            workflow. It does not wait until the clock has caught up.
+        [CKP-CLAIM-KEPT] Where finished or discarded workflows expire after a time, a claim MUST
+            stop that.
+        [CKP-CLAIM-REPEAT] A claim repeated by the store's own client MUST give the same token, not
+            a refusal.
         """
         ...
 
     async def extend(self, holder: Pass, budget: timedelta, alive: timedelta, /) -> bool:
         """Gives the pass `budget` more time from now on; `False` when it no longer holds the claim.
 
-        [CKP-EXTEND-GRANT] It MUST grant `budget` from now and count as a sign of life. It MUST NOT shorten a budget that was
-            granted before.
+        [CKP-EXTEND-GRANT] It MUST grant `budget` from now and count as a sign of life. It MUST NOT
+            shorten a budget that was granted before.
         [CKP-EXTEND-LAPSED] It MUST work on a lapsed claim that nobody took.
-        [CKP-HOLD-LOST] `extend` and `renew` MUST answer `False` for a superseded or released pass, and change nothing.
+        [CKP-HOLD-LOST] `extend` and `renew` MUST answer `False` for a superseded or released pass,
+            and change nothing.
         """
         ...
 
@@ -423,18 +489,20 @@ class Checkpointer(Protocol[E_contra]):
     async def release(self, holder: Pass, /) -> None:
         """Gives the claim back.
 
-        [CKP-RELEASE-FREE] The workflow MUST be claimable at once, and the fence stays. A release by a superseded pass changes
-            nothing.
-        [CKP-RELEASE-FINAL] After its release a pass MUST NOT get the workflow back by any sign of life. A write after the
-            release lands or is `Fenced`; once somebody else has claimed, it is always `Fenced`.
+        [CKP-RELEASE-FREE] The workflow MUST be claimable at once, and the fence stays. A release by
+            a superseded pass changes nothing.
+        [CKP-RELEASE-FINAL] After its release a pass MUST NOT get the workflow back by any sign of
+            life. A write after the release lands or is `Fenced`; once somebody else has claimed, it
+            is always `Fenced`.
         """
         ...
 
     async def restart(self, holder: Pass, value: object, /, *, after: str | None = None) -> None:
-        """Begins the workflow again with another input, and gives the claim back: see `Durable.restart`.
+        """Begins the workflow again with another input, and gives the claim back: see
+        `Durable.restart`.
 
-        [CKP-RESTART] It MUST do in one commit what DUR-RESTART says of the records and the claim. DUR-RESTART-FENCED and
-            DUR-RESTART-ONCE hold for it.
+        [CKP-RESTART] It MUST do in one commit what DUR-RESTART says of the records and the claim.
+            DUR-RESTART-FENCED and DUR-RESTART-ONCE hold for it.
 
         Raises: `Fenced`, `NotEncodable`.
         """
@@ -445,9 +513,9 @@ class Checkpointer(Protocol[E_contra]):
 
         [CKP-HISTORY-SAME] It MUST have the same records in the same order as `load`.
         [CKP-HISTORY-TIME] `at` MUST be the store's clock at the winning write, timezone-aware, UTC.
-        [CKP-HISTORY-MAKER] `token` and `worker` MUST be those of the pass that wrote the record; a record from outside a pass
-            has `None` and an empty name. `took` MUST be what `record` was told, and for `transact` how long the effect ran. The
-            write itself keeps them.
+        [CKP-HISTORY-MAKER] `token` and `worker` MUST be those of the pass that wrote the record; a
+            record from outside a pass has `None` and an empty name. `took` MUST be what `record`
+            was told, and for `transact` how long the effect ran. The write itself keeps them.
         [CKP-HISTORY-RISING] Times MUST NOT go back along the order, unless the store's clock did.
         """
         ...
@@ -456,15 +524,19 @@ class Checkpointer(Protocol[E_contra]):
         """Forgets every record of the workflow, and returns how many there were.
 
         [CKP-DISCARD-ALL] It MUST remove every record and return how many.
-        [CKP-DISCARD-FENCE] A pass that still holds the workflow MUST get `Fenced` at its next write.
+        [CKP-DISCARD-FENCE] A pass that still holds the workflow MUST get `Fenced` at its next
+            write.
         [CKP-DISCARD-FREE] The id MUST be claimable at once, with a higher token.
-        [CKP-DISCARD-UNKNOWN] For a workflow that has nothing it MUST return zero and create nothing. With a claim and no
-            records it returns zero, and the pass is fenced. What a deleted id leaves behind is bounded, or nothing.
+        [CKP-DISCARD-UNKNOWN] For a workflow that has nothing it MUST return zero and create
+            nothing. With a claim and no records it returns zero, and the pass is fenced. What a
+            deleted id leaves behind is bounded, or nothing.
         """
         ...
 
     async def describe(self, /) -> Description:
-        """Says what the store is and what it promises, as it is configured now: see DUR-DESCRIBE."""
+        """Says what the store is and what it promises, as it is configured now: see
+        DUR-DESCRIBE.
+        """
         ...
 
 
@@ -483,51 +555,64 @@ class Scheduler(Protocol):
         """Returns the time of the store's clock, UTC."""
         ...
 
-    async def make_due(self, workflow: str, /, *, revive: bool = False, ahead: timedelta = timedelta(0)) -> None:
+    async def make_due(
+        self, workflow: str, /, *, revive: bool = False, ahead: timedelta = timedelta(0)
+    ) -> None:
         """Lets the workflow run as soon as it can, and `ahead` of others: see DUR-ARRIVE-AHEAD.
 
-        [SCH-READY-EVENTUALLY] Some later `next_delivery` MUST give the workflow out: also when the taker dies, when a pass is
-            running, and when the server restarts. An earlier due time and the count of attempts stay. Only `revive` brings a
-            failed workflow back, with attempt one.
-        [SCH-READY-COALESCE] Several calls before the wakeup is taken may be merged into one delivery. A call after it was taken
-            MUST lead to another delivery, once the running one is answered or lapses.
+        [SCH-READY-EVENTUALLY] Some later `next_delivery` MUST give the workflow out: also when the
+            taker dies, when a pass is running, and when the server restarts. An earlier due time
+            and the count of attempts stay. Only `revive` brings a failed workflow back, with
+            attempt one.
+        [SCH-READY-COALESCE] Several calls before the wakeup is taken may be merged into one
+            delivery. A call after it was taken MUST lead to another delivery, once the running one
+            is answered or lapses.
         """
         ...
 
     async def next_delivery(self, wait: timedelta, /) -> Delivery | None:
         """Takes the next wakeup that is due, waiting for one at most `wait`.
 
-        [SCH-NEXT-WAIT] It MUST return early when something is due, and `None` when `wait` is over. It asks the store at most
-            `wait` / poll interval times.
-        [SCH-NEXT-OLDEST] What is due longest MUST go first, roughly: of 1 000 workflows made due one after the other, none is
-            taken more than 256 places late.
-        [SCH-NEXT-ONE] A delivery that was taken MUST NOT be given to anybody else, until its lease runs out without a `renew`, or
-            until the store can prove that the taker's process has died.
-        [SCH-NEXT-LAPSED] After that it MUST be given out again, with `attempt` and `lapses` one higher.
-        [SCH-NEXT-REPEAT] A take repeated by the store's own client MUST give the same delivery, not a lapse.
-        [SCH-NEXT-DEEP] A take MUST touch the same amount of data with 100 000 workflows as with 1 000, whether they sleep, are
-            due, are taken or have finished.
+        [SCH-NEXT-WAIT] It MUST return early when something is due, and `None` when `wait` is over.
+            It asks the store at most `wait` / poll interval times.
+        [SCH-NEXT-OLDEST] What is due longest MUST go first, roughly: of 1 000 workflows made due
+            one after the other, none is taken more than 256 places late.
+        [SCH-NEXT-ONE] A delivery that was taken MUST NOT be given to anybody else, until its lease
+            runs out without a `renew`, or until the store can prove that the taker's process has
+            died.
+        [SCH-NEXT-LAPSED] After that it MUST be given out again, with `attempt` and `lapses` one
+            higher.
+        [SCH-NEXT-REPEAT] A take repeated by the store's own client MUST give the same delivery, not
+            a lapse.
+        [SCH-NEXT-DEEP] A take MUST touch the same amount of data with 100 000 workflows as with 1
+            000, whether they sleep, are due, are taken or have finished.
         """
         ...
 
     async def renew(self, delivery: Delivery, /) -> Delivery:
         """Keeps the delivery for another lease, and returns the one to use from then on.
 
-        [SCH-RENEW-NAME] The delivery that it returns MUST be the current one. The safe form is a receipt that never changes.
-        [SCH-RENEW-SILENT] When the delivery was taken over, answered or cancelled, it MUST change nothing and return the
-            delivery as it is.
+        [SCH-RENEW-NAME] The delivery that it returns MUST be the current one. The safe form is a
+            receipt that never changes.
+        [SCH-RENEW-SILENT] When the delivery was taken over, answered or cancelled, it MUST change
+            nothing and return the delivery as it is.
         """
         ...
 
-    async def wake_at(self, delivery: Delivery, when: datetime, /, *, attempt: int = 1, lapses: int = 0) -> None:
+    async def wake_at(
+        self, delivery: Delivery, when: datetime, /, *, attempt: int = 1, lapses: int = 0
+    ) -> None:
         """Answers for the delivery and sets the next wakeup.
 
         [SCH-WAKE-ANSWERS] It MUST do both in one step.
-        [SCH-WAKE-COUNT] The next delivery MUST carry exactly `attempt` and `lapses` (a lapse adds one to both).
-        [SCH-WAKE-NOT-BEFORE] It MUST NOT be given out before `when`, by the store's clock, unless something else makes it due.
-        [SCH-WAKE-NEWER] A wakeup that arrived since the delivery was taken MUST make the workflow due at once. The counts that
-            were passed stay.
-        [SCH-WAKE-CANCELLED] It MUST NOT bring back a workflow that was cancelled since the delivery was taken.
+        [SCH-WAKE-COUNT] The next delivery MUST carry exactly `attempt` and `lapses` (a lapse adds
+            one to both).
+        [SCH-WAKE-NOT-BEFORE] It MUST NOT be given out before `when`, by the store's clock, unless
+            something else makes it due.
+        [SCH-WAKE-NEWER] A wakeup that arrived since the delivery was taken MUST make the workflow
+            due at once. The counts that were passed stay.
+        [SCH-WAKE-CANCELLED] It MUST NOT bring back a workflow that was cancelled since the delivery
+            was taken.
         [SCH-WAKE-STALE] With a receipt that is no longer current it MUST change nothing.
         """
         ...
@@ -536,7 +621,8 @@ class Scheduler(Protocol):
         """Answers for the delivery: there is nothing more to do.
 
         [SCH-DONE-ANSWERS] The delivery MUST NOT be given out again.
-        [SCH-DONE-NEWER] A wakeup that arrived since it was taken MUST make the workflow due at once, with attempt one.
+        [SCH-DONE-NEWER] A wakeup that arrived since it was taken MUST make the workflow due at
+            once, with attempt one.
         [SCH-DONE-STALE] As SCH-WAKE-STALE.
         [SCH-DONE-CANCELLED] As SCH-WAKE-CANCELLED.
         """
@@ -545,8 +631,8 @@ class Scheduler(Protocol):
     async def give_up(self, delivery: Delivery, reason: str, /) -> None:
         """Answers for the delivery and gives the workflow up, until somebody revives it.
 
-        [SCH-BURY-KEEPS] The workflow MUST NOT be given out and MUST NOT be lost. `given_up` returns the reason, and a wakeup that
-            arrived since waits with it.
+        [SCH-BURY-KEEPS] The workflow MUST NOT be given out and MUST NOT be lost. `given_up` returns
+            the reason, and a wakeup that arrived since waits with it.
         [SCH-BURY-CANCELLED] As SCH-WAKE-CANCELLED.
         [SCH-BURY-STALE] As SCH-WAKE-STALE.
         """
@@ -564,48 +650,66 @@ class Scheduler(Protocol):
         ...
 
     async def describe(self, /) -> Description:
-        """Says what the store is and what it promises, as it is configured now: see DUR-DESCRIBE."""
+        """Says what the store is and what it promises, as it is configured now: see
+        DUR-DESCRIBE.
+        """
         ...
 
 
 class Client(Protocol):
-    """What a handler needs: it starts workflows, sends them values and messages, and deletes them, each in one call.
+    """What a handler needs: it starts workflows, sends them values and messages, and deletes them,
+    each in one call.
 
-    [DUR-JOINED] Where the store lives in the application's database, `joined(connection)` MUST give a `Client` bound to the
-        application's open transaction: visible with its commit, without a trace after its rollback.
+    [DUR-JOINED] Where the store lives in the application's database, `joined(connection)` MUST give
+        a `Client` bound to the application's open transaction: visible with its commit, without a
+        trace after its rollback.
     """
 
     async def arrive(
-        self, workflow: str, key: str, value: object, /, *, asked: bool = False, ahead: timedelta = timedelta(0)
+        self,
+        workflow: str,
+        key: str,
+        value: object,
+        /,
+        *,
+        asked: bool = False,
+        ahead: timedelta = timedelta(0),
     ) -> Recorded:
         """Records a value and lets the workflow run.
 
-        With `asked`, only a value that the workflow waits for is taken. `ahead` lets it overtake others in the queue.
+        With `asked`, only a value that the workflow waits for is taken. `ahead` lets it overtake
+        others in the queue.
 
         [DUR-ARRIVE] It MUST be `supply` and `make_due`, and wake also when `first` is false.
-        [DUR-ARRIVE-ASKED] With `asked` it MUST record only a value that is waited for: the key is recorded already (then
-            `first` is false), or the last pass that paused waits for it. Otherwise it MUST raise `NotAsked` and change nothing.
-            A store that does not keep what a workflow waits for MUST refuse with `Misconfigured`.
-        [DUR-ARRIVE-ENGINE] `cancel:` and a key that begins with `ended:` MUST be taken as any other; with `asked`, by every
-            workflow that is known and has not finished, also by a failed one, and by every store.
-        [DUR-ARRIVE-QUEUE] `arrive` and `deliver` MUST wake a workflow in the queue where it paused last or, before it ever did,
-            where it was started, whatever queue the caller has: its workers are only there. (Two stores: in the caller's.)
-        [DUR-ARRIVE-AHEAD] The workflow MUST be taken as if it had become due `ahead` earlier: before those that became due since
-            then, and after those that were due already, with the tolerance of SCH-NEXT-OLDEST. One that runs or has failed is not
-            moved.
+        [DUR-ARRIVE-ASKED] With `asked` it MUST record only a value that is waited for: the key is
+            recorded already (then `first` is false), or the last pass that paused waits for it.
+            Otherwise it MUST raise `NotAsked` and change nothing. A store that does not keep what a
+            workflow waits for MUST refuse with `Misconfigured`.
+        [DUR-ARRIVE-ENGINE] `cancel:` and a key that begins with `ended:` MUST be taken as any
+            other; with `asked`, by every workflow that is known and has not finished, also by a
+            failed one, and by every store.
+        [DUR-ARRIVE-QUEUE] `arrive` and `deliver` MUST wake a workflow in the queue where it paused
+            last or, before it ever did, where it was started, whatever queue the caller has: its
+            workers are only there. (Two stores: in the caller's.)
+        [DUR-ARRIVE-AHEAD] The workflow MUST be taken as if it had become due `ahead` earlier:
+            before those that became due since then, and after those that were due already, with the
+            tolerance of SCH-NEXT-OLDEST. One that runs or has failed is not moved.
 
         Raises: `ReservedKey`, `NotEncodable`, `EffectTorn`, `NotAsked`, `Misconfigured`.
         """
         ...
 
-    async def deliver(self, workflow: str, value: object, /, *, once: str | None = None, asked: bool = False) -> Entry[object]:
+    async def deliver(
+        self, workflow: str, value: object, /, *, once: str | None = None, asked: bool = False
+    ) -> Entry[object]:
         """Adds a message to the workflow's inbox and lets it run.
 
         With `asked`, only a workflow that can still read it gets it.
 
         [DUR-DELIVER] It MUST be `append` and `make_due`.
-        [DUR-DELIVER-ASKED] With `asked`, when the workflow is unknown, finished or failed, it MUST raise `NotAsked` and change
-            nothing. A repeat with the same `once` gives the first entry, also when the workflow has ended since.
+        [DUR-DELIVER-ASKED] With `asked`, when the workflow is unknown, finished or failed, it MUST
+            raise `NotAsked` and change nothing. A repeat with the same `once` gives the first
+            entry, also when the workflow has ended since.
 
         Raises: `NotEncodable`, `NotAsked`.
         """
@@ -614,8 +718,8 @@ class Client(Protocol):
     async def delete(self, workflow: str, /) -> int:
         """Forgets the workflow, whatever it is doing, and returns how many records it had.
 
-        [DUR-DELETE] It MUST be `cancel` and `discard`. A deleted id is unknown: it may begin a new life, which sees nothing of
-            the old one.
+        [DUR-DELETE] It MUST be `cancel` and `discard`. A deleted id is unknown: it may begin a new
+            life, which sees nothing of the old one.
         """
         ...
 
@@ -623,14 +727,17 @@ class Client(Protocol):
 class Durable(Client, Protocol[E_contra]):
     """Owns one checkpointer and one scheduler, and has the calls that change both.
 
-    [DUR-CO-COMMIT] Where both are one datastore each transition MUST be one commit: no crash, error or cancellation shows half
-        of it. The constructor MUST refuse halves that do not share their pool, connection or client.
-    [DUR-SPLIT-ORDER] Otherwise the order MUST be: record before queue (`arrive`, `deliver`); record, release, answer
-        (`finish`); release before answer (`pause`, `fail`, `hand_back`); cancel before discard (`delete`); take, claim, load
-        (`begin`). After a crash in between, repeating the call repairs the state.
-    [DUR-TURN-FENCED] `finish` by a superseded pass MUST raise `Fenced` and change neither half. `pause`, `fail` and `hand_back`
-        by one MUST NOT release anything, and answer the delivery only while its receipt is current. A `finish` that landed may
-        be repeated; a `finish` after another end of the same turn is fenced.
+    [DUR-CO-COMMIT] Where both are one datastore each transition MUST be one commit: no crash, error
+        or cancellation shows half of it. The constructor MUST refuse halves that do not share their
+        pool, connection or client.
+    [DUR-SPLIT-ORDER] Otherwise the order MUST be: record before queue (`arrive`, `deliver`);
+        record, release, answer (`finish`); release before answer (`pause`, `fail`, `hand_back`);
+        cancel before discard (`delete`); take, claim, load (`begin`). After a crash in between,
+        repeating the call repairs the state.
+    [DUR-TURN-FENCED] `finish` by a superseded pass MUST raise `Fenced` and change neither half.
+        `pause`, `fail` and `hand_back` by one MUST NOT release anything, and answer the delivery
+        only while its receipt is current. A `finish` that landed may be repeated; a `finish` after
+        another end of the same turn is fenced.
     """
 
     @property
@@ -643,29 +750,36 @@ class Durable(Client, Protocol[E_contra]):
         """The half that keeps wakeups."""
         ...
 
-    async def begin(self, wait: timedelta, budget: timedelta, /, *, limit: int = 1, worker: str = "") -> Sequence[Turn]:
-        """Takes up to `limit` deliveries, claims their workflows and loads them, waiting at most `wait` for the first.
+    async def begin(
+        self, wait: timedelta, budget: timedelta, /, *, limit: int = 1, worker: str = ""
+    ) -> Sequence[Turn]:
+        """Takes up to `limit` deliveries, claims their workflows and loads them, waiting at most
+        `wait` for the first.
 
         `worker` names who takes them, for operators.
 
-        [DUR-BEGIN] It MUST claim with the scheduler's lease as `alive`, and wake by itself when something becomes due. A
-            finished workflow MUST be answered without a turn. A workflow that another pass holds MUST be offered again, with
-            unchanged counts, when the claim is released or lapses (two stores: after one lease at most). It does not poll for
-            that at short intervals.
-        [DUR-BEGIN-ALL] An empty answer MUST mean that nothing can run. Messages to finished workflows, and workflows that
-            others hold, may stand in front of a workflow that can run: they MUST NOT hide it.
-        [DUR-BEGIN-FRESH] What it loads MUST contain every record committed before the claim was granted.
+        [DUR-BEGIN] It MUST claim with the scheduler's lease as `alive`, and wake by itself when
+            something becomes due. A finished workflow MUST be answered without a turn. A workflow
+            that another pass holds MUST be offered again, with unchanged counts, when the claim is
+            released or lapses (two stores: after one lease at most). It does not poll for that at
+            short intervals.
+        [DUR-BEGIN-ALL] An empty answer MUST mean that nothing can run. Messages to finished
+            workflows, and workflows that others hold, may stand in front of a workflow that
+            can run: they MUST NOT hide it.
+        [DUR-BEGIN-FRESH] What it loads MUST contain every record committed before the claim was
+            granted.
         [DUR-BEGIN-REPEAT] As SCH-NEXT-REPEAT and CKP-CLAIM-REPEAT.
         """
         ...
 
     async def renew(self, turn: Turn, /, *, waiting: Sequence[Wait] | None = None) -> Turn | None:
-        """Says that the turn is still being worked on, and with `waiting` what a part of it waits for meanwhile.
+        """Says that the turn is still being worked on, and with `waiting` what a part of it waits
+        for meanwhile.
 
-        [DUR-KEEP] It MUST renew the claim, then the delivery. When the claim is lost it returns `None` and leaves the delivery
-            alone.
-        [DUR-KEEP-SAID] With `waiting` the catalog MUST show that as what the workflow waits for, and DUR-ARRIVE-ASKED holds for
-            it, until the turn ends. (Two stores: neither keeps it.)
+        [DUR-KEEP] It MUST renew the claim, then the delivery. When the claim is lost it returns
+            `None` and leaves the delivery alone.
+        [DUR-KEEP-SAID] With `waiting` the catalog MUST show that as what the workflow waits for,
+            and DUR-ARRIVE-ASKED holds for it, until the turn ends. (Two stores: neither keeps it.)
         """
         ...
 
@@ -674,10 +788,11 @@ class Durable(Client, Protocol[E_contra]):
 
         `seen` is the key of the last inbox entry that the pass knows, and empty when it knows none.
 
-        [DUR-FINISH] It MUST record the value under `outcome:`, release the claim and answer the delivery. A value that the
-            codec refuses MUST be refused before anything is written.
-        [DUR-FINISH-UNREAD] With `seen`, when the inbox holds a later entry, it MUST raise `Unread` and change nothing: the pass
-            still holds the workflow. Without `seen` it does not look. Repeating a `finish` that landed never raises it.
+        [DUR-FINISH] It MUST record the value under `outcome:`, release the claim and answer the
+            delivery. A value that the codec refuses MUST be refused before anything is written.
+        [DUR-FINISH-UNREAD] With `seen`, when the inbox holds a later entry, it MUST raise `Unread`
+            and change nothing: the pass still holds the workflow. Without `seen` it does not look.
+            Repeating a `finish` that landed never raises it.
 
         Raises: `Fenced`, `NotEncodable`, `Unread`.
         """
@@ -686,63 +801,87 @@ class Durable(Client, Protocol[E_contra]):
     async def restart(self, turn: Turn, value: object, /, *, after: str | None = None) -> None:
         """Ends the pass, and begins the workflow again with another input, under the same id.
 
-        `after` is the key of the last inbox entry that the workflow has read; `None` or empty when it has read none.
+        `after` is the key of the last inbox entry that the workflow has read; `None` or empty when
+        it has read none.
 
-        [DUR-RESTART] In one commit: every record MUST be removed except `parent:`, `cancel:` (kept only if there is no
-            `cancelled:`), and the inbox entries after `after`, which keep their order and times; after them the value is recorded
-            under `input`, and the token of `turn` under `life:`, so that each life can be told from the others; the claim is
-            released, and the delivery is answered: the workflow is due at once, with attempt one. Tokens go on rising, and what
-            the last life published stays. (Split: records and claim in one commit, then the answer.)
-        [DUR-RESTART-FENCED] By a superseded pass, after another end of the turn, and when the workflow has an outcome, it MUST
-            raise `Fenced` and change nothing. Repeating one that landed changes nothing and is not fenced, as long as the life
-            that it began lasts.
-        [DUR-RESTART-ONCE] A message that the restart removed MUST NOT come again when its sender repeats it: for a day at least,
-            `append` and `deliver` with its `once` add nothing, and give its key with the value that they were called with.
+        [DUR-RESTART] In one commit: every record MUST be removed except `parent:`, `cancel:` (kept
+            only if there is no `cancelled:`), and the inbox entries after `after`, which keep their
+            order and times; after them the value is recorded under `input`, and the token of `turn`
+            under `life:`, so that each life can be told from the others; the claim is released, and
+            the delivery is answered: the workflow is due at once, with attempt one. Tokens go on
+            rising, and what the last life published stays. (Split: records and claim in one commit,
+            then the answer.)
+        [DUR-RESTART-FENCED] By a superseded pass, after another end of the turn, and when the
+            workflow has an outcome, it MUST raise `Fenced` and change nothing. Repeating one that
+            landed changes nothing and is not fenced, as long as the life that it began lasts.
+        [DUR-RESTART-ONCE] A message that the restart removed MUST NOT come again when its sender
+            repeats it: for a day at least, `append` and `deliver` with its `once` add nothing, and
+            give its key with the value that they were called with.
 
         Raises: `Fenced`, `NotEncodable`.
         """
         ...
 
     async def pause(
-        self, turn: Turn, due: datetime | None, /, *, waiting: Sequence[Wait] = (), reason: str | None = None, trace: str = ""
+        self,
+        turn: Turn,
+        due: datetime | None,
+        /,
+        *,
+        waiting: Sequence[Wait] = (),
+        reason: str | None = None,
+        trace: str = "",
     ) -> None:
         """Ends the pass while the workflow waits.
 
-        `waiting` is what it waits for. `reason` and `trace` tell of a failure after which it waits to try again.
+        `waiting` is what it waits for. `reason` and `trace` tell of a failure after which it waits
+        to try again.
 
-        [DUR-PAUSE] It MUST release the claim and answer the delivery, with a next wakeup when there is a due time.
-        [DUR-PAUSE-SAID] The catalog MUST show `waiting` until another pass of the workflow ends in `pause` or `finish`, and the
-            failure, if there is one, until one ends in `pause`, `fail` or `finish`. The write that releases the claim keeps them.
+        [DUR-PAUSE] It MUST release the claim and answer the delivery, with a next wakeup when there
+            is a due time.
+        [DUR-PAUSE-SAID] The catalog MUST show `waiting` until another pass of the workflow ends in
+            `pause` or `finish`, and the failure, if there is one, until one ends in `pause`, `fail`
+            or `finish`. The write that releases the claim keeps them.
         """
         ...
 
     async def fail(
-        self, turn: Turn, reason: str, again_in: timedelta | None, /, *, trace: str = "", attempt: int | None = None
+        self,
+        turn: Turn,
+        reason: str,
+        again_in: timedelta | None,
+        /,
+        *,
+        trace: str = "",
+        attempt: int | None = None,
     ) -> None:
-        """Ends the pass as a failed attempt. It is tried again, or given up when `again_in` is `None`.
+        """Ends the pass as a failed attempt.
 
-        [DUR-FAIL] It MUST release the claim and answer the delivery: with the next attempt, which is one higher or the one that
-            `attempt` names, or by giving the workflow up.
-        [DUR-FAIL-SAID] The catalog MUST show reason, traceback and time while the workflow is tried again and while it has
-            failed, for as long as DUR-PAUSE-SAID says. What the last pause said that the workflow waits for stays, so that it
-            can be answered while it is tried again.
+        It is tried again, or given up when `again_in` is `None`.
+
+        [DUR-FAIL] It MUST release the claim and answer the delivery: with the next attempt, which
+            is one higher or the one that `attempt` names, or by giving the workflow up.
+        [DUR-FAIL-SAID] The catalog MUST show reason, traceback and time while the workflow is tried
+            again and while it has failed, for as long as DUR-PAUSE-SAID says. What the last pause
+            said that the workflow waits for stays, so that it can be answered while it is tried
+            again.
         """
         ...
 
     async def hand_back(self, turn: Turn, again_in: timedelta, /) -> None:
         """Ends the pass without counting it as an attempt.
 
-        [DUR-HAND-BACK] It MUST release the claim and answer the delivery, with `attempt` and `lapses` unchanged. A delay of
-            zero means at once.
+        [DUR-HAND-BACK] It MUST release the claim and answer the delivery, with `attempt` and
+            `lapses` unchanged. A delay of zero means at once.
         """
         ...
 
     async def result(self, workflow: str, /) -> Finished[object] | Failed | None:
         """Returns how the workflow ended.
 
-        [DUR-RESULT] It MUST return `None` while the workflow has not ended, `Finished(value)`, or `Failed(reason)` when it has
-            failed; the same in every process. `watch` MUST return when that may have changed or the wait is over, and not ask
-            all the time.
+        [DUR-RESULT] It MUST return `None` while the workflow has not ended, `Finished(value)`, or
+            `Failed(reason)` when it has failed; the same in every process. `watch` MUST return when
+            that may have changed or the wait is over, and not ask all the time.
         """
         ...
 
@@ -753,9 +892,10 @@ class Durable(Client, Protocol[E_contra]):
     async def describe(self, /) -> Description:
         """Says what the stores are and what they promise, as they are configured now.
 
-        [DUR-DESCRIBE] What it says MUST hold: product and version, what an acknowledged write survives ("unknown" where the
-            store may not ask), whether it undoes, interleaves, co-commits, joins, lists, and its poll interval. Two stores used
-            as one report the weaker promise.
+        [DUR-DESCRIBE] What it says MUST hold: product and version, what an acknowledged write
+            survives ("unknown" where the store may not ask), whether it undoes, interleaves,
+            co-commits, joins, lists, and its poll interval. Two stores used as one report the
+            weaker promise.
         """
         ...
 
@@ -765,37 +905,49 @@ class Catalog(Protocol):
     """Shows a store to its operators. Optional."""
 
     async def workflows(
-        self, /, *, prefix: str = "", state: State | None = None, after: str | None = None, limit: int = 100
+        self,
+        /,
+        *,
+        prefix: str = "",
+        state: State | None = None,
+        after: str | None = None,
+        limit: int = 100,
     ) -> Sequence[Listed]:
-        """Returns a page of workflows, in the order that the store declares; the next page comes `after` the last id of this one.
+        """Returns a page of workflows, in the order that the store declares; the next page comes
+        `after` the last id of this one.
 
-        [CAT-LIST] It MUST read only, and show of each the first state that applies of: finished, failed, running, due,
-            retrying (it waits to be tried again after a failure), sleeping, waiting. With a whole id as the prefix that workflow
-            MUST come first.
-        [CAT-QUEUE] `other_queue` MUST name the queue of a workflow that has paused or failed in another one than the caller's:
-            only there it can be made due and, without DUR-REVIVE, revived or deleted. It is empty for one of the caller's own.
+        [CAT-LIST] It MUST read only, and show of each the first state that applies of: finished,
+            failed, running, due, retrying (it waits to be tried again after a failure), sleeping,
+            waiting. With a whole id as the prefix that workflow MUST come first.
+        [CAT-QUEUE] `other_queue` MUST name the queue of a workflow that has paused or failed in
+            another one than the caller's: only there it can be made due and, without DUR-REVIVE,
+            revived or deleted. It is empty for one of the caller's own.
         """
         ...
 
     async def counts(self, /) -> Mapping[State, int]:
         """Returns how many workflows are in each state.
 
-        [CAT-COUNTS] It MUST agree with `workflows`, name every state, and not walk through all records.
+        [CAT-COUNTS] It MUST agree with `workflows`, name every state, and not walk through all
+            records.
         """
         ...
 
-    async def recent(self, /, *, before: tuple[datetime, str] | None = None, limit: int = 100) -> Sequence[Listed]:
+    async def recent(
+        self, /, *, before: tuple[datetime, str] | None = None, limit: int = 100
+    ) -> Sequence[Listed]:
         """Returns the workflows whose last pass began or ended latest, newest first.
 
         The next page comes `before` the last line of this one: its `moved` and its `workflow`.
 
-        [CAT-RECENT] They MUST come in the order of `moved`, and of their ids where that is the same, both descending. A workflow
-            that no pass has begun is not among them.
+        [CAT-RECENT] They MUST come in the order of `moved`, and of their ids where that is the
+            same, both descending. A workflow that no pass has begun is not among them.
         """
         ...
 
     async def due(self, before: datetime, /, *, limit: int = 100) -> Sequence[Listed]:
-        """Returns the workflows that wait for a worker and were due at an instant or earlier, the one due longest first.
+        """Returns the workflows that wait for a worker and were due at an instant or earlier, the
+        one due longest first.
 
         [CAT-DUE] They MUST be those that `workflows` shows as due, in the order of `due`.
         """
@@ -804,29 +956,33 @@ class Catalog(Protocol):
     async def ended(self, since: datetime, /) -> Sequence[Minute]:
         """Returns how many workflows ended, minute by minute, oldest first.
 
-        [CAT-ENDED] It MUST count those that finished, and those whose state is "failed", each in the minute of the store's
-            clock (UTC) in which it ended, from `since` on. Minutes in which none did are left out, and so are workflows that were
-            deleted or began again.
+        [CAT-ENDED] It MUST count those that finished, and those whose state is "failed", each in
+            the minute of the store's clock (UTC) in which it ended, from `since` on. Minutes in
+            which none did are left out, and so are workflows that were deleted or began again.
         """
         ...
 
     async def workers(self, /) -> Sequence[WorkerSeen]:
         """Returns the workers that the store heard of lately, in the order of their names.
 
-        [CAT-WORKERS] They MUST be those that hold a workflow, and those that asked for one within the last five minutes; one
-            without a name is left out. `at` may be a minute old.
+        [CAT-WORKERS] They MUST be those that hold a workflow, and those that asked for one within
+            the last five minutes; one without a name is left out. `at` may be a minute old.
         """
         ...
 
     async def failure(self, workflow: str, /) -> Failure | None:
-        """Returns the last failure of a workflow that is retrying or failed, or `None`. [DUR-PAUSE-SAID] [DUR-FAIL-SAID]"""
+        """Returns the last failure of a workflow that is retrying or failed, or `None`.
+
+        Clauses: [DUR-PAUSE-SAID] [DUR-FAIL-SAID]
+        """
         ...
 
     async def sweep(self, finished_before: datetime, /) -> int:
-        """Discards workflows that finished before an instant of the store's clock, and returns how many.
+        """Discards workflows that finished before an instant of the store's clock, and returns how
+        many.
 
-        [CAT-SWEEP] It MUST work in batches and never take one that is claimed, due, sleeping, waiting or failed. A workflow
-            that is not finished never expires.
+        [CAT-SWEEP] It MUST work in batches and never take one that is claimed, due, sleeping,
+            waiting or failed. A workflow that is not finished never expires.
         """
         ...
 
@@ -836,10 +992,12 @@ class Reviver(Protocol):
     """A store or a joined client that reaches a failed workflow in any queue. Optional."""
 
     async def revive(self, workflow: str, /) -> bool:
-        """Makes a failed workflow due in its own queue, with attempt one, and returns whether it had failed.
+        """Makes a failed workflow due in its own queue, with attempt one, and returns whether it
+        had failed.
 
-        [DUR-REVIVE] It MUST work from every queue, and change nothing for a workflow that has not failed. `result`, `watch` and
-            `delete` of such a store MUST work from every queue as well.
+        [DUR-REVIVE] It MUST work from every queue, and change nothing for a workflow that has not
+            failed. `result`, `watch` and `delete` of such a store MUST work from every queue as
+            well.
         """
         ...
 
@@ -849,38 +1007,55 @@ class Locator(Protocol):
     """For a catalog whose lists know only the wakeups of the caller's queue. Optional."""
 
     async def locate(self, workflow: str, /) -> Listed | None:
-        """Returns one workflow as its own queue shows it, with `other_queue` as in CAT-QUEUE; `None` if there is none."""
+        """Returns one workflow as its own queue shows it, with `other_queue` as in CAT-QUEUE;
+        `None` if there is none.
+        """
         ...
 
 
 @runtime_checkable
 class Streams(Protocol):
-    """What a workflow tells while it runs: progress, tokens, log lines. Optional; a checkpointer may have these methods too."""
+    """What a workflow tells while it runs: progress, tokens, log lines.
 
-    async def publish(self, holder: Pass, step: str, values: Sequence[object], /, *, keep: int = 10_000) -> int:
+    Optional; a checkpointer may have these methods too.
+    """
+
+    async def publish(
+        self, holder: Pass, step: str, values: Sequence[object], /, *, keep: int = 10_000
+    ) -> int:
         """Adds entries to the workflow's stream, and returns the number of the last one.
 
-        `step` names the step that tells them. A step that is tried again tells them again: its entries have another token.
+        `step` names the step that tells them. A step that is tried again tells them again: its
+        entries have another token.
 
         [STR-PUBLISH-FENCED] As CKP-RECORD-FENCED and CKP-RECORD-LAPSED.
-        [STR-PUBLISH-RISING] The numbers of one id MUST rise for ever, also across restart and delete. A reader that asks for what
-            comes after the last number it saw MUST NOT miss an entry, except those that were removed.
-        [STR-PUBLISH-KEEP] The last `keep` entries MUST stay. Older ones MUST go soon: never more than a thousand of them are
-            left.
-        [STR-PUBLISH-APART] Entries MUST NOT be records: `load`, `history` and the catalog do not show them and do not become
-            slower by them. `discard`, `delete` and `sweep` MUST remove them.
+        [STR-PUBLISH-RISING] The numbers of one id MUST rise for ever, also across restart and
+            delete. A reader that asks for what comes after the last number it saw MUST NOT miss an
+            entry, except those that were removed.
+        [STR-PUBLISH-KEEP] The last `keep` entries MUST stay. Older ones MUST go soon: never more
+            than a thousand of them are left.
+        [STR-PUBLISH-APART] Entries MUST NOT be records: `load`, `history` and the catalog do not
+            show them and do not become slower by them. `discard`, `delete` and `sweep` MUST remove
+            them.
 
         Raises: `Fenced`, `NotEncodable`.
         """
         ...
 
     async def published(
-        self, workflow: str, /, *, after: int = 0, wait: timedelta = timedelta(0), limit: int = 1_000
+        self,
+        workflow: str,
+        /,
+        *,
+        after: int = 0,
+        wait: timedelta = timedelta(0),
+        limit: int = 1_000,
     ) -> Sequence[Published[object]]:
         """Returns the entries after a number, oldest first, waiting at most `wait` for the first.
 
-        [STR-READ] It MUST return at once when there is one, and within `Description.poll` when one is published meanwhile; and an
-            empty sequence when the wait is over. Its cost depends only on what it returns, however long the stream is.
+        [STR-READ] It MUST return at once when there is one, and within `Description.poll` when one
+            is published meanwhile; and an empty sequence when the wait is over. Its cost depends
+            only on what it returns, however long the stream is.
 
         Raises: `NotParsed` when an entry cannot be decoded.
         """
@@ -889,21 +1064,31 @@ class Streams(Protocol):
 
 @runtime_checkable
 class Places(Protocol):
-    """Limits over all processes: so many at once, or so many a minute. Optional; a checkpointer may have these methods too."""
+    """Limits over all processes: so many at once, or so many a minute.
 
-    async def enter(self, holder: Pass, name: str, step: str, /, *, most: int, keep: timedelta | None = None) -> timedelta | None:
-        """Takes one of `most` places under a name. `None` when the step has it, or else how long until one ends by itself.
+    Optional; a checkpointer may have these methods too.
+    """
 
-        Without `keep` a place is for as long as the step runs: so many at once. With `keep` it is taken for exactly that long: so
-        many in any minute.
+    async def enter(
+        self, holder: Pass, name: str, step: str, /, *, most: int, keep: timedelta | None = None
+    ) -> timedelta | None:
+        """Takes one of `most` places under a name.
 
-        [PLC-MOST] For any number of processes never more than `most` MUST be taken at once. Callers that name different limits
-            are each held to their own.
-        [PLC-END] A place MUST end with `leave`, or with the claim of the pass that took it: nobody has to clean up after a dead
-            worker. One with `keep` MUST end when that long is over, and not before, whatever becomes of the pass.
-        [PLC-REPEAT] The same step of the same pass MUST have one place, however often it asks; also when all are taken.
-        [PLC-FULL] When all are taken it MUST change nothing, and give a duration above zero, after which one will have ended if
-            its holder gives no sign of life. One may be free sooner, so asking earlier is allowed.
+        `None` when the step has it, or else how long until one ends by itself.
+
+        Without `keep` a place is for as long as the step runs: so many at once. With `keep` it is
+        taken for exactly that long: so many in any minute.
+
+        [PLC-MOST] For any number of processes never more than `most` MUST be taken at once. Callers
+            that name different limits are each held to their own.
+        [PLC-END] A place MUST end with `leave`, or with the claim of the pass that took it: nobody
+            has to clean up after a dead worker. One with `keep` MUST end when that long is over,
+            and not before, whatever becomes of the pass.
+        [PLC-REPEAT] The same step of the same pass MUST have one place, however often it asks; also
+            when all are taken.
+        [PLC-FULL] When all are taken it MUST change nothing, and give a duration above zero, after
+            which one will have ended if its holder gives no sign of life. One may be free sooner,
+            so asking earlier is allowed.
         [PLC-FENCED] A pass that does not hold the workflow MUST get `Fenced` and no place.
 
         Raises: `Fenced`.
@@ -911,5 +1096,8 @@ class Places(Protocol):
         ...
 
     async def leave(self, holder: Pass, name: str, step: str, /) -> None:
-        """Gives the place back, unless it was taken with `keep`. Without a place it does nothing."""
+        """Gives the place back, unless it was taken with `keep`.
+
+        Without a place it does nothing.
+        """
         ...

@@ -1,4 +1,6 @@
-"""Which run the calling code belongs to: for libraries that a body calls without handing them its `Run`."""
+"""Which run the calling code belongs to: for libraries that a body calls without handing them its
+`Run`.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +18,8 @@ __all__ = ["current_run"]
 def current_run() -> Run[Never] | None:
     """Returns the run of the body that calls this, also from a task that the body made.
 
-    Elsewhere it returns `None`, also inside an effect: what runs there is part of that step, and begins no step of its own.
+    Elsewhere it returns `None`, also inside an effect: what runs there is part of that step, and
+    begins no step of its own.
     """
     held = running.get()
     run = None if held is None else cast("Run[Never] | None", held())  # as the pass has set it

@@ -1,4 +1,7 @@
-"""The hooks by which the distributions accept deprecated names. What they forward to is in each one's `_compat` package."""
+"""The hooks by which the distributions accept deprecated names.
+
+What they forward to is in each one's `_compat` package.
+"""
 
 import sys
 import warnings
@@ -12,16 +15,34 @@ from durable_core.contract import Durable, State, T
 from durable_core.keys import is_former_name
 
 _STATES = get_args(State)
-_DISTRIBUTIONS = ("ai", "conformance", "console", "core", "flow", "postgres", "redis", "split", "sqlite")
-_NOT_THE_CALLER = frozenset(["importlib", "contextlib", *(f"durable_{name}" for name in _DISTRIBUTIONS)])
+_DISTRIBUTIONS = (
+    "ai",
+    "conformance",
+    "console",
+    "core",
+    "flow",
+    "postgres",
+    "redis",
+    "split",
+    "sqlite",
+)
+_NOT_THE_CALLER = frozenset(
+    ["importlib", "contextlib", *(f"durable_{name}" for name in _DISTRIBUTIONS)]
+)
 
 
 def warn(old: str, new: str) -> None:
-    """Issues the `DeprecationWarning` "`old` is deprecated: use `new`", at the nearest caller outside the library."""
+    """Issues the `DeprecationWarning` "`old` is deprecated: use `new`", at the nearest caller
+    outside the library.
+    """
     frame: FrameType | None = sys._getframe()  # pyright: ignore[reportPrivateUsage]
     level = 1
-    while frame is not None and str(frame.f_globals.get("__name__")).partition(".")[0] in _NOT_THE_CALLER:
-        if "importlib._bootstrap" not in frame.f_code.co_filename:  # `warnings` does not count these frames
+    while (
+        frame is not None
+        and str(frame.f_globals.get("__name__")).partition(".")[0] in _NOT_THE_CALLER
+    ):
+        # `warnings` does not count these frames
+        if "importlib._bootstrap" not in frame.f_code.co_filename:
             level += 1
         frame = frame.f_back
     warnings.warn(f"{old} is deprecated: use {new}", DeprecationWarning, stacklevel=level)
@@ -32,8 +53,9 @@ def former_names(module: str, compat: str) -> Callable[[str], object]:
 
     Args:
         module: The name of that module.
-        compat: The name of a module with a table `FORMER`, which is imported at the first miss. `FORMER[module][name]` is a
-            pair: where the object is, as `"module:name"`, and what to use instead.
+        compat: The name of a module with a table `FORMER`, which is imported at the first miss.
+            `FORMER[module][name]` is a pair: where the object is, as `"module:name"`, and what to
+            use instead.
 
     Example:
         ```python
@@ -56,7 +78,10 @@ def former_names(module: str, compat: str) -> Callable[[str], object]:
 
 
 def rename_argument(arguments: dict[str, object], old: str, new: str) -> None:
-    """Gives the keyword argument `old` of a call its current name. Raises: `TypeError` if the call has both."""
+    """Gives the keyword argument `old` of a call its current name.
+
+    Raises: `TypeError` if the call has both.
+    """
     if new in arguments:
         raise TypeError(f"{old}= is the deprecated name of {new}=: give only one of them")
     warn(f"{old}=", f"{new}=")
@@ -64,7 +89,9 @@ def rename_argument(arguments: dict[str, object], old: str, new: str) -> None:
 
 
 def former_argument(old: str, new: str) -> Callable[[type[T]], type[T]]:
-    """Returns a decorator that lets a class accept a deprecated name for a keyword argument of its constructor."""
+    """Returns a decorator that lets a class accept a deprecated name for a keyword argument of its
+    constructor.
+    """
 
     def decorate(kind: type[T]) -> type[T]:
         initialize = cast("Callable[..., None]", kind.__init__)
@@ -82,9 +109,13 @@ def former_argument(old: str, new: str) -> Callable[[type[T]], type[T]]:
 
 
 async def accepts_former_name(store: object, workflow: str, key: str) -> bool:
-    """Returns whether a client may answer under a reserved key, because the workflow began in data format 1. [RUN-OLD-KEYS]
+    """Returns whether a client may answer under a reserved key, because the workflow began in data
+    format 1.
 
-    A store asks this when its `arrive` would raise `ReservedKey`. A joined client cannot read, so the answer for it is no.
+    Clauses: [RUN-OLD-KEYS]
+
+    A store asks this when its `arrive` would raise `ReservedKey`. A joined client cannot read, so
+    the answer for it is no.
     """
     if not is_former_name(key) or not hasattr(store, "checkpointer"):
         return False
@@ -94,20 +125,29 @@ async def accepts_former_name(store: object, workflow: str, key: str) -> bool:
 
 
 def current_store(store: T) -> T:
-    """Returns a store, a half of one or a joined client as it is; in an adapter if it has the first release's contract."""
+    """Returns a store, a half of one or a joined client as it is; in an adapter if it has the first
+    release's contract.
+    """
     if hasattr(store, "make_due") or hasattr(store, "restart"):
         return store
-    if "asked" in (getattr(getattr(store, "arrive", None), "__kwdefaults__", None) or ()):  # a joined client
+    # a joined client
+    if "asked" in (getattr(getattr(store, "arrive", None), "__kwdefaults__", None) or ()):
         return store
     adapter = import_module("durable_core._compat.stores").adapter_for(store)
     if adapter is None:
         return store
-    warn(f"the first release's contract, which {type(store).__name__} has,", "that of durable_core.contract")
+    warn(
+        f"the first release's contract, which {type(store).__name__} has,",
+        "that of durable_core.contract",
+    )
     return cast("T", adapter)
 
 
 def current_state(state: State | None) -> State | None:
-    """Returns the current name of a state filter: `ready`, `blocked` and `buried` are deprecated. Others stay as they are."""
+    """Returns the current name of a state filter: `ready`, `blocked` and `buried` are deprecated.
+
+    Others stay as they are.
+    """
     if state is None or state in _STATES:
         return state
     from durable_core._compat.renamed import STATES
@@ -120,7 +160,9 @@ def current_state(state: State | None) -> State | None:
 
 
 class FormerSchedulerMethods:
-    """A base class that gives a scheduler the deprecated `make_ready`, `next_ready`, `bury` and `buried`."""
+    """A base class that gives a scheduler the deprecated `make_ready`, `next_ready`, `bury` and
+    `buried`.
+    """
 
     __slots__ = ()
 
@@ -133,4 +175,5 @@ class FormerSchedulerMethods:
                 if name in SCHEDULER_METHODS:
                     warn(f"{type(self).__name__}.{name}", SCHEDULER_METHODS[name])
                     return getattr(self, SCHEDULER_METHODS[name])
-            return object.__getattribute__(self, name)  # raises the usual error, or that of a property
+            # raises the usual error, or that of a property
+            return object.__getattribute__(self, name)

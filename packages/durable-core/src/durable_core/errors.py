@@ -19,11 +19,14 @@ from typing import ClassVar, dataclass_transform
 
 from durable_core.contract import Wait
 
-INSTEAD = "use text, a list, a dict with str keys, a dataclass or a pydantic model"  # advice for a type that cannot be saved
+# advice for a type that cannot be saved
+INSTEAD = "use text, a list, a dict with str keys, a dataclass or a pydantic model"
 
 
 def shortened(value: object, limit: int = 200) -> str:
-    """Renders a value for an error message, in at most so many characters, whatever its `repr` does."""
+    """Renders a value for an error message, in at most so many characters, whatever its `repr`
+    does.
+    """
     try:
         text = repr(value[:limit] if isinstance(value, str) else value)
     except Exception as broken:
@@ -33,7 +36,9 @@ def shortened(value: object, limit: int = 200) -> str:
 
 @dataclass_transform(eq_default=False)
 class _WithAttributes(BaseException):
-    """An exception that is made of its attributes, as a dataclass is, and whose message names them."""
+    """An exception that is made of its attributes, as a dataclass is, and whose message names
+    them.
+    """
 
     _text: ClassVar[str]
 
@@ -42,7 +47,8 @@ class _WithAttributes(BaseException):
             dataclass(eq=False, repr=False)(cls)
 
     def __post_init__(self) -> None:
-        super().__init__(*vars(self).values())  # pickle and copy make it from these: Python leaves out those given by name
+        # pickle and copy make it from these: Python leaves out those given by name
+        super().__init__(*vars(self).values())
 
     def __str__(self) -> str:
         return self._text.format_map(vars(self))
@@ -56,14 +62,17 @@ class _AtKey(_WithAttributes):
 
 
 class Interruption(BaseException):
-    """Says something about this pass, not about the work; `except Exception` does not absorb it. [RUN-SUSPEND-BASE]"""
+    """Says something about this pass, not about the work; `except Exception` does not absorb it.
+
+    Clauses: [RUN-SUSPEND-BASE]
+    """
 
 
 class Fenced(_WithAttributes, Interruption):
     """The pass no longer holds the workflow: its token was superseded, or its claim is gone.
 
-    `reason` is the store's last error, if the pass gave up because the store was closed, or failed for a whole liveness
-    window. [RUN-STORE]
+    `reason` is the store's last error, if the pass gave up because the store was closed, or failed
+    for a whole liveness window. [RUN-STORE]
     """
 
     workflow: str
@@ -74,12 +83,18 @@ class Fenced(_WithAttributes, Interruption):
     def __str__(self) -> str:
         what = "" if self.key is None else f", writing {self.key!r}"
         if self.reason is not None:
-            return f"workflow {self.workflow!r} could not go on{what}: the store did not answer, or refused: {self.reason}"
+            return (
+                f"workflow {self.workflow!r} could not go on{what}: the store did not answer, or "
+                f"refused: {self.reason}"
+            )
         return f"the pass with token {self.token} no longer holds workflow {self.workflow!r}{what}"
 
 
 class Contended(_AtKey, Interruption):
-    """Another pass recorded this node of a graph first, and is advancing the workflow. [RUN-GRAPH-CONTENDED]"""
+    """Another pass recorded this node of a graph first, and is advancing the workflow.
+
+    Clauses: [RUN-GRAPH-CONTENDED]
+    """
 
     _text = "another pass of workflow {workflow!r} recorded {key!r} first"
 
@@ -108,16 +123,24 @@ def suspension(workflow: str, wait: Wait) -> Suspended:
     """Returns what a wait raises when its pass suspends."""
     if wait.kind == "time" and wait.due is not None:
         return AwaitingTime(workflow, wait.key, wait.due)
-    return {"value": AwaitingValue, "message": AwaitingMessage}.get(wait.kind, Suspended)(workflow, wait.key)
+    return {"value": AwaitingValue, "message": AwaitingMessage}.get(wait.kind, Suspended)(
+        workflow, wait.key
+    )
 
 
 class Cancelled(_AtKey):
-    """Somebody cancelled the workflow, for this reason. `except Exception` does not absorb it. [RUN-CANCEL]"""
+    """Somebody cancelled the workflow, for this reason.
+
+    `except Exception` does not absorb it. [RUN-CANCEL]
+    """
 
     reason: str
 
     def __str__(self) -> str:
-        return f"workflow {self.workflow!r} was cancelled when it came to {self.key!r}: {self.reason or 'no reason was given'}"
+        return (
+            f"workflow {self.workflow!r} was cancelled when it came to {self.key!r}: "
+            f"{self.reason or 'no reason was given'}"
+        )
 
 
 class DurableError(Exception):
@@ -125,7 +148,10 @@ class DurableError(Exception):
 
 
 class Unread(_WithAttributes, DurableError):
-    """The workflow was to finish, and its inbox holds messages that the pass has not seen. [DUR-FINISH-UNREAD]"""
+    """The workflow was to finish, and its inbox holds messages that the pass has not seen.
+
+    Clauses: [DUR-FINISH-UNREAD]
+    """
 
     workflow: str
 
@@ -133,11 +159,14 @@ class Unread(_WithAttributes, DurableError):
 
 
 class NotAsked(_WithAttributes, DurableError):
-    """A value or message was sent to a workflow that does not wait for it; nothing was changed. [DUR-ARRIVE-ASKED]
+    """A value or message was sent to a workflow that does not wait for it; nothing was changed.
 
-    `key` is `None` for a message, `state` is `None` for an unknown workflow, and `waiting` are the keys of the values that it
-    waits for. `wanted` is what the value has to be, as `Wait.type` has it, when it was something else, and `given` is the value.
-    `problem` says which of its fields or formats are wrong.
+    Clauses: [DUR-ARRIVE-ASKED]
+
+    `key` is `None` for a message, `state` is `None` for an unknown workflow, and `waiting` are the
+    keys of the values that it waits for. `wanted` is what the value has to be, as `Wait.type` has
+    it, when it was something else, and `given` is the value. `problem` says which of its fields or
+    formats are wrong.
     """
 
     workflow: str
@@ -150,12 +179,19 @@ class NotAsked(_WithAttributes, DurableError):
 
     def __str__(self) -> str:
         if self.problem:
-            return f"the answer to {self.key!r} of workflow {self.workflow!r} is refused: {self.problem}"
+            return (
+                f"the answer to {self.key!r} of workflow {self.workflow!r} is refused: "
+                f"{self.problem}"
+            )
         if self.wanted:
             kind = "of type " if self.wanted.replace("|", "").isalpha() else ""
             wanted = kind + self.wanted.replace("|", " or ").replace(r"\u0020", " ")
-            wanted = wanted if len(wanted) <= 500 else f"{wanted[:500]}..."  # an enum may have all time zones
-            return f"{self.key!r} of workflow {self.workflow!r} has to be {wanted}, and was answered with {self.given}"
+            # an enum may have all time zones
+            wanted = wanted if len(wanted) <= 500 else f"{wanted[:500]}..."
+            return (
+                f"{self.key!r} of workflow {self.workflow!r} has to be {wanted}, and was answered "
+                f"with {self.given}"
+            )
         what = "a message" if self.key is None else repr(self.key)
         if self.key == "cancel:":
             why = "there is none" if self.state is None else f"its state is {self.state}"
@@ -164,11 +200,16 @@ class NotAsked(_WithAttributes, DurableError):
             return f"nobody waits for {what}: there is no workflow {self.workflow!r}"
         names = "" if self.state == "failed" else ", ".join(repr(key) for key in self.waiting)
         waits = f", and it waits for {names}" if names else ""
-        return f"workflow {self.workflow!r} does not wait for {what}: its state is {self.state}{waits}"
+        return (
+            f"workflow {self.workflow!r} does not wait for {what}: its state is {self.state}{waits}"
+        )
 
 
 class Swallowed(_WithAttributes, DurableError):
-    """The body returned after it had hidden a suspension. `keys` are all that the pass waits for. [RUN-RESUME-SWALLOWED]"""
+    """The body returned after it had hidden a suspension.
+
+    `keys` are all that the pass waits for. [RUN-RESUME-SWALLOWED]
+    """
 
     workflow: str
     keys: tuple[str, ...]
@@ -176,16 +217,23 @@ class Swallowed(_WithAttributes, DurableError):
 
     def __str__(self) -> str:
         names = ", ".join(map(repr, self.keys))
-        advice = "let `Suspended` through, also out of `asyncio.wait` and `gather(return_exceptions=True)`"
-        return f"the body of workflow {self.workflow!r} returned and hid {self.hidden} {names}: {advice}"
+        advice = (
+            "let `Suspended` through, also out of `asyncio.wait` and "
+            "`gather(return_exceptions=True)`"
+        )
+        return (
+            f"the body of workflow {self.workflow!r} returned and hid {self.hidden} {names}: "
+            f"{advice}"
+        )
 
 
 class DuplicateStep(_AtKey, DurableError):
     """One name was used twice in a pass. [RUN-STEP-NAME]"""
 
     _text = (
-        "workflow {workflow!r} uses the name {key!r} for two calls: give each its own, for instance with a number in a loop. "
-        "To repeat a call after a failure, pass the same function and equal arguments, and no lambda"
+        "workflow {workflow!r} uses the name {key!r} for two calls: give each its own, for "
+        "instance with a number in a loop. To repeat a call after a failure, pass the same "
+        "function and equal arguments, and no lambda"
     )
 
 
@@ -193,7 +241,10 @@ class ReservedKey(_AtKey, DurableError, ValueError):
     """The key belongs to the library. [CKP-KEY-RESERVED]"""
 
     def __str__(self) -> str:
-        why = "the library uses names that begin with 'start:', 'sleep:' and some other words with a colon"
+        why = (
+            "the library uses names that begin with 'start:', 'sleep:' and some other words with "
+            "a colon"
+        )
         if self.key == "input":
             why = "it is what the workflow was started with, and `await run.input(...)` gives it"
         return f"{self.key!r} of workflow {self.workflow!r} is reserved: {why}. Take another name"
@@ -209,15 +260,17 @@ class NotEncodable(_WithAttributes, DurableError):
     def __str__(self) -> str:
         if self.key is None:
             return self.reason
-        what = "the result" if self.key == "outcome:" else repr(self.key)  # it is `keys.OUTCOME`, and `keys` imports this module
+        # it is `keys.OUTCOME`, and `keys` imports this module
+        what = "the result" if self.key == "outcome:" else repr(self.key)
         return f"{what} of workflow {self.workflow!r} cannot be stored: {self.reason}"
 
 
 class NotParsed(_AtKey, DurableError):
     """A stored value was refused by the codec or by the step's parser. [RUN-PARSE]
 
-    `fresh` says whether this pass wrote it; `stored` is a short rendering of it, which the message leaves out: that goes to the
-    log and the store. `advice` says what helps, where that is known. [RUN-PARSE-QUIET]
+    `fresh` says whether this pass wrote it; `stored` is a short rendering of it, which the message
+    leaves out: that goes to the log and the store. `advice` says what helps, where that is
+    known. [RUN-PARSE-QUIET]
     """
 
     stored: str
@@ -228,8 +281,15 @@ class NotParsed(_AtKey, DurableError):
     def __str__(self) -> str:
         what = "the result" if self.key == "outcome:" else repr(self.key)
         held = "None, which" if self.stored == "None" else "a value that"
-        said = f"{what} of workflow {self.workflow!r} holds {held} is not what the body expects: {self.reason}"
-        hint = "Has the function no `return`? " if self.stored == "None" and self.key != "input" else ""
+        said = (
+            f"{what} of workflow {self.workflow!r} holds {held} is not what the body expects: "
+            f"{self.reason}"
+        )
+        hint = (
+            "Has the function no `return`? "
+            if self.stored == "None" and self.key != "input"
+            else ""
+        )
         return f"{said}. {hint}{self.advice}".rstrip() if hint or self.advice else said
 
     def __repr__(self) -> str:
@@ -237,7 +297,10 @@ class NotParsed(_AtKey, DurableError):
 
 
 class StepFailed(_AtKey, DurableError):
-    """A step or a child has failed for good, on this pass or an earlier one. [RUN-STEP-FAILURES] [RUN-STEP-RETRY] [RUN-CHILD]"""
+    """A step or a child has failed for good, on this pass or an earlier one.
+
+    Clauses: [RUN-STEP-FAILURES] [RUN-STEP-RETRY] [RUN-CHILD]
+    """
 
     kind: str
     message: str
@@ -249,9 +312,10 @@ class OutcomeUnknown(_AtKey, DurableError):
     """An `at_most_once` step began and left neither value nor failure. [RUN-STEP-MAYBE]"""
 
     _text = (
-        "step {key!r} of workflow {workflow!r} began and nobody knows how it ended. Find out. If it was done, write down "
-        "its result with `store.checkpointer.supply({workflow!r}, {key!r}, result)` and call `revive`, or use `durable supply`. "
-        "If it was not, fork the workflow before this step"
+        "step {key!r} of workflow {workflow!r} began and nobody knows how it ended. Find out. If "
+        "it was done, write down its result with `store.checkpointer.supply({workflow!r}, "
+        "{key!r}, result)` and call `revive`, or use `durable supply`. If it was not, fork the "
+        "workflow before this step"
     )
 
 
@@ -260,11 +324,15 @@ class EffectTorn(_AtKey, DurableError):
 
     reason: str
 
-    _text = "the effect {key!r} of workflow {workflow!r} is torn: {reason}: find out what it did, then mend or discard"
+    _text = (
+        "the effect {key!r} of workflow {workflow!r} is torn: {reason}: find out what it did, "
+        "then mend or discard"
+    )
 
 
 class Nondeterministic(_AtKey, DurableError):
-    """A pass cannot repeat what a timer of asyncio, or something else outside the run, decided in an earlier one.
+    """A pass cannot repeat what a timer of asyncio, or something else outside the run, decided in
+    an earlier one.
 
     The pass ends before it begins anything on the other path. [RUN-ORDER-TIMER]
     """
@@ -272,14 +340,18 @@ class Nondeterministic(_AtKey, DurableError):
     reason: str
 
     _text = (
-        "workflow {workflow!r} cannot take the same path as before at {key!r}: {reason}. Let only calls of the run decide: "
-        "write `timeout=` at the call, or race it against `run.sleep`. For this workflow, restore the code that it ran with, "
-        "fork it before that call, or cancel it"
+        "workflow {workflow!r} cannot take the same path as before at {key!r}: {reason}. Let only "
+        "calls of the run decide: write `timeout=` at the call, or race it against `run.sleep`. "
+        "For this workflow, restore the code that it ran with, fork it before that call, or "
+        "cancel it"
     )
 
 
 class GiveUp(_WithAttributes, DurableError):
-    """Raised by a body that wants its workflow to be given up at once, with this reason. [RUN-WORK-RETRY]"""
+    """Raised by a body that wants its workflow to be given up at once, with this reason.
+
+    Clauses: [RUN-WORK-RETRY]
+    """
 
     reason: str
 
@@ -287,7 +359,9 @@ class GiveUp(_WithAttributes, DurableError):
 
 
 class Misconfigured(DurableError):
-    """The library is used or set up in a way that cannot work; the message says what to write instead."""
+    """The library is used or set up in a way that cannot work; the message says what to write
+    instead.
+    """
 
 
 class SchemaMismatch(DurableError):
@@ -295,6 +369,19 @@ class SchemaMismatch(DurableError):
 
 
 SAME_EVERY_PASS: tuple[type[DurableError], ...] = (
-    *(GiveUp, StepFailed, OutcomeUnknown, EffectTorn, DuplicateStep, ReservedKey, NotEncodable, Misconfigured, Swallowed),
+    *(
+        GiveUp,
+        StepFailed,
+        OutcomeUnknown,
+        EffectTorn,
+        DuplicateStep,
+        ReservedKey,
+        NotEncodable,
+        Misconfigured,
+        Swallowed,
+    ),
 )
-"""Errors that are never retried: every pass would raise them again, or the code is wrong. [RUN-WORK-RETRY]"""
+"""Errors that are never retried: every pass would raise them again, or the code is wrong.
+
+Clauses: [RUN-WORK-RETRY]
+"""

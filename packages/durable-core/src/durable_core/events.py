@@ -26,14 +26,19 @@ class OfStep(OfPass):
 
 
 class PassBegan(OfPass):
-    """A pass is about to call the body. `lapses` counts the passes just before it that ended without an answer: killed ones."""
+    """A pass is about to call the body.
+
+    `lapses` counts the passes just before it that ended without an answer: killed ones.
+    """
 
     attempt: int
     lapses: int = 0
 
 
 class PassEnded(OfPass):
-    """A pass ended; `ending` is one of completed, cancelled, began again, sleeping, waiting, failed, lost, handed back."""
+    """A pass ended; `ending` is one of completed, cancelled, began again, sleeping, waiting,
+    failed, lost, handed back.
+    """
 
     ending: str
 
@@ -43,7 +48,10 @@ class ClaimLost(OfPass):
 
 
 class StepBegan(OfStep):
-    """The effect of a step is about to run. This is told in the step's own task, whose context the effect sees."""
+    """The effect of a step is about to run.
+
+    This is told in the step's own task, whose context the effect sees.
+    """
 
 
 class StepRaised(OfStep):
@@ -107,5 +115,6 @@ def notify(observer: Observer | None, event: Event) -> None:
     try:
         observer(event)
     except Exception as error:
-        error.__suppress_context__ = True  # that may be the error of a step, whose message is not always for the log
+        # that may be the error of a step, whose message is not always for the log
+        error.__suppress_context__ = True
         log.exception("an observer raised", extra={"durable_event": type(event).__name__})

@@ -10,8 +10,8 @@ from durable_core.errors import Misconfigured
 class Home:
     """The process and the event loop that a store belongs to: those of the first `check`.
 
-    `what` is what messages call the store. With `moves` the store keeps nothing that belongs to its event loop: once that loop
-    is closed, the store may go on in another one.
+    `what` is what messages call the store. With `moves` the store keeps nothing that belongs to its
+    event loop: once that loop is closed, the store may go on in another one.
     """
 
     def __init__(self, what: str, *, moves: bool = False) -> None:
@@ -20,24 +20,31 @@ class Home:
         self._loop: asyncio.AbstractEventLoop | None = None
 
     def check(self) -> asyncio.AbstractEventLoop:
-        """Returns the event loop, and refuses a call from anywhere else. Call it first in every method.
+        """Returns the event loop, and refuses a call from anywhere else.
+
+        Call it first in every method.
 
         Raises: `Misconfigured`.
         """
         process = os.getpid()
         is_fork = self._loop is not None and process != self._process
-        loop = None if is_fork else asyncio.get_running_loop()  # this would raise in a forked process
-        if loop is None or (self._loop and self._loop is not loop and not (self._moves and self._loop.is_closed())):
+        # this would raise in a forked process
+        loop = None if is_fork else asyncio.get_running_loop()
+        if loop is None or (
+            self._loop and self._loop is not loop and not (self._moves and self._loop.is_closed())
+        ):
             raise Misconfigured(
-                f"{self._what} belongs to the event loop that opened it and cannot be used in another one, in another thread or "
-                "in a fork: open another one there"
+                f"{self._what} belongs to the event loop that opened it and cannot be used in "
+                "another one, in another thread or in a fork: open another one there"
             )
         self._loop, self._process = loop, process
         return loop
 
 
 class Opened:
-    """`async with store:` prepares the store and closes it afterwards, also when it could not be prepared."""
+    """`async with store:` prepares the store and closes it afterwards, also when it could not be
+    prepared.
+    """
 
     async def prepare(self) -> None:
         """Opens it, and creates or verifies what it needs."""

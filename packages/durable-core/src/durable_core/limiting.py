@@ -1,4 +1,7 @@
-"""What the engine asks of the `limit=` of a step, and what it hands to it. `durable_flow.limit.Limit` is such a limit."""
+"""What the engine asks of the `limit=` of a step, and what it hands to it.
+
+`durable_flow.limit.Limit` is such a limit.
+"""
 
 from collections.abc import Awaitable, Callable
 from typing import Protocol
@@ -13,8 +16,13 @@ __all__ = ["Call", "Claim", "Entrance", "Limiting", "until_done"]
 class Entrance(Protocol):
     """Where the steps of one pass get their places under one limit."""
 
-    async def run(self, call: Call, attempt: Callable[[], Awaitable[Recorded]], /) -> Recorded | Wait:
-        """Makes the attempt if there is a place for it. Otherwise it returns how long the step has to wait."""
+    async def run(
+        self, call: Call, attempt: Callable[[], Awaitable[Recorded]], /
+    ) -> Recorded | Wait:
+        """Makes the attempt if there is a place for it.
+
+        Otherwise it returns how long the step has to wait.
+        """
         ...
 
     def stop_waiting(self, call: Call, /) -> None:

@@ -1,4 +1,6 @@
-"""Checks a workflow function against a real history, without running a step or writing to the store."""
+"""Checks a workflow function against a real history, without running a step or writing to the
+store.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +20,16 @@ from durable_core._records import Records
 from durable_core._versions import unreached_calls
 from durable_core.client import status
 from durable_core.codec import first_by_value
-from durable_core.contract import Catalog, Checkpointer, Durable, Finished, Pass, Recorded, Wait, Written
+from durable_core.contract import (
+    Catalog,
+    Checkpointer,
+    Durable,
+    Finished,
+    Pass,
+    Recorded,
+    Wait,
+    Written,
+)
 from durable_core.deprecation import current_store
 from durable_core.errors import Cancelled, GiveUp, Misconfigured, OutcomeUnknown, StepFailed
 from durable_core.run import Again, Run
@@ -40,7 +51,8 @@ class Replayed:
         workflow: The id of the workflow.
         new: The calls that would begin next, because they have no record.
         unread: The calls that have records, and that the function did not reach before that.
-        skipped: The parallel calls that the function did not make at their place in the recorded order.
+        skipped: The parallel calls that the function did not make at their place in the recorded
+            order.
         problems: Why this code must not run this workflow; empty if it may.
     """
 
@@ -72,9 +84,10 @@ async def replay(
 ) -> Replayed:
     """Replays the history of a workflow with a function, up to the first calls that have no record.
 
-    [RUN-REPLAY] It runs no step, writes nothing and takes no claim, so a worker may run the workflow meanwhile. The function does
-        not fit if it makes a new call while recorded ones are unread, if it would do more or return something else in a workflow
-        that has finished, or if it raises anything but a recorded failure or `GiveUp`.
+    [RUN-REPLAY] It runs no step, writes nothing and takes no claim, so a worker may run the
+        workflow meanwhile. The function does not fit if it makes a new call while recorded ones are
+        unread, if it would do more or return something else in a workflow that has finished, or if
+        it raises anything but a recorded failure or `GiveUp`.
 
     Args:
         store: The store, or its checkpointer.
@@ -97,7 +110,9 @@ async def replay(
     keys.check_workflow(workflow)
     keys.check_duration(timeout, "timeout")
     if not callable(function):
-        raise Misconfigured(f"replay() takes the function of workflow {workflow!r} as its third argument")
+        raise Misconfigured(
+            f"replay() takes the function of workflow {workflow!r} as its third argument"
+        )
     checkpointer = cast("Checkpointer[E]", current_store(getattr(store, "checkpointer", store)))
     listed = await status(store, workflow) if isinstance(store, Catalog) else None
     waiting = () if listed is None else [wait.key for wait in listed.waiting]
@@ -118,7 +133,9 @@ async def replay(
     except Exception as error:
         if deadline.expired():
             problems.append(f"it did not come to an end within {timeout}")
-        elif outcome is not None or not all(isinstance(leaf, _DECIDED_BY_HISTORY) for leaf in leaves(error)):
+        elif outcome is not None or not all(
+            isinstance(leaf, _DECIDED_BY_HISTORY) for leaf in leaves(error)
+        ):
             problems.append(f"it raises {reason_of(error)}")
     unanswered = [wait.key for wait in active.calls.suspended if wait.kind == "value"]
     begun = {*map(keys.call_of, history), *waiting}
@@ -128,8 +145,9 @@ async def replay(
     unread = tuple(await unreached_calls(active.records, run.reached))
     if unread and new:
         problems.append(
-            f"it makes the call {new[0]!r}, which has no record, and has not reached {_listed(unread)}: if that call is new, "
-            "put it behind `run.patched`; if it was renamed, it would run again"
+            f"it makes the call {new[0]!r}, which has no record, and has not reached "
+            f"{_listed(unread)}: if that call is new, put it behind `run.patched`; if it was "
+            "renamed, it would run again"
         )
     elif outcome is not None and not problems and keys.CANCEL not in history:
         problems += _differences_from(outcome, ending, checkpointer)
@@ -137,12 +155,22 @@ async def replay(
 
 
 def _differences_from(outcome: Written, ending: object, checkpointer: Checkpointer[E]) -> list[str]:
-    """Returns what is wrong with how the function ends on the history of a workflow that has finished."""
+    """Returns what is wrong with how the function ends on the history of a workflow that has
+    finished.
+    """
     if not isinstance(ending, Finished):
         waits = cast("tuple[Wait, ...]", ending or ())  # as `ActivePass.outcome` says
-        return [f"the workflow has finished, and this function goes on to {_listed(tuple(wait.key for wait in waits))}"]
+        return [
+            (
+                "the workflow has finished, and this function goes on to "
+                f"{_listed(tuple(wait.key for wait in waits))}"
+            )
+        ]
     value = cast("Finished[object]", ending).value
-    if isinstance(value, Again) or not first_by_value(checkpointer, value, Recorded(outcome.value, False)).first:
+    if (
+        isinstance(value, Again)
+        or not first_by_value(checkpointer, value, Recorded(outcome.value, False)).first
+    ):
         return ["it returns something else than the workflow did"]
     return []
 
@@ -152,17 +180,30 @@ def _listed(names: tuple[str, ...], most: int = 5) -> str:
     return ", ".join(map(repr, names[:most])) + more
 
 
-def _dry_pass(checkpointer: Checkpointer[E], workflow: str, history: dict[str, Written]) -> ActivePass[E]:
+def _dry_pass(
+    checkpointer: Checkpointer[E], workflow: str, history: dict[str, Written]
+) -> ActivePass[E]:
     copy = _Copy(checkpointer, history)
     now = max([datetime.now(UTC), *(written.at for written in history.values())])  # noqa: TID251 - only a claim has the store's time
-    claim = Claim(Pass(workflow, 0, now), BUDGET, _PATIENCE, time.monotonic, time.monotonic(), time.monotonic())
+    claim = Claim(
+        Pass(workflow, 0, now),
+        BUDGET,
+        _PATIENCE,
+        time.monotonic,
+        time.monotonic(),
+        time.monotonic(),
+    )
     loaded = {key: written.value for key, written in history.items()}
-    records = Records(cast("Checkpointer[E]", copy), claim, loaded, None)  # a dry run asks for nothing else
+    # a dry run asks for nothing else
+    records = Records(cast("Checkpointer[E]", copy), claim, loaded, None)
     return ActivePass(records, run_type=_DryRun)
 
 
 class _Copy(Generic[E]):
-    """Stands in for a checkpointer. It has no way to reach the store, and forgets the notes that the engine writes."""
+    """Stands in for a checkpointer.
+
+    It has no way to reach the store, and forgets the notes that the engine writes.
+    """
 
     def __init__(self, checkpointer: Checkpointer[E], history: dict[str, Written]) -> None:
         self.roundtrip = checkpointer.roundtrip
@@ -174,14 +215,18 @@ class _Copy(Generic[E]):
     async def history(self, workflow: str, /) -> dict[str, Written]:
         return self._history
 
-    async def record(self, holder: Pass, key: str, value: object, /, *, took: timedelta | None = None) -> Recorded:
+    async def record(
+        self, holder: Pass, key: str, value: object, /, *, took: timedelta | None = None
+    ) -> Recorded:
         return Recorded(self.roundtrip(value), True)
 
 
 class _DryRun(Run[E]):
     """A run in which a call that would begin something waits instead."""
 
-    def __init__(self, calls: Calls, records: Records[E], durable: Durable[E] | None = None) -> None:
+    def __init__(
+        self, calls: Calls, records: Records[E], durable: Durable[E] | None = None
+    ) -> None:
         super().__init__(calls, records, durable)
         self.stopped: list[str] = []
 

@@ -1,7 +1,10 @@
-"""Passes failure reasons, tracebacks and the choices of a wait through an encrypting codec. [RUN-SEAL]
+"""Passes failure reasons, tracebacks and the choices of a wait through an encrypting codec.
 
-A store keeps these as plain text beside the records, so the engine encodes them before the store sees them. A sealed text is
-`LookupError: <encoded:b:…>`: a label in the clear, then the codec's output in base64.
+Clauses: [RUN-SEAL]
+
+A store keeps these as plain text beside the records, so the engine encodes them before the store
+sees them. A sealed text is `LookupError: <encoded:b:…>`: a label in the clear, then the codec's
+output in base64.
 """
 
 import base64
@@ -17,7 +20,10 @@ from durable_core.contract import Checkpointer, Failed, Failure, Listed, Wait
 __all__ = ["CODEC_NOTE", "Sealer", "is_sealed", "label_of", "reveals"]
 
 CODEC_NOTE = "life:codec"
-"""The key of a record that holds `None`, and so shows whether a client has the right codec. [RUN-CODEC-NOTE]"""
+"""The key of a record that holds `None`, and so shows whether a client has the right codec.
+
+Clauses: [RUN-CODEC-NOTE]
+"""
 
 Report = TypeVar("Report")
 S = TypeVar("S")
@@ -31,11 +37,14 @@ _TYPE_NAMES = frozenset({"", "bool", "int", "float", "str", "list", "dict", "nul
 class Sealer:
     """Seals texts with a store's codec, and reveals them again.
 
-    [RUN-SEAL] If the codec hides values, a worker stores the reason and the traceback of a failure, and the values that a wait
-        allows, only through that codec. The exception's type and the step's name stay in the clear. The log and the observer get
-        the type alone. `status`, `result` and a parent get the whole reason, and one that was stored in the clear stays readable.
+    [RUN-SEAL] If the codec hides values, a worker stores the reason and the traceback of a failure,
+        and the values that a wait allows, only through that codec. The exception's type and the
+        step's name stay in the clear. The log and the observer get the type alone. `status`,
+        `result` and a parent get the whole reason, and one that was stored in the clear stays
+        readable.
 
-    A codec hides values if a text cannot be found in its own encoding. A codec's attribute `hides_values` overrides that.
+    A codec hides values if a text cannot be found in its own encoding. A codec's attribute
+    `hides_values` overrides that.
     """
 
     def __init__(self, coding: Coding[object] | None) -> None:
@@ -43,9 +52,13 @@ class Sealer:
 
     @classmethod
     def of(cls, store: object) -> "Sealer":
-        """Returns the sealer for a store. It changes no text if the store does not use its codec through `Coding`."""
+        """Returns the sealer for a store.
+
+        It changes no text if the store does not use its codec through `Coding`.
+        """
         try:
-            checkpointer = cast("Checkpointer", getattr(store, "checkpointer", store))  # or the next line raises
+            # or the next line raises
+            checkpointer = cast("Checkpointer", getattr(store, "checkpointer", store))
             coding = checkpointer.roundtrip(Coding)
         except Exception:
             return cls(None)
@@ -71,7 +84,9 @@ class Sealer:
 
     @property
     def looks_like_json(self) -> bool:
-        """Whether `JsonCodec` would read this codec's output without an error, but as another value."""
+        """Whether `JsonCodec` would read this codec's output without an error, but as another
+        value.
+        """
         try:
             return self._sample is not None and JsonCodec().decode(self._sample.decode()) != _SAMPLE
         except Exception:
@@ -79,31 +94,49 @@ class Sealer:
 
     @cached_property
     def _sample(self) -> bytes | None:
-        """The encoding of a known text, or `None` if there is no custom codec that produces text or bytes."""
+        """The encoding of a known text, or `None` if there is no custom codec that produces text or
+        bytes.
+        """
         encoded = None if self._coding is None else self._coding.codec.encode(_SAMPLE)
         if isinstance(encoded, str):
             return encoded.encode()
         return encoded if isinstance(encoded, bytes) else None
 
     def seal(self, text: str, label: str = "") -> str:
-        """Returns what to store for a text. If the codec fails, the text is dropped: it is never stored in the clear."""
+        """Returns what to store for a text.
+
+        If the codec fails, the text is dropped: it is never stored in the clear.
+        """
         if not text or self._coding is None or not self.hides_values:
             return text
         try:
-            # In a wrapper, so that the encoding of a record can never be revealed as if it were a reason.
+            # In a wrapper, so that the encoding of a record can never be revealed as if it were a
+            # reason.
             encoded = self._coding.codec.encode({"sealed": text})
-            form, data = ("t", encoded.encode()) if isinstance(encoded, str) else ("b", cast("bytes", encoded))  # or it raises
+            # or it raises
+            form, data = (
+                ("t", encoded.encode())
+                if isinstance(encoded, str)
+                else ("b", cast("bytes", encoded))
+            )
             return f"{label}<encoded:{form}:{base64.urlsafe_b64encode(data).decode()}>"
         except Exception as error:
             return f"{label}<dropped:{type(error).__name__}-in-the-codec>"
 
     def seal_waits(self, waits: Sequence[Wait]) -> tuple[Wait, ...]:
         """Returns what to store for waits. Their choices may come from the result of a step."""
-        # The label is an empty alternative. To a client that cannot reveal the type, it means that any answer is allowed.
-        return tuple(wait if _names_types(wait) else replace(wait, type=self.seal(wait.type, "|")) for wait in waits)
+        # The label is an empty alternative. To a client that cannot reveal the type, it means that
+        # any answer is allowed.
+        return tuple(
+            wait if _names_types(wait) else replace(wait, type=self.seal(wait.type, "|"))
+            for wait in waits
+        )
 
     def reveal_text(self, text: str) -> str:
-        """Returns the text that was sealed. One that is not sealed, or that this codec cannot decode, is returned as it is."""
+        """Returns the text that was sealed.
+
+        One that is not sealed, or that this codec cannot decode, is returned as it is.
+        """
         found = None if self._coding is None else _SEALED.fullmatch(text)
         if self._coding is None or found is None:
             return text
@@ -119,26 +152,36 @@ class Sealer:
                 return text
 
     def reveal(self, report: Report) -> Report:
-        """Returns a `Listed`, `Failure` or `Failed`, or a list of them, with its texts revealed, and anything else as it is."""
+        """Returns a `Listed`, `Failure` or `Failed`, or a list of them, with its texts revealed,
+        and anything else as it is.
+        """
         if self._coding is None:
             return report
         revealed: object = report
         if isinstance(report, (list, tuple)):
             revealed = [self.reveal(one) for one in cast("Sequence[object]", report)]
         elif isinstance(report, Listed):
-            waits = tuple(replace(wait, type=self.reveal_text(wait.type)) for wait in report.waiting)
-            revealed = replace(report, reason=report.reason and self.reveal_text(report.reason), waiting=waits)
+            waits = tuple(
+                replace(wait, type=self.reveal_text(wait.type)) for wait in report.waiting
+            )
+            revealed = replace(
+                report, reason=report.reason and self.reveal_text(report.reason), waiting=waits
+            )
         elif isinstance(report, Failure):
-            revealed = replace(report, reason=self.reveal_text(report.reason), trace=self.reveal_text(report.trace))
+            revealed = replace(
+                report, reason=self.reveal_text(report.reason), trace=self.reveal_text(report.trace)
+            )
         elif isinstance(report, Failed):
             revealed = replace(report, reason=self.reveal_text(report.reason))
         return cast("Report", revealed)  # `replace` keeps the class
 
 
 def reveals(store: type[S]) -> type[S]:
-    """Decorates the class of a store, so that its own `result` and its catalog return sealed texts revealed.
+    """Decorates the class of a store, so that its own `result` and its catalog return sealed texts
+    revealed.
 
-    This is optional: `durable_core.status`, `durable_core.result` and the console reveal the texts of any store.
+    This is optional: `durable_core.status`, `durable_core.result` and the console reveal the texts
+    of any store.
     """
     for name in _REPORTING:
         if hasattr(store, name):

@@ -1,11 +1,13 @@
 """How signals are stored, for the engine and for tools that read or copy a history. [RUN-SIGNAL]
 
-A signal is an entry of the inbox that names the wait that it answers. The inbox is the one place that every store keeps across a
-restart, atomically, and writes to only while the workflow lives. When the workflow asks, the pass records the value under the key
-of the wait, as if it were an answer.
+A signal is an entry of the inbox that names the wait that it answers. The inbox is the one place
+that every store keeps across a restart, atomically, and writes to only while the workflow lives.
+When the workflow asks, the pass records the value under the key of the wait, as if it were an
+answer.
 
-A restart removes a prefix of the inbox. Where that would not leave exactly the unread signals, the pass first adds a *carrier*:
-an entry that holds the unread signals of that prefix, and withdraws the spent ones behind it.
+A restart removes a prefix of the inbox. Where that would not leave exactly the unread signals, the
+pass first adds a *carrier*: an entry that holds the unread signals of that prefix, and withdraws
+the spent ones behind it.
 """
 
 from collections.abc import Container, Iterator, Sequence
@@ -17,7 +19,16 @@ from durable_core.contract import Value
 from durable_core.errors import NotParsed
 from durable_core.keys import INBOX, LIFE, UNTIL
 
-__all__ = ["History", "Signal", "carrier", "holds_signals", "is_signal", "signals_at", "signals_in", "unread_signals"]
+__all__ = [
+    "History",
+    "Signal",
+    "carrier",
+    "holds_signals",
+    "is_signal",
+    "signals_at",
+    "signals_in",
+    "unread_signals",
+]
 
 _SIGNAL = "durable:signal"
 _CARRIER = "durable:signals"
@@ -36,7 +47,8 @@ class History(Protocol):
 class Signal(Value):
     """A value for the wait under `key`. `has_id` says that its sender gave `once`.
 
-    `origin` is the key under which it entered the inbox, and `entry` the one that holds it: the same, or that of a carrier.
+    `origin` is the key under which it entered the inbox, and `entry` the one that holds it: the
+    same, or that of a carrier.
     """
 
     key: str
@@ -50,14 +62,20 @@ class Signal(Value):
         return {_SIGNAL: self.key, "value": self.value, "has_id": self.has_id}
 
 
-def carrier(kept: Sequence[Signal], spent: Sequence[Signal] = (), life: object = None) -> dict[str, object]:
-    """Returns an entry that holds some signals, and withdraws others once the life that writes it has ended."""
+def carrier(
+    kept: Sequence[Signal], spent: Sequence[Signal] = (), life: object = None
+) -> dict[str, object]:
+    """Returns an entry that holds some signals, and withdraws others once the life that writes it
+    has ended.
+    """
     messages = [{**signal.as_message(), "origin": signal.origin} for signal in kept]
     return {_CARRIER: messages, "spent": [signal.origin for signal in spent], "life": life}
 
 
 def is_signal(message: object) -> bool:
-    """Says whether a value of the inbox is a signal or a carrier, and so no message for `receive`."""
+    """Says whether a value of the inbox is a signal or a carrier, and so no message for
+    `receive`.
+    """
     return is_dict(message) and (_SIGNAL in message or _CARRIER in message)
 
 
@@ -77,13 +95,17 @@ def signals_at(records: History, entry: str) -> list[Signal]:
     for message in carried if is_list(carried) else (stored,):
         if is_dict(message) and isinstance(key := message.get(_SIGNAL), str):
             origin = str(message.get("origin", entry))
-            signals.append(Signal(key, message.get("value"), bool(message.get("has_id")), origin, entry))
+            signals.append(
+                Signal(key, message.get("value"), bool(message.get("has_id")), origin, entry)
+            )
     return signals
 
 
 def signals_in(records: History) -> list[Signal]:
     """Returns the signals of the current life, oldest first, read or not."""
-    entries = sorted(key for key in records if key.startswith(INBOX) and holds_signals(records, key))
+    entries = sorted(
+        key for key in records if key.startswith(INBOX) and holds_signals(records, key)
+    )
     life = records[LIFE] if entries and LIFE in records else None
     signals: dict[str, Signal] = {}
     for entry in entries:
@@ -97,7 +119,9 @@ def signals_in(records: History) -> list[Signal]:
 
 
 def unread_signals(records: History, read: Container[str]) -> list[Signal]:
-    """Returns the signals that are still to be delivered, given the keys whose answers the workflow has read."""
+    """Returns the signals that are still to be delivered, given the keys whose answers the workflow
+    has read.
+    """
     signals = signals_in(records)
     positions = {key: position for position, key in enumerate(records)} if signals else {}
     delivered: dict[str, int] = {}  # by key: the number of the signal that became the answer
@@ -107,11 +131,14 @@ def unread_signals(records: History, read: Container[str]) -> list[Signal]:
             delivered.setdefault(signal.key, number)
 
     def is_unread(number: int, signal: Signal) -> bool:
-        if signal.key in delivered:  # those before it were of a wrong type, and those after it without an id are repeats
+        # those before it were of a wrong type, and those after it without an id are repeats
+        if signal.key in delivered:
             return signal.has_id and number > delivered[signal.key]
         if signal.has_id or signal.key not in read:
             return True
-        lost_to_timeout = UNTIL + signal.key in records and positions[signal.entry] < positions[signal.key]
+        lost_to_timeout = (
+            UNTIL + signal.key in records and positions[signal.entry] < positions[signal.key]
+        )
         return lost_to_timeout
 
     return [signal for number, signal in enumerate(signals) if is_unread(number, signal)]

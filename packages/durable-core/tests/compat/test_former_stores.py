@@ -48,7 +48,9 @@ class Former:
 
 
 class FormerCheckpointer(Former):
-    unchanged = "roundtrip load transact supply append extend renew release history discard describe"
+    unchanged = (
+        "roundtrip load transact supply append extend renew release history discard describe"
+    )
 
     async def record(self, holder, key, value, /):
         return await self.inner.record(holder, key, value)
@@ -73,7 +75,10 @@ class FormerDurable(Former):
 
     def __init__(self, inner):
         super().__init__(inner)
-        self.checkpointer, self.scheduler = FormerCheckpointer(inner.checkpointer), FormerScheduler(inner.scheduler)
+        self.checkpointer, self.scheduler = (
+            FormerCheckpointer(inner.checkpointer),
+            FormerScheduler(inner.scheduler),
+        )
 
     async def arrive(self, workflow, key, value, /):
         return await self.inner.arrive(workflow, key, value)
@@ -111,7 +116,11 @@ def clock():
 @pytest.fixture(params=["whole", "halves"])
 def store(request, clock):
     former = FormerDurable(MemoryDurable(clock=clock))
-    return former if request.param == "whole" else SplitDurable(former.checkpointer, former.scheduler, monotonic=clock.monotonic)
+    return (
+        former
+        if request.param == "whole"
+        else SplitDurable(former.checkpointer, former.scheduler, monotonic=clock.monotonic)
+    )
 
 
 async def double(number: int) -> int:
@@ -184,13 +193,19 @@ async def test_what_the_store_lacks_is_a_clear_error(store):
     with pytest.raises(Misconfigured, match="waits for"):
         await answer(store, "w", "key", 1)
     await Worker(store).settle(body)
-    assert "has no restart, so workflow 'w' cannot return `Again`" in (await result(store, "w")).reason
+    assert (
+        "has no restart, so workflow 'w' cannot return `Again`" in (await result(store, "w")).reason
+    )
 
 
 async def test_sleeps_clocks_and_reads_are_found_under_their_plain_names(store, clock):
     began = clock.now()
     first = await store.checkpointer.append("w", "read")
-    for key, value in {"began": began.isoformat(), "nap": (began + DAY).isoformat(), "look": first.key}.items():
+    for key, value in {
+        "began": began.isoformat(),
+        "nap": (began + DAY).isoformat(),
+        "look": first.key,
+    }.items():
         await store.checkpointer.supply("w", key, value)
     await store.checkpointer.append("w", "unread")
     clock.advance(DAY)
@@ -198,7 +213,10 @@ async def test_sleeps_clocks_and_reads_are_found_under_their_plain_names(store, 
     async def body(run: Run):
         now = await run.now("began")
         await run.sleep("nap", DAY)
-        return [now == began, *(entry.value for entry in await run.receive("look", str, after=None))]
+        return [
+            now == began,
+            *(entry.value for entry in await run.receive("look", str, after=None)),
+        ]
 
     holder = await store.checkpointer.claim("w", BUDGET, ALIVE)
     assert await resume(store.checkpointer, holder, body) == Completed([True, "read"])

@@ -1,4 +1,6 @@
-"""Histories that were migrated from data format 1: their mark, their names and their unknown waits."""
+"""Histories that were migrated from data format 1: their mark, their names and their unknown
+waits.
+"""
 
 import pickle
 from datetime import timedelta
@@ -35,13 +37,29 @@ class Pickle:
 
 def test_the_mark_is_readable_under_any_codec():
     coding = Coding(Pickle(), str, bytes)
-    assert coding.decode_all("w", {"a": pickle.dumps("x"), keys.FORMAT: "1"}) == {"a": "x", keys.FORMAT: 1}
+    assert coding.decode_all("w", {"a": pickle.dumps("x"), keys.FORMAT: "1"}) == {
+        "a": "x",
+        keys.FORMAT: 1,
+    }
     with pytest.raises(NotParsed):
         coding.decode("w", "a", "1")
 
 
 @pytest.mark.parametrize(
-    "word", ["read", "sleep", "clock", "cancel", "cancelled", "parent", "began", "ended", "child", "again", "life"]
+    "word",
+    [
+        "read",
+        "sleep",
+        "clock",
+        "cancel",
+        "cancelled",
+        "parent",
+        "began",
+        "ended",
+        "child",
+        "again",
+        "life",
+    ],
 )
 async def test_a_name_that_became_reserved_is_replayed_and_recorded(word):
     store = await migrated({f"{word}:1": "old"})
@@ -64,7 +82,9 @@ async def test_a_step_named_like_a_child_is_no_child():
 
 @pytest.mark.parametrize("name", ["again:1:x", "life:order:1", "cancel:", "failed:x", "inbox:x"])
 async def test_a_name_that_the_engine_would_misread_stays_refused(name):
-    assert "is reserved" in (await ended(await migrated({}), lambda run: run.step(name, new))).reason
+    assert (
+        "is reserved" in (await ended(await migrated({}), lambda run: run.step(name, new))).reason
+    )
 
 
 @pytest.mark.parametrize("order", [1, -1])
@@ -120,12 +140,18 @@ async def test_a_migrated_workflow_cancels_its_real_child():
     store = await migrated({})
 
     async def body(run):
-        return await (run.child("help", "helper", returns=str) if run.workflow == "w" else run.awaiting("never", str))
+        return await (
+            run.child("help", "helper", returns=str)
+            if run.workflow == "w"
+            else run.awaiting("never", str)
+        )
 
     await ended(store, body)
     await cancel(store, "w", "why")
     await Worker(store).settle(body)
-    assert await result(store, "helper") == await result(store, "w") == Failed("why", cancelled=True)
+    assert (
+        await result(store, "helper") == await result(store, "w") == Failed("why", cancelled=True)
+    )
 
 
 @pytest.mark.parametrize("name", ["cancel:", "cancelled:", "parent:", "life:"])

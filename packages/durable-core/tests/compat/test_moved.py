@@ -15,7 +15,9 @@ from durable_core import Blocked, Swallowed, Worker
 
 def imported(name):
     sys.modules.pop(f"durable_core.{name}", None)
-    with pytest.warns(DeprecationWarning, match=f"durable_core.{name} is deprecated: use durable_") as caught:
+    with pytest.warns(
+        DeprecationWarning, match=f"durable_core.{name} is deprecated: use durable_"
+    ) as caught:
         module = importlib.import_module(f"durable_core.{name}")
     assert [one.filename for one in caught] == [__file__]
     return module
@@ -48,7 +50,9 @@ def test_every_former_name_is_there():
 
 
 def run_python(program, *flags):
-    return subprocess.run([sys.executable, *flags, "-c", program], capture_output=True, text=True, check=True).stdout
+    return subprocess.run(
+        [sys.executable, *flags, "-c", program], capture_output=True, text=True, check=True
+    ).stdout
 
 
 def test_the_error_says_what_to_install():
@@ -121,4 +125,6 @@ async def test_resume_can_be_called_after_its_module_was_imported(monkeypatch):
     assert imported("resume").resume is durable_core.execution.resume
     checkpointer = MemoryDurable().checkpointer
     holder = await checkpointer.claim("w", timedelta(minutes=1), timedelta(minutes=1))
-    assert await durable_core.resume(checkpointer, holder, lambda run: run.input(int)) == Blocked(("input",), ())
+    assert await durable_core.resume(checkpointer, holder, lambda run: run.input(int)) == Blocked(
+        ("input",), ()
+    )

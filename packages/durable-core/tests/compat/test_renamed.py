@@ -13,7 +13,12 @@ async def test_a_scheduler_answers_to_its_former_method_names():
         await scheduler.make_ready("w")
         await scheduler.bury(await scheduler.next_ready(timedelta(0)), "why")
         assert await scheduler.buried("w") == "why"
-    assert {str(one.message).split()[-1] for one in caught} == {"make_due", "next_delivery", "give_up", "given_up"}
+    assert {str(one.message).split()[-1] for one in caught} == {
+        "make_due",
+        "next_delivery",
+        "give_up",
+        "given_up",
+    }
     assert {one.filename for one in caught} == {__file__}
     assert not hasattr(scheduler, "make_redy")
 
@@ -22,6 +27,8 @@ async def test_a_former_state_is_accepted_as_a_filter():
     store = MemoryDurable()
     await store.arrive("w", "input", 1)
     with pytest.warns(DeprecationWarning, match="'ready' is deprecated: use 'due'"):
-        assert [(one.workflow, one.state) for one in await store.workflows(state="ready")] == [("w", "due")]
+        assert [(one.workflow, one.state) for one in await store.workflows(state="ready")] == [
+            ("w", "due")
+        ]
     with pytest.raises(ValueError, match="state must be one of"):
         await store.workflows(state="redy")

@@ -94,7 +94,8 @@ async def test_a_call_that_is_valid_keeps_its_meaning(caplog, monkeypatch):
     assert await stepped(apply, str) == "applied 1"
     assert await stepped(apply, str, 2) == "applied 2"
     assert caplog.messages == []
-    assert await stepped(second, str, "Ada") == "Ada"  # it fits both forms, and nothing says that `first` is a callable
+    # it fits both forms, and nothing says that `first` is a callable
+    assert await stepped(second, str, "Ada") == "Ada"
     [said] = caplog.messages
     assert "passes <class 'str'> to second as an argument" in said
 
@@ -121,7 +122,12 @@ async def test_a_parser_of_the_first_release_is_never_an_argument():
         (nothing, None, 0, "is not None"),
         (list_of(int), [1], [1, True], r"at \[1\]: it is of type bool"),
         (list_of(int), [], {}, "must be exactly list"),
-        (dict_of(list_of(str)), {"a": ["b"]}, {"a": [1]}, r"at \['a'\]: at \[0\]: it is of type int"),
+        (
+            dict_of(list_of(str)),
+            {"a": ["b"]},
+            {"a": [1]},
+            r"at \['a'\]: at \[0\]: it is of type int",
+        ),
     ],
 )
 async def test_the_parsers_take_and_refuse(parser, good, bad, said):
@@ -142,7 +148,12 @@ async def test_parse_is_accepted_for_returns():
     async def body(run: Run):
         received = await run.receive("received", parse=int, after=None)
         pending = await run.pending("pending", parse=int, after=None)
-        given = [await run.input(parse=int), await run.awaiting("answer", parse=int), received[0].value, pending[0].value]
+        given = [
+            await run.input(parse=int),
+            await run.awaiting("answer", parse=int),
+            received[0].value,
+            pending[0].value,
+        ]
         with pytest.raises(TypeError, match="only one of them"):
             await run.awaiting("both", parse=int, returns=int)
         return [*given, await run.transact("effect", lambda _: 4, parse=int)]

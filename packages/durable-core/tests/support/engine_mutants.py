@@ -1,6 +1,7 @@
 """The wrong engines of `test_engine_mutants.py`: at least one for each clause.
 
-Each replaces a function that a body or an application calls, where that is enough to break the clause.
+Each replaces a function that a body or an application calls, where that is enough to break the
+clause.
 """
 
 from __future__ import annotations
@@ -41,7 +42,9 @@ def number(run: object) -> int:
 
 
 @breaks("RUN-STEP", STEP, "an effect runs twice")
-async def _(real: Real, run: object, key: str, effect: Effect, *rest: object, **options: object) -> object:
+async def _(
+    real: Real, run: object, key: str, effect: Effect, *rest: object, **options: object
+) -> object:
     async def twice(*arguments: object) -> object:
         await effect(*arguments)
         return await effect(*arguments)
@@ -54,7 +57,11 @@ async def _(real: Real, run: object, key: str, *rest: object, **options: object)
     return await real(run, f"{key} {number(run)}", *rest, **options)
 
 
-@breaks("RUN-STEP", "durable_core.run:Run.idempotency_key", "the idempotency key is another one on each pass")
+@breaks(
+    "RUN-STEP",
+    "durable_core.run:Run.idempotency_key",
+    "the idempotency key is another one on each pass",
+)
 def _(real: Callable[..., str], run: object, key: str) -> str:
     return f"{number(run)}{real(run, key)}"[:64]
 
@@ -76,8 +83,14 @@ async def _(real: Real, run: Any, key: str, *rest: object, **options: object) ->
     return await real(run, key, *rest, **options)
 
 
-@breaks("RUN-STEP-NAME", "durable_core._run_steps:RunSteps._take", "a step for the next item gets the result of the last one")
-def _(real: Callable[..., bool], run: object, key: str, *_asked: object, allow_input: bool = False) -> bool:
+@breaks(
+    "RUN-STEP-NAME",
+    "durable_core._run_steps:RunSteps._take",
+    "a step for the next item gets the result of the last one",
+)
+def _(
+    real: Callable[..., bool], run: object, key: str, *_asked: object, allow_input: bool = False
+) -> bool:
     return real(run, key, allow_input=allow_input)
 
 
@@ -96,7 +109,9 @@ async def _(real: Real, *arguments: object, **options: object) -> object:
     return await real(*arguments, **{**options, "failures": (Exception,)})
 
 
-@breaks("RUN-STEP-FAILURES", STEP, "the pass on which the effect fails raises the effect's own error")
+@breaks(
+    "RUN-STEP-FAILURES", STEP, "the pass on which the effect fails raises the effect's own error"
+)
 async def _(real: Real, *arguments: object, **options: object) -> object:
     try:
         return await real(*arguments, **options)
@@ -114,16 +129,25 @@ def _(real: Callable[..., object], *arguments: object) -> None:
     return None
 
 
-@breaks("RUN-STEP-RETRY", "durable_core.run:Run.allow_attempts", "who revives a workflow gives its step no attempt")
+@breaks(
+    "RUN-STEP-RETRY",
+    "durable_core.run:Run.allow_attempts",
+    "who revives a workflow gives its step no attempt",
+)
 async def _(real: Real, run: object) -> None:
     return None
 
 
 @breaks("RUN-EACH", "durable_core.run:Run.each", "the first failure ends the others")
-async def _(real: Real, run: Any, key: str, effect: Effect, items: Iterable[object], **options: Any) -> object:
+async def _(
+    real: Real, run: Any, key: str, effect: Effect, items: Iterable[object], **options: Any
+) -> object:
     options.pop("return_failures", None)
     async with asyncio.TaskGroup() as group:
-        steps = [group.create_task(run.step(f"{key} {n}", effect, item, **options)) for n, item in enumerate(items)]
+        steps = [
+            group.create_task(run.step(f"{key} {n}", effect, item, **options))
+            for n, item in enumerate(items)
+        ]
     return [step.result() for step in steps]
 
 
@@ -157,7 +181,9 @@ async def _(real: Real, *arguments: object, **options: object) -> object:
 
 
 @breaks("RUN-STEP-TIMEOUT", STEP, "the timeout ends the record as well")
-async def _(real: Real, *arguments: object, timeout: timedelta | None = None, **options: object) -> object:
+async def _(
+    real: Real, *arguments: object, timeout: timedelta | None = None, **options: object
+) -> object:
     async with asyncio.timeout(timeout.total_seconds() if timeout else None):
         return await real(*arguments, **options)
 
@@ -167,18 +193,24 @@ async def _(real: Real, *arguments: object, **options: object) -> object:
     return await real(*arguments, **{**options, "within": None})
 
 
-@breaks("RUN-AWAIT", "durable_core.run:Run.refuse_forgotten", "a call that nobody awaited is not missed")
+@breaks(
+    "RUN-AWAIT", "durable_core.run:Run.refuse_forgotten", "a call that nobody awaited is not missed"
+)
 def _(_real: object, _run: object) -> None:
     pass
 
 
-@breaks("RUN-AWAIT", "durable_core._run_steps:Unawaited.__bool__", "a call that nobody awaited is true")
+@breaks(
+    "RUN-AWAIT", "durable_core._run_steps:Unawaited.__bool__", "a call that nobody awaited is true"
+)
 def _(_real: object, _call: object) -> bool:
     return True
 
 
 @breaks("RUN-STEP-EXIT", STEP, "SystemExit out of an effect ends the process")
-async def _(real: Real, run: object, key: str, effect: Effect, *rest: object, **options: object) -> object:
+async def _(
+    real: Real, run: object, key: str, effect: Effect, *rest: object, **options: object
+) -> object:
     async def exiting(*arguments: object) -> object:
         try:
             return await effect(*arguments)
@@ -189,7 +221,9 @@ async def _(real: Real, run: object, key: str, effect: Effect, *rest: object, **
 
 
 @breaks("RUN-PARSE", "durable_core.parsing:parsed", "what is stored is given as it is")
-def _(_real: object, _workflow: str, _key: str, _parse: object, stored: object, **_options: object) -> object:
+def _(
+    _real: object, _workflow: str, _key: str, _parse: object, stored: object, **_options: object
+) -> object:
     return stored
 
 
@@ -226,12 +260,20 @@ async def _(_real: object, client: Any, workflow: str, value: object = None) -> 
     return await client.checkpointer.supply(workflow, "input", value)
 
 
-@breaks("RUN-STEP-FRESH", "durable_core._claim:Claim.ready", "nothing is asked of the store before an effect")
+@breaks(
+    "RUN-STEP-FRESH",
+    "durable_core._claim:Claim.ready",
+    "nothing is asked of the store before an effect",
+)
 async def _(_real: object, *_arguments: object) -> None:
     pass
 
 
-@breaks("RUN-AWAIT-DEFAULT", "durable_core.run:Run.awaiting", "a default that nobody could read is found out at the deadline")
+@breaks(
+    "RUN-AWAIT-DEFAULT",
+    "durable_core.run:Run.awaiting",
+    "a default that nobody could read is found out at the deadline",
+)
 async def _(real: Real, *arguments: object, **options: object) -> object:
     try:
         return await real(*arguments, **options)
@@ -239,18 +281,32 @@ async def _(real: Real, *arguments: object, **options: object) -> object:
         return await real(*arguments)
 
 
-@breaks("RUN-PENDING-FRESH", "durable_core._records:Records.refresh", "the inbox is as it was at the top of the pass")
+@breaks(
+    "RUN-PENDING-FRESH",
+    "durable_core._records:Records.refresh",
+    "the inbox is as it was at the top of the pass",
+)
 async def _(_real: object, _run: object) -> None:
     pass
 
 
-@breaks("RUN-SUSPEND-SETTLE", "durable_core.run:Run.awaiting", "a wait that was cancelled is still waited for")
+@breaks(
+    "RUN-SUSPEND-SETTLE",
+    "durable_core.run:Run.awaiting",
+    "a wait that was cancelled is still waited for",
+)
 async def _(real: Real, *arguments: object, **options: object) -> object:
     return await asyncio.shield(asyncio.ensure_future(real(*arguments, **options)))
 
 
-@breaks("RUN-SUSPEND-SETTLE", "durable_core.run:Run.step", "an effect starts though the pass is suspended")
-async def _(real: Real, run: object, key: str, effect: Effect, *rest: object, **options: object) -> object:
+@breaks(
+    "RUN-SUSPEND-SETTLE",
+    "durable_core.run:Run.step",
+    "an effect starts though the pass is suspended",
+)
+async def _(
+    real: Real, run: object, key: str, effect: Effect, *rest: object, **options: object
+) -> object:
     try:
         return await real(run, key, effect, *rest, **options)
     except Suspended:
@@ -259,45 +315,71 @@ async def _(real: Real, run: object, key: str, effect: Effect, *rest: object, **
 
 
 @breaks(
-    "RUN-SUSPEND-OUTSIDE", "durable_core._outside:waits_outside", "a branch that waits for something outside the run is cut off"
+    "RUN-SUSPEND-OUTSIDE",
+    "durable_core._outside:waits_outside",
+    "a branch that waits for something outside the run is cut off",
 )
 def _(_real: object, *_arguments: object) -> bool:
     return False
 
 
-@breaks("RUN-SUSPEND-TIMED", "durable_core._calls:in_timeout", "a workflow waits for ever for a timeout that ended with its pass")
+@breaks(
+    "RUN-SUSPEND-TIMED",
+    "durable_core._calls:in_timeout",
+    "a workflow waits for ever for a timeout that ended with its pass",
+)
 def _(_real: object, *_arguments: object) -> bool:
     return False
 
 
-@breaks("RUN-RESUME-SWALLOWED", "durable_core.execution:resume", "a hidden suspension is not refused")
+@breaks(
+    "RUN-RESUME-SWALLOWED", "durable_core.execution:resume", "a hidden suspension is not refused"
+)
 async def _(real: Real, *arguments: object, **options: object) -> object:
     return await real(*arguments, **{**options, "inspect_only": True})
 
 
-@breaks("RUN-RESUME-SWALLOWED", "durable_core._failure_report:log_hidden", "a worker says nothing of a hidden suspension")
+@breaks(
+    "RUN-RESUME-SWALLOWED",
+    "durable_core._failure_report:log_hidden",
+    "a worker says nothing of a hidden suspension",
+)
 def _(*_arguments: object) -> None:
     return None
 
 
-@breaks("RUN-RESUME-AGAIN", "durable_core.execution:resume", "a workflow that begins again counts as finished")
+@breaks(
+    "RUN-RESUME-AGAIN",
+    "durable_core.execution:resume",
+    "a workflow that begins again counts as finished",
+)
 async def _(real: Real, *arguments: object, **options: object) -> object:
     return await real(*arguments, **{**options, "inspect_only": True})
 
 
-@breaks("RUN-SUSPEND-NOTED", "durable_conformance.passes:resume", "a body that hides its waits has finished")
+@breaks(
+    "RUN-SUSPEND-NOTED",
+    "durable_conformance.passes:resume",
+    "a body that hides its waits has finished",
+)
 async def _(real: Real, *arguments: object, **options: object) -> object:
     outcome = await real(*arguments, **options)
     return Completed(None) if isinstance(outcome, Waiting) else outcome
 
 
-@breaks("RUN-RESUME-OUTCOME", "durable_conformance.passes:resume", "nobody is told until when a workflow sleeps")
+@breaks(
+    "RUN-RESUME-OUTCOME",
+    "durable_conformance.passes:resume",
+    "nobody is told until when a workflow sleeps",
+)
 async def _(real: Real, *arguments: object, **options: object) -> object:
     outcome = await real(*arguments, **options)
     return Waiting(outcome.waiting, outcome.listening) if isinstance(outcome, Sleeping) else outcome
 
 
-@breaks("RUN-CLOSED", "durable_core._calls:Calls.close", "a pass ends while calls of it are at work")
+@breaks(
+    "RUN-CLOSED", "durable_core._calls:Calls.close", "a pass ends while calls of it are at work"
+)
 def _(_real: object, _calls: object) -> None:
     pass
 
@@ -312,13 +394,19 @@ def _(_real: object, _retry: object, _attempt: int) -> timedelta:
     return timedelta(0)
 
 
-@breaks("RUN-WORK-SUSPECT", "durable_core.worker:Worker.__init__", "a workflow that kills its process runs for ever")
+@breaks(
+    "RUN-WORK-SUSPECT",
+    "durable_core.worker:Worker.__init__",
+    "a workflow that kills its process runs for ever",
+)
 def _(real: Callable[..., None], *arguments: object, **options: object) -> None:
     real(*arguments, **{**options, "crashes": 10_000})
 
 
 @breaks(
-    "RUN-WORK-UNKNOWN", "durable_core._worker_loop:Loop._without_body", "a name without a body is handed back without a delay"
+    "RUN-WORK-UNKNOWN",
+    "durable_core._worker_loop:Loop._without_body",
+    "a name without a body is handed back without a delay",
 )
 def _(_real: object, *_arguments: object) -> HandBack:
     return HandBack("no body")
@@ -329,14 +417,24 @@ def _(_real: object, *_arguments: object, **_options: object) -> None:
     pass
 
 
-@breaks("RUN-WORK-DRAIN", "durable_core._worker_loop:Loop.end", "a worker that is told to end hands everything back at once")
+@breaks(
+    "RUN-WORK-DRAIN",
+    "durable_core._worker_loop:Loop.end",
+    "a worker that is told to end hands everything back at once",
+)
 def _(real: Callable[..., None], loop: object, _stage: Stage | None = None) -> None:
     real(loop, Stage.LEAVING)
 
 
-@breaks("RUN-WORK-BESIDE", "durable_core.worker:Worker.running", "the error that ended the worker is not raised")
+@breaks(
+    "RUN-WORK-BESIDE",
+    "durable_core.worker:Worker.running",
+    "the error that ended the worker is not raised",
+)
 @asynccontextmanager
-async def _(real: Callable[..., AbstractAsyncContextManager[None]], *arguments: object) -> AsyncGenerator[None]:
+async def _(
+    real: Callable[..., AbstractAsyncContextManager[None]], *arguments: object
+) -> AsyncGenerator[None]:
     try:
         async with real(*arguments):
             yield
@@ -344,12 +442,20 @@ async def _(real: Callable[..., AbstractAsyncContextManager[None]], *arguments: 
         pass
 
 
-@breaks("RUN-SETTLE", "durable_conformance.testing._crashes:Crashes._differences", "another outcome after a crash is no fault")
+@breaks(
+    "RUN-SETTLE",
+    "durable_conformance.testing._crashes:Crashes._differences",
+    "another outcome after a crash is no fault",
+)
 def _(_real: object, *_arguments: object) -> list[str]:
     return []
 
 
-@breaks("RUN-RECEIVE-NONE", "durable_core.run:Run.record_looks", "that nothing was found is never recorded")
+@breaks(
+    "RUN-RECEIVE-NONE",
+    "durable_core.run:Run.record_looks",
+    "that nothing was found is never recorded",
+)
 async def _(_real: object, _run: object) -> None:
     pass
 
@@ -359,63 +465,109 @@ def _(_real: object, _sealer: object, text: str, _label: str = "") -> str:
     return text
 
 
-@breaks("RUN-CODEC-NOTE", "durable_core._turn:note_codec", "nothing shows which codec a workflow has")
+@breaks(
+    "RUN-CODEC-NOTE", "durable_core._turn:note_codec", "nothing shows which codec a workflow has"
+)
 async def _(_real: object, *_arguments: object) -> None:
     return None
 
 
-@breaks("RUN-WORK-UNREAD", "durable_core._turn:send", "what comes while the body ends is never read")
+@breaks(
+    "RUN-WORK-UNREAD", "durable_core._turn:send", "what comes while the body ends is never read"
+)
 async def _(real: Real, durable: object, turn: object, answer: object) -> object:
-    return await real(durable, turn, replace(answer, seen=None) if isinstance(answer, Finish) else answer)
+    return await real(
+        durable, turn, replace(answer, seen=None) if isinstance(answer, Finish) else answer
+    )
 
 
-@breaks("RUN-WORK-HELD", "durable_core._worker_start:tell_what_is_held", "a restarted program seems to hang")
+@breaks(
+    "RUN-WORK-HELD",
+    "durable_core._worker_start:tell_what_is_held",
+    "a restarted program seems to hang",
+)
 def _(_real: object, _others: object) -> None:
     pass
 
 
-@breaks("RUN-CANCEL", "durable_core._cancel:Cancellation.holds", "a cancelled body goes on as if nothing were")
+@breaks(
+    "RUN-CANCEL",
+    "durable_core._cancel:Cancellation.holds",
+    "a cancelled body goes on as if nothing were",
+)
 def _(_real: object, _cancellation: object, _key: str) -> bool:
     return False
 
 
-@breaks("RUN-CANCEL", "durable_core._pass:ActivePass._dead_ends", "a body that cannot read its answer is never told")
+@breaks(
+    "RUN-CANCEL",
+    "durable_core._pass:ActivePass._dead_ends",
+    "a body that cannot read its answer is never told",
+)
 def _(real: Callable[..., object], *arguments: object) -> tuple[()]:
     return ()
 
 
-@breaks("RUN-CHILD", "durable_core._turn:ActiveTurn._tell_parent", "nobody tells the parent how its child ended")
+@breaks(
+    "RUN-CHILD",
+    "durable_core._turn:ActiveTurn._tell_parent",
+    "nobody tells the parent how its child ended",
+)
 async def _(_real: object, *_arguments: object) -> None:
     pass
 
 
-@breaks("RUN-CHILD", "durable_core._cancel:cancel_children", "a cancelled workflow is told before its children have ended")
+@breaks(
+    "RUN-CHILD",
+    "durable_core._cancel:cancel_children",
+    "a cancelled workflow is told before its children have ended",
+)
 async def _(real: Real, *arguments: object) -> bool:
     await real(*arguments)
     return False
 
 
-@breaks("RUN-CHILD", "durable_core._turn:cancel_children", "a child runs on when its parent has ended")
+@breaks(
+    "RUN-CHILD", "durable_core._turn:cancel_children", "a child runs on when its parent has ended"
+)
 async def _(_real: object, *_arguments: object) -> None:
     pass
 
 
-@breaks("RUN-AWAIT-ASKED", "durable_core._turn:ActiveTurn.questions", "nobody hears what a body waits for beside its steps")
+@breaks(
+    "RUN-AWAIT-ASKED",
+    "durable_core._turn:ActiveTurn.questions",
+    "nobody hears what a body waits for beside its steps",
+)
 def _(_real: object, _turn: object) -> None:
     return None
 
 
-@breaks("RUN-DELETE", "durable_core.client:parent_of", "nobody tells the parent that its child was deleted")
+@breaks(
+    "RUN-DELETE",
+    "durable_core.client:parent_of",
+    "nobody tells the parent that its child was deleted",
+)
 def _(_real: object, _records: object) -> None:
     return None
 
 
-@breaks("RUN-AGAIN", "durable_core._turn:send", "messages that were read are read again in the next life")
+@breaks(
+    "RUN-AGAIN",
+    "durable_core._turn:send",
+    "messages that were read are read again in the next life",
+)
 async def _(real: Real, durable: object, turn: object, answer: object) -> object:
-    return await real(durable, turn, replace(answer, seen=None) if isinstance(answer, Finish) else answer)
+    return await real(
+        durable, turn, replace(answer, seen=None) if isinstance(answer, Finish) else answer
+    )
 
 
-@breaks("RUN-ANSWER", "durable_conformance.memory:MemoryDurable.arrive", "what nobody asked for is taken")
+@breaks(
+    "RUN-ANSWER",
+    "durable_conformance.memory:MemoryDurable.arrive",
+    "what nobody asked for is taken",
+)
 async def _(real: Real, *arguments: object, **_options: object) -> object:
     return await real(*arguments)
 
@@ -430,7 +582,11 @@ async def _(_real: object, _claim: object, _key: object, ask: Effect) -> object:
     return await ask()
 
 
-@breaks("RUN-OLD-KEYS", "durable_core._records:Records.adopt", "a sleep of a migrated history starts again")
+@breaks(
+    "RUN-OLD-KEYS",
+    "durable_core._records:Records.adopt",
+    "a sleep of a migrated history starts again",
+)
 def _(real, *arguments):
     return None
 
@@ -438,7 +594,9 @@ def _(real, *arguments):
 ORDER = "durable_core._order:Order"
 
 
-@breaks("RUN-ORDER", "durable_core._order_log:OrderLog._load", "a later pass ignores the recorded order")
+@breaks(
+    "RUN-ORDER", "durable_core._order_log:OrderLog._load", "a later pass ignores the recorded order"
+)
 def _(real, log):
     return None
 
@@ -470,7 +628,9 @@ def _(real, *arguments, **options):
     return False
 
 
-@breaks("RUN-ORDER-OLD", f"{ORDER}._returns_inline", "an old history replays in the order of the store")
+@breaks(
+    "RUN-ORDER-OLD", f"{ORDER}._returns_inline", "an old history replays in the order of the store"
+)
 def _(real, order, key):
     return False
 
@@ -480,22 +640,34 @@ def _(real, *arguments, **options):
     return False
 
 
-@breaks("RUN-ORDER-TIMER", f"{ORDER}._notice_movement", "a timer that moves the body goes unnoticed")
+@breaks(
+    "RUN-ORDER-TIMER", f"{ORDER}._notice_movement", "a timer that moves the body goes unnoticed"
+)
 def _(real, order):
     return None
 
 
-@breaks("RUN-SUSPEND-SHARED", "durable_core._sharing:shared_among", "every lock counts as the body's own")
+@breaks(
+    "RUN-SUSPEND-SHARED",
+    "durable_core._sharing:shared_among",
+    "every lock counts as the body's own",
+)
 def _(real, *arguments, **options):
     return set()
 
 
-@breaks("RUN-SUSPEND-SHARED", "durable_core._sharing:_roots", "a queue that a step was given counts as shared")
+@breaks(
+    "RUN-SUSPEND-SHARED",
+    "durable_core._sharing:_roots",
+    "a queue that a step was given counts as shared",
+)
 def _(real, branches):
     return (root for root in real(branches) if not isinstance(root, dict))
 
 
-@breaks("RUN-PATCHED", "durable_core._versions:unreached_calls", "every workflow takes the new path")
+@breaks(
+    "RUN-PATCHED", "durable_core._versions:unreached_calls", "every workflow takes the new path"
+)
 async def _(real, *arguments):
     return []
 
@@ -505,11 +677,17 @@ def _(real, *arguments):
     return []
 
 
-@breaks("RUN-CANCEL-RACE", "durable_core._overlooked:Overlooked.take", "a cancelled call wins its race")
+@breaks(
+    "RUN-CANCEL-RACE", "durable_core._overlooked:Overlooked.take", "a cancelled call wins its race"
+)
 def _(real, overlooked):
     return None
 
 
-@breaks("RUN-SUSPEND-NOTED", "durable_core._pass:_follows_hidden_suspension", "a race that suspends fails the workflow")
+@breaks(
+    "RUN-SUSPEND-NOTED",
+    "durable_core._pass:_follows_hidden_suspension",
+    "a race that suspends fails the workflow",
+)
 def _(real, error):
     return False

@@ -8,7 +8,10 @@ DAY = timedelta(days=1)
 
 
 async def parent(run: Run) -> list[int]:
-    return [await run.child(f"page {number}", f"child/{run.workflow} {number}", number, returns=int) for number in range(3)]
+    return [
+        await run.child(f"page {number}", f"child/{run.workflow} {number}", number, returns=int)
+        for number in range(3)
+    ]
 
 
 async def child(run: Run) -> int:

@@ -6,27 +6,43 @@ MUTANTS = Mutants()
 breaks = MUTANTS.breaks
 
 
-@breaks("RUN-WORK-BOUNDARY", "durable_core._drain:Grace.covers", "steps begin until the grace time is over")
+@breaks(
+    "RUN-WORK-BOUNDARY",
+    "durable_core._drain:Grace.covers",
+    "steps begin until the grace time is over",
+)
 def _(_real, _grace, _seconds):
     return True
 
 
-@breaks("RUN-WORK-BOUNDARY", "durable_core._turn:ActiveTurn._has_running_steps", "a branch at the boundary cuts off the others")
+@breaks(
+    "RUN-WORK-BOUNDARY",
+    "durable_core._turn:ActiveTurn._has_running_steps",
+    "a branch at the boundary cuts off the others",
+)
 def _(_real, _turn):
     return False
 
 
-@breaks("RUN-WORK-THREADS", "durable_core._thread:is_blocking", "a step begins before it has a thread")
+@breaks(
+    "RUN-WORK-THREADS", "durable_core._thread:is_blocking", "a step begins before it has a thread"
+)
 def _(_real, _function):
     return False
 
 
-@breaks("RUN-STEP-BUDGET", "durable_core._claim:Claim.top_up", "a step gets what is left of the budget")
+@breaks(
+    "RUN-STEP-BUDGET", "durable_core._claim:Claim.top_up", "a step gets what is left of the budget"
+)
 async def _(_real, _claim, _checkpointer):
     return None
 
 
-@breaks("RUN-SIGNAL", "durable_core._early_answers:EarlyAnswers.carry_over", "Again treats signals as messages")
+@breaks(
+    "RUN-SIGNAL",
+    "durable_core._early_answers:EarlyAnswers.carry_over",
+    "Again treats signals as messages",
+)
 async def _(_real, _early, seen):
     return seen
 
@@ -36,12 +52,18 @@ async def _(_real, client, _durable, workflow, message, once):
     return await client.deliver(workflow, message, once=once)
 
 
-@breaks("RUN-EARLY", "durable_core._early_answers:log_discarded", "Again discards an answer in silence")
+@breaks(
+    "RUN-EARLY", "durable_core._early_answers:log_discarded", "Again discards an answer in silence"
+)
 def _(_real, _workflow, _answers):
     return None
 
 
-@breaks("RUN-CANCEL-FAILED", "durable_core._pass:ActivePass._dead_ends", "a body that fails at a call does not clean up")
+@breaks(
+    "RUN-CANCEL-FAILED",
+    "durable_core._pass:ActivePass._dead_ends",
+    "a body that fails at a call does not clean up",
+)
 def _(_real, _pass, _task):
     return ()
 

@@ -1,4 +1,7 @@
-"""Whether the tests of a clause notice a mutant of `replacing`. Each mutant lives in a process of its own."""
+"""Whether the tests of a clause notice a mutant of `replacing`.
+
+Each mutant lives in a process of its own.
+"""
 
 import os
 import signal
@@ -16,7 +19,9 @@ PATIENCE = 100.0  # and for the right one, however busy the machine is
 
 
 def by_clause(request: pytest.FixtureRequest, *others: Path) -> Mapping[str, Sequence[pytest.Item]]:
-    """Find the quick tests of each clause, beside the module that asks and in others: their docstring begins with its id."""
+    """Find the quick tests of each clause, beside the module that asks and in others: their
+    docstring begins with its id.
+    """
     found: defaultdict[str, list[pytest.Item]] = defaultdict(list)
     folder = request.node.parent
     assert isinstance(folder, pytest.Collector)
@@ -30,7 +35,10 @@ def by_clause(request: pytest.FixtureRequest, *others: Path) -> Mapping[str, Seq
 
 
 def passes(tests: Sequence[pytest.Item], mutant: Mutant | None, log: Path) -> bool:
-    """Say whether all tests pass on an engine, and write down which one ran last. A process of its own runs them."""
+    """Say whether all tests pass on an engine, and write down which one ran last.
+
+    A process of its own runs them.
+    """
     seconds = PATIENCE if mutant is None else HANGS
     child = os.fork()
     if child:
@@ -42,7 +50,8 @@ def passes(tests: Sequence[pytest.Item], mutant: Mutant | None, log: Path) -> bo
     try:
         signal.setitimer(signal.ITIMER_REAL, seconds)
         for item in tests[:1]:
-            item.config.pluginmanager.unregister(name="faulthandler")  # whose thread is left behind, and waited for at a failure
+            # whose thread is left behind, and waited for at a failure
+            item.config.pluginmanager.unregister(name="faulthandler")
         if mutant is not None:
             mutant.apply()
         code = 1
@@ -50,7 +59,11 @@ def passes(tests: Sequence[pytest.Item], mutant: Mutant | None, log: Path) -> bo
             log.write_text(item.name)
             signal.setitimer(signal.ITIMER_REAL, seconds)
             item.session._setupstate = SetupState()  # pyright: ignore[reportPrivateUsage] - as if nothing were under way
-            if failed := [report for report in runtestprotocol(item, log=False, nextitem=None) if report.failed]:
+            if failed := [
+                report
+                for report in runtestprotocol(item, log=False, nextitem=None)
+                if report.failed
+            ]:
                 log.write_text(f"{item.name}\n{failed[0].longreprtext}")
                 return False
         code = 0

@@ -1,4 +1,6 @@
-"""The memory double's checkpointer, its calls counted, held and broken on demand: what the engine's own tests look through."""
+"""The memory double's checkpointer, its calls counted, held and broken on demand: what the engine's
+own tests look through.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +26,9 @@ ALIVE = timedelta(minutes=1)
 
 
 class Effect:
-    """An effect that counts its calls, and gives or raises its answers in turn, the last one for ever."""
+    """An effect that counts its calls, and gives or raises its answers in turn, the last one for
+    ever.
+    """
 
     def __init__(self, *answers: object) -> None:
         self._answers = answers
@@ -90,8 +94,8 @@ Rule = tuple[bool, Callable[[], Awaitable[None]]]
 class Probe:
     """A checkpointer over a memory of its own, by a clock that the test moves.
 
-    `calls` lists what was asked of the store, as (method, key or workflow). A rule holds or breaks one call of a method for a
-    key, the next one, before or after the store has done it.
+    `calls` lists what was asked of the store, as (method, key or workflow). A rule holds or breaks
+    one call of a method for a key, the next one, before or after the store has done it.
     """
 
     def __init__(self, workflow: str = "w") -> None:
@@ -122,7 +126,9 @@ class Probe:
 
         self._rules[method, key].append((after, failed))
 
-    def then(self, method: str, key: str, call: Callable[[], object], *, after: bool = False) -> None:
+    def then(
+        self, method: str, key: str, call: Callable[[], object], *, after: bool = False
+    ) -> None:
         """Have something happen in the next such call."""
 
         async def called() -> None:
@@ -164,10 +170,14 @@ class Probe:
         budget: timedelta = BUDGET,
         alive: timedelta = ALIVE,
     ) -> Outcome[T]:
-        """Claim the workflow, unless a holder is given, and advance it by one pass, and release it."""
+        """Claim the workflow, unless a holder is given, and advance it by one pass, and release
+        it.
+        """
         taken = await self.take(budget, alive) if holder is None else holder
         try:
-            return await resume(self, taken, body, budget=budget, alive=alive, monotonic=self.clock.monotonic)
+            return await resume(
+                self, taken, body, budget=budget, alive=alive, monotonic=self.clock.monotonic
+            )
         finally:
             await self.inner.release(taken)
 
@@ -203,11 +213,17 @@ class Probe:
 
     async def load(self, workflow: str, /, *, skip: int = 0) -> dict[str, object]:
         """As the double."""
-        return await self._call("load", f"{workflow} from {skip}", lambda: self.inner.load(workflow, skip=skip))
+        return await self._call(
+            "load", f"{workflow} from {skip}", lambda: self.inner.load(workflow, skip=skip)
+        )
 
-    async def record(self, holder: Pass, key: str, value: object, /, *, took: timedelta | None = None) -> Recorded:
+    async def record(
+        self, holder: Pass, key: str, value: object, /, *, took: timedelta | None = None
+    ) -> Recorded:
         """As the double."""
-        return await self._call("record", key, lambda: self.inner.record(holder, key, value, took=took))
+        return await self._call(
+            "record", key, lambda: self.inner.record(holder, key, value, took=took)
+        )
 
     async def transact(self, holder: Pass, key: str, effect: MemoryEffect, /) -> object:
         """As the double."""
@@ -217,17 +233,27 @@ class Probe:
         """As the double."""
         return await self._call("supply", key, lambda: self.inner.supply(workflow, key, value))
 
-    async def append(self, workflow: str, value: object, /, *, once: str | None = None) -> Entry[object]:
+    async def append(
+        self, workflow: str, value: object, /, *, once: str | None = None
+    ) -> Entry[object]:
         """As the double."""
-        return await self._call("append", workflow, lambda: self.inner.append(workflow, value, once=once))
+        return await self._call(
+            "append", workflow, lambda: self.inner.append(workflow, value, once=once)
+        )
 
-    async def claim(self, workflow: str, budget: timedelta, alive: timedelta, /, *, worker: str = "") -> Pass | None:
+    async def claim(
+        self, workflow: str, budget: timedelta, alive: timedelta, /, *, worker: str = ""
+    ) -> Pass | None:
         """As the double."""
-        return await self._call("claim", workflow, lambda: self.inner.claim(workflow, budget, alive, worker=worker))
+        return await self._call(
+            "claim", workflow, lambda: self.inner.claim(workflow, budget, alive, worker=worker)
+        )
 
     async def extend(self, holder: Pass, budget: timedelta, alive: timedelta, /) -> bool:
         """As the double."""
-        return await self._call("extend", holder.workflow, lambda: self.inner.extend(holder, budget, alive))
+        return await self._call(
+            "extend", holder.workflow, lambda: self.inner.extend(holder, budget, alive)
+        )
 
     async def renew(self, holder: Pass, alive: timedelta, /) -> bool:
         """As the double."""
@@ -247,7 +273,9 @@ class Probe:
 
     async def restart(self, holder: Pass, value: object, /, *, after: str | None = None) -> None:
         """As the double."""
-        await self._call("restart", holder.workflow, lambda: self.inner.restart(holder, value, after=after))
+        await self._call(
+            "restart", holder.workflow, lambda: self.inner.restart(holder, value, after=after)
+        )
 
     async def describe(self, /) -> Description:
         """As the double."""
@@ -259,9 +287,15 @@ _checkpointer: type[Checkpointer[MemoryEffect]] = Probe
 
 @asynccontextmanager
 async def probing() -> AsyncGenerator[Probe]:
-    """Give a probe; and afterwards see that no task is left, and that the event loop had nothing to complain of."""
+    """Give a probe; and afterwards see that no task is left, and that the event loop had nothing to
+    complain of.
+    """
     loop, complaints = asyncio.get_running_loop(), list[str]()
-    loop.set_exception_handler(lambda _, context: complaints.append(f"{context.get('message')}: {context.get('exception')!r}"))
+    loop.set_exception_handler(
+        lambda _, context: complaints.append(
+            f"{context.get('message')}: {context.get('exception')!r}"
+        )
+    )
     before = asyncio.all_tasks()
     probe = Probe()
     yield probe

@@ -15,7 +15,9 @@ F = TypeVar("F", bound=Callable[..., object])
 
 @dataclass(frozen=True)
 class Mutant:
-    """An engine that breaks one clause: `made` is called instead of the function `where`, which it gets as first argument."""
+    """An engine that breaks one clause: `made` is called instead of the function `where`, which it
+    gets as first argument.
+    """
 
     clause: str
     text: str
@@ -26,7 +28,10 @@ class Mutant:
         return f"{self.clause}: {self.text}"
 
     def apply(self) -> None:
-        """Replace the function, for as long as this process lives. Raises: `LookupError` when there is none of this name."""
+        """Replace the function, for as long as this process lives.
+
+        Raises: `LookupError` when there is none of this name.
+        """
         module, _, path = self.where.partition(":")
         *outer, name = path.split(".")
         owner: object = importlib.import_module(module)
@@ -37,7 +42,10 @@ class Mutant:
             setattr(owner, name, property(partial(self.made, real.fget)))
             return
         if not callable(real):
-            raise LookupError(f"{self}: there is no function {self.where} any more: name what took its place, or drop the mutant")
+            raise LookupError(
+                f"{self}: there is no function {self.where} any more: name what took its place, "
+                "or drop the mutant"
+            )
 
         @wraps(real)
         def replaced(*arguments: object, **options: object) -> object:
@@ -53,7 +61,9 @@ class Mutants(list[Mutant]):
     """The mutants of one package."""
 
     def breaks(self, clause: str, where: str, text: str) -> Callable[[F], F]:
-        """Make a mutant of a function: it breaks a clause in the place of `module:function` or `module:Class.method`."""
+        """Make a mutant of a function: it breaks a clause in the place of `module:function` or
+        `module:Class.method`.
+        """
 
         def register(made: F) -> F:
             self.append(Mutant(clause, text, where, made))

@@ -6,46 +6,80 @@ MUTANTS = Mutants()
 breaks = MUTANTS.breaks
 
 
-@breaks("RUN-VALUE", "durable_core._values.verification:verify", "a value is not read back when it is written")
+@breaks(
+    "RUN-VALUE",
+    "durable_core._values.verification:verify",
+    "a value is not read back when it is written",
+)
 def _(_real, *_arguments):
     return None
 
 
-@breaks("RUN-VALUE", "durable_core._values.aliases:needs_renaming", "a model is read under the keys that it stores")
+@breaks(
+    "RUN-VALUE",
+    "durable_core._values.aliases:needs_renaming",
+    "a model is read under the keys that it stores",
+)
 def _(_real, _kind):
     return False
 
 
-@breaks("RUN-VALUE-STEP", "durable_core.parsing:_repeat_refusal", "a revived workflow takes the refused result")
+@breaks(
+    "RUN-VALUE-STEP",
+    "durable_core.parsing:_repeat_refusal",
+    "a revived workflow takes the refused result",
+)
 def _(_real, *_arguments):
     return None
 
 
-@breaks("RUN-VALUE-NOTES", "durable_core._values.notes:write_notes", "zones and unset fields are not stored")
+@breaks(
+    "RUN-VALUE-NOTES",
+    "durable_core._values.notes:write_notes",
+    "zones and unset fields are not stored",
+)
 def _(_real, _value):
     return ""
 
 
-@breaks("RUN-VALUE-NOTES", "durable_core._values.dumps:_in_fixed_order", "a set is written in the order of its hashes")
+@breaks(
+    "RUN-VALUE-NOTES",
+    "durable_core._values.dumps:_in_fixed_order",
+    "a set is written in the order of its hashes",
+)
 def _(_real, _value, dumped):
     return dumped
 
 
-@breaks("RUN-VALUE-ANY", "durable_core._values.verification:warn_of_losses", "a Decimal becomes text in silence")
+@breaks(
+    "RUN-VALUE-ANY",
+    "durable_core._values.verification:warn_of_losses",
+    "a Decimal becomes text in silence",
+)
 def _(_real, *_arguments):
     return None
 
 
-@breaks("RUN-ANSWER-FIELDS", "durable_core._values.shape_checks:problems", "fields and formats are not checked")
+@breaks(
+    "RUN-ANSWER-FIELDS",
+    "durable_core._values.shape_checks:problems",
+    "fields and formats are not checked",
+)
 def _(_real, *_arguments):
     return []
 
 
-@breaks("RUN-PARSE-QUIET", "durable_core._values.redaction:safe_cause", "the cause quotes the value")
+@breaks(
+    "RUN-PARSE-QUIET", "durable_core._values.redaction:safe_cause", "the cause quotes the value"
+)
 def _(_real, error, _stored):
     return error
 
 
-@breaks("RUN-START", "durable_core.codec:first_by_value", "an equal input in another order is taken for another one")
+@breaks(
+    "RUN-START",
+    "durable_core.codec:first_by_value",
+    "an equal input in another order is taken for another one",
+)
 def _(_real, _store, _value, recorded):
     return recorded

@@ -1,1 +1,4 @@
-"""What is built on top of the engine. Import it by module: `schedule`, `limit`, `graph` and `fork`."""
+"""What is built on top of the engine.
+
+Import it by module: `schedule`, `limit`, `graph` and `fork`.
+"""

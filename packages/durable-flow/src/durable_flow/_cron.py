@@ -31,7 +31,9 @@ class _Field:
     names: Sequence[str] = ()
 
     def translate(self, text: str) -> str:
-        """Returns the field with numbers for names, and with a list for each range that wraps around."""
+        """Returns the field with numbers for names, and with a list for each range that wraps
+        around.
+        """
         numbered = re.sub(r"[a-z]{3,}", lambda word: self._number_of(word[0]), text)
         return ",".join(map(self._unwrap, numbered.split(",")))
 
@@ -54,12 +56,20 @@ class _Field:
 
 
 _WEEKDAY = _Field(range(7), _WEEKDAYS.split())
-_FIELDS = (_Field(range(60)), _Field(range(60)), _Field(range(24)), _Field(range(1, 32)), _Field(range(1, 13), _MONTHS.split()))
+_FIELDS = (
+    _Field(range(60)),
+    _Field(range(60)),
+    _Field(range(24)),
+    _Field(range(1, 32)),
+    _Field(range(1, 13), _MONTHS.split()),
+)
 _HOUR, _DAY_OF_MONTH, _DAY_OF_WEEK = -4, -3, -1  # from the end, because the seconds are optional
 
 
 def normalize(cron: str) -> str:
-    """Returns an expression that cronsim reads, and so does every release. One that it reads already keeps its text.
+    """Returns an expression that cronsim reads, and so does every release.
+
+    One that it reads already keeps its text.
 
     Raises: `ValueError`.
     """
@@ -75,14 +85,26 @@ def _translate(cron: str) -> str:
     if text in _ALIASES:
         return _ALIASES[text]
     if text.startswith("@"):
-        raise ValueError(f"the aliases are {', '.join(_ALIASES)}; for every five minutes write '*/5 * * * *'")
+        raise ValueError(
+            f"the aliases are {', '.join(_ALIASES)}; for every five minutes write '*/5 * * * *'"
+        )
     if text.startswith(("tz=", "cron_tz=")):
         raise ValueError("pass the time zone as zone='Europe/Berlin'")
     parts = text.split()
     if len(parts) not in (5, 6):
-        raise ValueError("write five fields, for minute, hour, day of month, month and day of week, as in '0 8 * * mon-fri'")
-    if len(parts) == 6 and parts[_DAY_OF_MONTH] == "?" and re.search(r"(?<![#/])\d", parts[_DAY_OF_WEEK]):
-        raise ValueError("Quartz and cron number the days of the week differently: write their names, as in 'mon-fri'")
+        raise ValueError(
+            "write five fields, for minute, hour, day of month, month and day of week, as in '0 8 "
+            "* * mon-fri'"
+        )
+    if (
+        len(parts) == 6
+        and parts[_DAY_OF_MONTH] == "?"
+        and re.search(r"(?<![#/])\d", parts[_DAY_OF_WEEK])
+    ):
+        raise ValueError(
+            "Quartz and cron number the days of the week differently: write their names, as in "
+            "'mon-fri'"
+        )
     for day in (_DAY_OF_MONTH, _DAY_OF_WEEK):
         if parts[day] == "?":
             parts[day] = "*"
@@ -91,22 +113,28 @@ def _translate(cron: str) -> str:
 
 
 def times_after(cron: str, zone: str, after: datetime) -> Iterator[datetime]:
-    """Returns the times at which an expression is due after a moment, in rising order. [RUN-SCHEDULE]
+    """Returns the times at which an expression is due after a moment, in rising order.
 
-    Each has its zone's offset and not the zone, because Python compares and subtracts times of one zone by their wall clock.
+    Clauses: [RUN-SCHEDULE]
+
+    Each has its zone's offset and not the zone, because Python compares and subtracts times of one
+    zone by their wall clock.
 
     Raises: `ValueError` for an invalid expression or zone.
     """
     try:
         clocks = ZoneInfo(zone)
     except (LookupError, ValueError, OSError):
-        raise ValueError("there is no such time zone: write an IANA name, such as 'Europe/Berlin'") from None
+        raise ValueError(
+            "there is no such time zone: write an IANA name, such as 'Europe/Berlin'"
+        ) from None
     expression = normalize(cron)
     local = after.astimezone(clocks)
     try:
         if expression.split()[_HOUR].startswith("*"):
             return _rising(CronSim(expression, local), after)
-        # cronsim adjusts only some expressions with a fixed hour to a change of the clocks, so it gets no zone for any of them.
+        # cronsim adjusts only some expressions with a fixed hour to a change of the clocks, so it
+        # gets no zone for any of them.
         readings = CronSim(expression, local.replace(tzinfo=None))
     except CronSimError as refused:
         raise ValueError(str(refused)) from refused
@@ -122,7 +150,9 @@ def _first_shown(reading: datetime, clocks: ZoneInfo) -> datetime:
 
 
 def _rising(times: Iterator[datetime], after: datetime) -> Iterator[datetime]:
-    """Leaves out repeats: all times in a gap are due at its end, and in a repeated hour some have passed already."""
+    """Leaves out repeats: all times in a gap are due at its end, and in a repeated hour some have
+    passed already.
+    """
     latest = after
     for time in times:
         fixed = time.replace(tzinfo=timezone(time.utcoffset() or timedelta(0)))

@@ -1,4 +1,7 @@
-"""Shortens a copied order of parallel calls to what happened before the fork point. [RUN-FORK-ORDER]"""
+"""Shortens a copied order of parallel calls to what happened before the fork point.
+
+Clauses: [RUN-FORK-ORDER]
+"""
 
 from collections.abc import Callable, Mapping
 from typing import NamedTuple, cast
@@ -11,10 +14,14 @@ class _Event(NamedTuple):
     call: str
 
 
-def closing_note(copied: Mapping[str, object], runs_again: Callable[[str], bool]) -> dict[str, object]:
-    """Returns the record that ends the order at the first return of a call that runs again; nothing if there is none.
+def closing_note(
+    copied: Mapping[str, object], runs_again: Callable[[str], bool]
+) -> dict[str, object]:
+    """Returns the record that ends the order at the first return of a call that runs again; nothing
+    if there is none.
 
-    A note may be stored before the result that it announces, so the copied notes can reach beyond the copied results.
+    A note may be stored before the result that it announces, so the copied notes can reach beyond
+    the copied results.
     """
     events: list[_Event] = []
     number = 1
@@ -40,4 +47,7 @@ def _apply(change: object, events: list[_Event]) -> None:
         case {"event": str(kind), "call": str(call)}:
             events.append(_Event(kind, call))
         case _:
-            raise ValueError("the recorded order of parallel calls has a form that this version of durable-flow cannot fork")
+            raise ValueError(
+                "the recorded order of parallel calls has a form that this version of "
+                "durable-flow cannot fork"
+            )

@@ -11,7 +11,8 @@ from durable_flow._cron import times_after
 Missed: TypeAlias = Literal["each", "last", "none"]
 
 _LATE = timedelta(minutes=5)
-_MOST_COUNTED = 10_000  # counting blocks the event loop, and a schedule may have been paused for years
+# counting blocks the event loop, and a schedule may have been paused for years
+_MOST_COUNTED = 10_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,14 +42,18 @@ def problem_with(plan: Plan, now: datetime) -> str | None:
 
 @dataclass(frozen=True, slots=True)
 class Backlog:
-    """The runs of a plan from the one that is due at `first` up to and including the moment `until`."""
+    """The runs of a plan from the one that is due at `first` up to and including the moment
+    `until`.
+    """
 
     plan: Plan
     first: datetime
     until: datetime
 
     def __iter__(self) -> Iterator[datetime]:
-        return takewhile(lambda time: time <= self.until, chain([self.first], times(self.plan, self.first)))
+        return takewhile(
+            lambda time: time <= self.until, chain([self.first], times(self.plan, self.first))
+        )
 
     def __bool__(self) -> bool:
         return self.first <= self.until
@@ -85,7 +90,10 @@ class Backlog:
 
 
 def runs_to_start(due: Backlog, now: datetime) -> Backlog:
-    """Returns the due runs that the plan's `missed` policy starts. It skips those before them. [RUN-SCHEDULE-MISSED]"""
+    """Returns the due runs that the plan's `missed` policy starts.
+
+    It skips those before them. [RUN-SCHEDULE-MISSED]
+    """
     if due.plan.missed == "each":
         return due
     return due.since(due.last() if due.plan.missed == "last" else now - _LATE)

@@ -1,7 +1,9 @@
-"""The body of a schedule. Each round waits for the next run or for a message, acts, and ends with `Again`.
+"""The body of a schedule.
 
-Workers of different releases continue each other's rounds. So the names of the calls stay, a round reads one message at most, and
-a new field of `State` or `Change` has a default.
+Each round waits for the next run or for a message, acts, and ends with `Again`.
+
+Workers of different releases continue each other's rounds. So the names of the calls stay, a round
+reads one message at most, and a new field of `State` or `Change` has a default.
 """
 
 from contextlib import suppress
@@ -19,7 +21,8 @@ from durable_flow._plan import Backlog, Plan, problem_with, runs_to_start, times
 
 E = TypeVar("E")
 
-_MOST_AT_ONCE = 101  # how many runs a round starts when no message waits; the next round continues from there
+# how many runs a round starts when no message waits; the next round continues from there
+_MOST_AT_ONCE = 101
 _REMINDER = timedelta(hours=1)  # how often a schedule without a valid plan says so
 _CAUSES = {
     "last": 'no worker came in time, and missed="last" starts only the latest',
@@ -29,7 +32,10 @@ _CAUSES = {
 
 @dataclass(frozen=True, slots=True)
 class State:
-    """The input of one round of a schedule. `due` is the next run, and `notice` the latest thing that operators were told."""
+    """The input of one round of a schedule.
+
+    `due` is the next run, and `notice` the latest thing that operators were told.
+    """
 
     plan: Plan
     due: datetime
@@ -61,9 +67,13 @@ class Round(Generic[E]):
         stored = await self._run.input(object)
         began = await self._run.now("began")
         state = self._read_state(stored, began)
-        problem = "its plan cannot be read" if state.plan == _NO_PLAN else problem_with(state.plan, began)
+        problem = (
+            "its plan cannot be read" if state.plan == _NO_PLAN else problem_with(state.plan, began)
+        )
         if problem is not None:
-            await self._report("no plan", f"starts nothing until schedule() is called with a valid plan: {problem}")
+            await self._report(
+                "no plan", f"starts nothing until schedule() is called with a valid plan: {problem}"
+            )
             timeout: timedelta | None = _REMINDER
         else:
             timeout = None if state.paused else state.due - began
@@ -82,12 +92,16 @@ class Round(Generic[E]):
                 pass
         return State(_NO_PLAN, now)
 
-    async def _wait_and_act(self, state: State, timeout: timedelta | None, *, has_plan: bool) -> State:
+    async def _wait_and_act(
+        self, state: State, timeout: timedelta | None, *, has_plan: bool
+    ) -> State:
         try:
             if timeout is not None and timeout <= timedelta(0):
                 messages = await self._run.pending("change", Change, after=None, limit=1)
             else:
-                messages = await self._run.receive("change", Change, after=None, limit=1, timeout=timeout)
+                messages = await self._run.receive(
+                    "change", Change, after=None, limit=1, timeout=timeout
+                )
         except NotParsed:  # it counts as read all the same
             await self._ignore_message()
             return state
@@ -99,14 +113,23 @@ class Round(Generic[E]):
         due = Backlog(state.plan, state.due, now)
         return replace(state, due=await self._settle(due, now, most=_MOST_AT_ONCE))
 
-    async def _apply(self, state: State, message: Entry[Change], now: datetime, *, has_plan: bool) -> State:
-        """Returns the state after a message. It takes effect at the moment when it was sent. [RUN-SCHEDULE-CHANGE]"""
+    async def _apply(
+        self, state: State, message: Entry[Change], now: datetime, *, has_plan: bool
+    ) -> State:
+        """Returns the state after a message.
+
+        It takes effect at the moment when it was sent. [RUN-SCHEDULE-CHANGE]
+        """
         change = message.value
         problem = None if change.plan is None else problem_with(change.plan, now)
         if problem is not None or change == Change():
             await self._ignore_message(problem)
             return state
-        changed = replace(state, plan=change.plan or state.plan, paused=state.paused if change.paused is None else change.paused)
+        changed = replace(
+            state,
+            plan=change.plan or state.plan,
+            paused=state.paused if change.paused is None else change.paused,
+        )
         if changed == state or (change.plan is None and not has_plan):
             return changed
         if not has_plan:  # the runs since it got stuck are missed runs of the plan that was meant
@@ -120,7 +143,9 @@ class Round(Generic[E]):
         return replace(changed, due=next(times(changed.plan, sent)))
 
     async def _sent_at(self, key: str, now: datetime) -> datetime:
-        """Returns when the store received a message, or `now` if another message makes the history unreadable."""
+        """Returns when the store received a message, or `now` if another message makes the history
+        unreadable.
+        """
         try:
             history = await self._durable.checkpointer.history(self._run.workflow)
         except NotParsed:
@@ -145,10 +170,17 @@ class Round(Generic[E]):
             await self._report("skip", f"skipped {skipped.describe()}: {cause}")
 
     async def _ignore_message(self, problem: str | None = None) -> None:
-        await self._report("ignore", f"ignored a message: {problem or 'a schedule takes only those of schedule() and pause()'}")
+        await self._report(
+            "ignore",
+            "ignored a message: "
+            f"{problem or 'a schedule takes only those of schedule() and pause()'}",
+        )
 
     async def _report(self, step: str, notice: str) -> None:
-        """Tells the log and the console. The stream and the next input both outlive the round. [RUN-SCHEDULE-SKIPPED]"""
+        """Tells the log and the console.
+
+        The stream and the next input both outlive the round. [RUN-SCHEDULE-SKIPPED]
+        """
         self._notice = notice
         await self._run.step(step, self._publish, notice)
 

@@ -1,4 +1,7 @@
-"""What `run_durably` checks whenever a node is recorded. [RUN-GRAPH-VERIFIED] [RUN-GRAPH-CONTENDED]"""
+"""What `run_durably` checks whenever a node is recorded.
+
+Clauses: [RUN-GRAPH-VERIFIED] [RUN-GRAPH-CONTENDED]
+"""
 
 import dataclasses
 from collections.abc import Mapping, Sequence, Set
@@ -12,11 +15,14 @@ from durable_core.deprecation import current_store
 from durable_core.errors import Contended, NotEncodable, shortened
 from durable_core.keys import ORDER
 
-_COMPARED_AS_TEXT = (float, complex, datetime, time, Decimal)  # `==` overlooks the sign of zero, an offset, trailing zeros
+# `==` overlooks the sign of zero, an offset, trailing zeros
+_COMPARED_AS_TEXT = (float, complex, datetime, time, Decimal)
 
 
 class VerifyingCheckpointer(Generic[E]):
-    """A checkpointer that refuses a result which its codec would change, and stops a pass that has lost the race for a node."""
+    """A checkpointer that refuses a result which its codec would change, and stops a pass that has
+    lost the race for a node.
+    """
 
     def __init__(self, checkpointer: Checkpointer[E]) -> None:
         self._checkpointer = current_store(checkpointer)
@@ -25,9 +31,12 @@ class VerifyingCheckpointer(Generic[E]):
     def __getattr__(self, name: str) -> object:
         return getattr(self._checkpointer, name)
 
-    async def record(self, holder: Pass, key: str, value: object, /, *, took: timedelta | None = None) -> Recorded:
+    async def record(
+        self, holder: Pass, key: str, value: object, /, *, took: timedelta | None = None
+    ) -> Recorded:
         """As `Checkpointer.record`. Raises: `NotEncodable` and `Contended`, which name the node."""
-        if key.startswith(ORDER):  # the value of a graph does not depend on which of two nodes ends first
+        # the value of a graph does not depend on which of two nodes ends first
+        if key.startswith(ORDER):
             return Recorded(value, True)
         if key not in self.nodes:
             return await self._checkpointer.record(holder, key, value, took=took)
@@ -36,15 +45,24 @@ class VerifyingCheckpointer(Generic[E]):
         except NotEncodable as refused:
             raise NotEncodable(refused.reason, holder.workflow, key) from refused.__cause__
         if change is not None:
-            raise NotEncodable(f"the result of a node must come back as it is, and {change}", holder.workflow, key)
-        recorded = first_by_value(self._checkpointer, value, await self._checkpointer.record(holder, key, value, took=took))
+            raise NotEncodable(
+                f"the result of a node must come back as it is, and {change}", holder.workflow, key
+            )
+        recorded = first_by_value(
+            self._checkpointer,
+            value,
+            await self._checkpointer.record(holder, key, value, took=took),
+        )
         if not recorded.first:
             raise Contended(holder.workflow, key)
         return recorded
 
 
 def difference(before: object, after: object) -> str | None:
-    """Says where two values differ, type for type at every level; `None` if nowhere. A value may contain itself."""
+    """Says where two values differ, type for type at every level; `None` if nowhere.
+
+    A value may contain itself.
+    """
     pending = [("the value", before, after)]
     compared: dict[tuple[int, int], object] = {}  # holds the values, so that their ids stay theirs
     while pending:
@@ -52,20 +70,28 @@ def difference(before: object, after: object) -> str | None:
         if one is other or (id(one), id(other)) in compared:
             continue
         if type(one) is not type(other):
-            return f"{path} is of type {type(one).__qualname__} and comes back as {type(other).__qualname__}"
+            return (
+                f"{path} is of type {type(one).__qualname__} and comes back as "
+                f"{type(other).__qualname__}"
+            )
         parts, other_parts = _parts_of(one), _parts_of(other)
         if parts is None or other_parts is None:
             is_same = _is_equal(one, other)
         elif is_same := _names(parts) == _names(other_parts):
             compared[id(one), id(other)] = one, other
-            pending += [(f"{path}[{shortened(name, 80)}]", part, other_parts[name]) for name, part in parts.items()]
+            pending += [
+                (f"{path}[{shortened(name, 80)}]", part, other_parts[name])
+                for name, part in parts.items()
+            ]
         if not is_same:
             return f"{path} is {shortened(one, 80)} and comes back as {shortened(other, 80)}"
     return None
 
 
 def _parts_of(value: object) -> Mapping[object, object] | None:
-    """Returns the parts of a container or an object by their names; `None` for a value that is compared as a whole."""
+    """Returns the parts of a container or an object by their names; `None` for a value that is
+    compared as a whole.
+    """
     if isinstance(value, (list, tuple)):
         return dict(enumerate(cast("Sequence[object]", value)))
     if isinstance(value, dict):

@@ -1,4 +1,6 @@
-"""Async functions that depend on each other, as steps of a run: those that do not wait for each other run at once."""
+"""Async functions that depend on each other, as steps of a run: those that do not wait for each
+other run at once.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +30,8 @@ T_co = TypeVar("T_co", covariant=True)
 class Node(Generic[T_co]):
     """A step: its name, an async function, and what the function is called with.
 
-    An argument that is a node stands for its value. `after` are nodes that are done before it, and whose values it does not take.
+    An argument that is a node stands for its value. `after` are nodes that are done before it, and
+    whose values it does not take.
     """
 
     __slots__ = ("after", "arguments", "effect", "name")
@@ -40,22 +43,50 @@ class Node(Generic[T_co]):
     @overload
     def __init__(self, name: str, effect: Async[[], T_co], /, *, after: After = ()) -> None: ...
     @overload
-    def __init__(self, name: str, effect: Async[[A], T_co], a: Of[A], /, *, after: After = ()) -> None: ...
-    @overload
-    def __init__(self, name: str, effect: Async[[A, B], T_co], a: Of[A], b: Of[B], /, *, after: After = ()) -> None: ...
-    @overload
     def __init__(
-        self, name: str, effect: Async[[A, B, C], T_co], a: Of[A], b: Of[B], c: Of[C], /, *, after: After = ()
+        self, name: str, effect: Async[[A], T_co], a: Of[A], /, *, after: After = ()
     ) -> None: ...
     @overload
     def __init__(
-        self, name: str, effect: Async[[A, B, C, D], T_co], a: Of[A], b: Of[B], c: Of[C], d: Of[D], /, *, after: After = ()
+        self, name: str, effect: Async[[A, B], T_co], a: Of[A], b: Of[B], /, *, after: After = ()
     ) -> None: ...
     @overload
     def __init__(
-        self, name: str, effect: Callable[[*tuple[A, ...]], Awaitable[T_co]], /, *arguments: Of[A], after: After = ()
+        self,
+        name: str,
+        effect: Async[[A, B, C], T_co],
+        a: Of[A],
+        b: Of[B],
+        c: Of[C],
+        /,
+        *,
+        after: After = (),
     ) -> None: ...
-    def __init__(self, name: str, effect: Async[..., T_co], /, *arguments: object, after: After = ()) -> None:
+    @overload
+    def __init__(
+        self,
+        name: str,
+        effect: Async[[A, B, C, D], T_co],
+        a: Of[A],
+        b: Of[B],
+        c: Of[C],
+        d: Of[D],
+        /,
+        *,
+        after: After = (),
+    ) -> None: ...
+    @overload
+    def __init__(
+        self,
+        name: str,
+        effect: Callable[[*tuple[A, ...]], Awaitable[T_co]],
+        /,
+        *arguments: Of[A],
+        after: After = (),
+    ) -> None: ...
+    def __init__(
+        self, name: str, effect: Async[..., T_co], /, *arguments: object, after: After = ()
+    ) -> None:
         self.name, self.effect, self.arguments, self.after = name, effect, arguments, after
 
     def __repr__(self) -> str:
@@ -75,8 +106,9 @@ After: TypeAlias = tuple[Node[object], ...]
 async def compute(run: Run[E], output: Node[T], /, *, limit: int = 16) -> T:
     """Runs a node and all that it needs, at most `limit` at once, and returns its value.
 
-    [RUN-GRAPH] Each node runs as a step with the node's name; arguments and result are as for any step. It starts when all nodes
-        that it needs are recorded. A failure cancels the other nodes, as in any `TaskGroup`.
+    [RUN-GRAPH] Each node runs as a step with the node's name; arguments and result are as for any
+        step. It starts when all nodes that it needs are recorded. A failure cancels the other
+        nodes, as in any `TaskGroup`.
 
     Raises: an `ExceptionGroup` of what the steps raise.
     """
@@ -98,15 +130,18 @@ async def run_durably(
     budget: timedelta = BUDGET,
     alive: timedelta = ALIVE,
 ) -> T:
-    """Runs a node and all that it needs over a bare checkpointer, without a workflow function or a worker.
+    """Runs a node and all that it needs over a bare checkpointer, without a workflow function or a
+    worker.
 
-    Nodes need no parser and no annotation: each result is compared with what the store would return. Plain arguments are not
-    recorded, so give every pass the same ones. The caller claims the workflow before and releases it afterwards.
+    Nodes need no parser and no annotation: each result is compared with what the store would
+    return. Plain arguments are not recorded, so give every pass the same ones. The caller claims
+    the workflow before and releases it afterwards.
 
-    [RUN-GRAPH-VERIFIED] A result that does not come back from the codec type for type is refused before it is recorded, and the
-        error names the node. Every node that needs a result gets a copy of its own.
-    [RUN-GRAPH-CONTENDED] When the store holds another result for a node than this pass wants to record, `Contended` is raised,
-        and no node that needs the result starts.
+    [RUN-GRAPH-VERIFIED] A result that does not come back from the codec type for type is refused
+        before it is recorded, and the error names the node. Every node that needs a result gets a
+        copy of its own.
+    [RUN-GRAPH-CONTENDED] When the store holds another result for a node than this pass wants to
+        record, `Contended` is raised, and no node that needs the result starts.
 
     Args:
         output: The node whose value is returned.
@@ -123,7 +158,8 @@ async def run_durably(
         Fenced: Another pass has taken the workflow.
         Contended: Another pass recorded a node first.
         NotEncodable: A result does not survive the codec.
-        Exception: What the first node that failed raised, with a note that names it. The others are cancelled.
+        Exception: What the first node that failed raised, with a note that names it. The others are
+            cancelled.
 
     Example:
         ```python
@@ -139,7 +175,10 @@ async def run_durably(
         async def step(node: Node[object], arguments: list[object]) -> object:
             verifying.nodes.add(node.name)
             pairs = zip(node.arguments, arguments, strict=True)
-            copies = [checkpointer.roundtrip(value) if _is_node(given) else value for given, value in pairs]
+            copies = [
+                checkpointer.roundtrip(value) if _is_node(given) else value
+                for given, value in pairs
+            ]
             try:
                 return await run.step(node.name, node.effect, *copies, returns=object)
             except Exception as error:
@@ -149,20 +188,33 @@ async def run_durably(
         values.append(await _value_of(output, step, limit))
 
     records = await checkpointer.load(holder.workflow)
-    records.pop(keys.OUTCOME, None)  # with it the body would not be called, and it need not be the value of `output`
+    # with it the body would not be called, and it need not be the value of `output`
+    records.pop(keys.OUTCOME, None)
     try:
-        await resume(cast("Checkpointer[E]", verifying), holder, body, budget=budget, alive=alive, records=records)
+        await resume(
+            cast("Checkpointer[E]", verifying),
+            holder,
+            body,
+            budget=budget,
+            alive=alive,
+            records=records,
+        )
     except BaseExceptionGroup as group:
         failure = _foremost(group.exceptions)
     else:
         if not values:
-            raise DurableError(f"workflow {holder.workflow!r} was cancelled, so its graph does not run")
+            raise DurableError(
+                f"workflow {holder.workflow!r} was cancelled, so its graph does not run"
+            )
         return values[0]
     raise failure  # out here, so that it does not come with the group
 
 
 def _foremost(failures: Sequence[BaseException]) -> BaseException:
-    """Returns the failure to raise, with the others as notes. That another pass is advancing the workflow comes first."""
+    """Returns the failure to raise, with the others as notes.
+
+    That another pass is advancing the workflow comes first.
+    """
     foremost = min(failures, key=lambda failure: not isinstance(failure, Contended))
     for other in failures:
         if other is not foremost:
@@ -170,8 +222,12 @@ def _foremost(failures: Sequence[BaseException]) -> BaseException:
     return foremost
 
 
-async def _value_of(output: Node[T], step: Callable[[Node[object], list[object]], Awaitable[object]], limit: int) -> T:
-    """Calls `step` for each node, with the values of its arguments, once all that it needs is done."""
+async def _value_of(
+    output: Node[T], step: Callable[[Node[object], list[object]], Awaitable[object]], limit: int
+) -> T:
+    """Calls `step` for each node, with the values of its arguments, once all that it needs is
+    done.
+    """
     places = asyncio.Semaphore(limit)
     tasks: dict[Node[object], asyncio.Task[object]] = {}
 

@@ -1,4 +1,7 @@
-"""Limits over all processes: so many effects of a kind at once, or so many a minute. [RUN-STEP-LIMIT]"""
+"""Limits over all processes: so many effects of a kind at once, or so many a minute.
+
+Clauses: [RUN-STEP-LIMIT]
+"""
 
 from __future__ import annotations
 
@@ -26,13 +29,15 @@ _MOST_PACES = 10_000  # how many are remembered for each store
 
 @dataclass(frozen=True, slots=True)
 class Limit:
-    """How many effects run at once, and how many begin within a minute, in all processes that use the store.
+    """How many effects run at once, and how many begin within a minute, in all processes that use
+    the store.
 
     All steps with a limit of the same name share it.
 
-    [RUN-STEP-LIMIT] With `limit`, the effect runs only while the step has a place under it, which it gives back when the
-        result is recorded. Without a place the pass sleeps, unless another branch is at work, and asks again about when one
-        should be free. Each attempt counts towards `per_minute`. A worker that dies gives its places back with its claim.
+    [RUN-STEP-LIMIT] With `limit`, the effect runs only while the step has a place under it, which
+        it gives back when the result is recorded. Without a place the pass sleeps, unless another
+        branch is at work, and asks again about when one should be free. Each attempt counts towards
+        `per_minute`. A worker that dies gives its places back with its claim.
 
     Raises: `ValueError` for a limit that limits nothing.
     """
@@ -44,7 +49,9 @@ class Limit:
     def __post_init__(self) -> None:
         check_name(self.name, "the name of a limit", 900)
         if self.at_once is None and self.per_minute is None:
-            raise ValueError(f"Limit({self.name!r}) limits nothing: give it at_once, per_minute or both")
+            raise ValueError(
+                f"Limit({self.name!r}) limits nothing: give it at_once, per_minute or both"
+            )
         for what in "at_once", "per_minute":
             if (most := getattr(self, what)) is not None:
                 check_limit(most, what)
@@ -56,9 +63,11 @@ class Limit:
 
 @dataclass(slots=True)
 class Pace:
-    """When steps that got no place ask again: one after the other, twice as often as a place becomes free.
+    """When steps that got no place ask again: one after the other, twice as often as a place
+    becomes free.
 
-    The store does not announce a free place. A thousand workflows that all asked every second would keep it busy.
+    The store does not announce a free place. A thousand workflows that all asked every second would
+    keep it busy.
     """
 
     apart: float = 0.05
@@ -71,11 +80,17 @@ class Pace:
 
 
 class Entrance:
-    """Where the calls of one pass wait for a place under a limit. Only the first one asks the store, and the others follow it."""
+    """Where the calls of one pass wait for a place under a limit.
+
+    Only the first one asks the store, and the others follow it.
+    """
 
     def __init__(self, limit: Limit, claim: Claim, checkpointer: object) -> None:
         if not isinstance(checkpointer, Places):
-            raise Misconfigured(f"{type(checkpointer).__name__} has no places for limits, so `limit=` cannot be used with it")
+            raise Misconfigured(
+                f"{type(checkpointer).__name__} has no places for limits, so `limit=` cannot be "
+                "used with it"
+            )
         self._limit, self._claim, self._places = limit, claim, checkpointer
         self._at_once, self._a_minute = f"{limit.name}, at once", f"{limit.name}, a minute"
         paces = _paces.setdefault(checkpointer, {})
@@ -87,7 +102,10 @@ class Entrance:
         self._others: deque[Call] = deque()
 
     async def _enter(self, call: Call) -> Wait | None:
-        """Takes the places that the call needs. Returns what it has to wait for instead, and then it has none."""
+        """Takes the places that the call needs.
+
+        Returns what it has to wait for instead, and then it has none.
+        """
         if self._first is not None and self._first is not call and self._first.answer is not None:
             self._others.append(call)
             return self._wait(call, _MINUTE)  # a fallback: normally `_tell_next` wakes it sooner
@@ -96,7 +114,8 @@ class Entrance:
             # A store may go on with what was cancelled, and give the place after `leave`.
             await until_done(asking, call.interrupted)
             after = asking.result()
-        except BaseException:  # the call was cancelled, or the store did not answer: it may have a place all the same
+        except BaseException:
+            # the call was cancelled, or the store did not answer: it may have a place all the same
             self.stop_waiting(call)
             await self._leave(call)
             raise
@@ -108,7 +127,9 @@ class Entrance:
         return None
 
     def stop_waiting(self, call: Call) -> None:
-        """Lets the next call in line ask the store, if the first one was cancelled or has failed."""
+        """Lets the next call in line ask the store, if the first one was cancelled or has
+        failed.
+        """
         if self._first is call:
             self._first = None
             self._tell_next()
@@ -117,13 +138,24 @@ class Entrance:
         return Wait("time", call.key, self._claim.now() + after)
 
     async def _ask(self, call: Call) -> timedelta | None:
-        limit, places, holder, now = self._limit, self._places, self._claim.holder, self._claim.monotonic()
-        if limit.at_once is not None and await places.enter(holder, self._at_once, call.key, most=limit.at_once) is not None:
+        limit, places, holder, now = (
+            self._limit,
+            self._places,
+            self._claim.holder,
+            self._claim.monotonic(),
+        )
+        if (
+            limit.at_once is not None
+            and await places.enter(holder, self._at_once, call.key, most=limit.at_once) is not None
+        ):
             return self._pace.turn(now, self._pace.apart)
         if limit.per_minute is None:
             return None
-        number = str(next(_numbers))  # a step that is tried again on the same pass needs another place
-        after = await places.enter(holder, self._a_minute, number, most=limit.per_minute, keep=_MINUTE)
+        # a step that is tried again on the same pass needs another place
+        number = str(next(_numbers))
+        after = await places.enter(
+            holder, self._a_minute, number, most=limit.per_minute, keep=_MINUTE
+        )
         if after is None:
             return None
         if limit.at_once is not None:
@@ -131,8 +163,13 @@ class Entrance:
         self._pace_a_minute.apart = _MINUTE.total_seconds() / limit.per_minute
         return self._pace_a_minute.turn(now, after.total_seconds())
 
-    async def run(self, call: Call, attempt: Callable[[], Awaitable[Recorded]], /) -> Recorded | Wait:
-        """Makes the attempt, and gives the place back once its result is recorded. Without a place it returns the wait."""
+    async def run(
+        self, call: Call, attempt: Callable[[], Awaitable[Recorded]], /
+    ) -> Recorded | Wait:
+        """Makes the attempt, and gives the place back once its result is recorded.
+
+        Without a place it returns the wait.
+        """
         if (wait := await self._enter(call)) is not None:
             return wait
         began = self._claim.monotonic()
@@ -163,4 +200,5 @@ class Entrance:
 
 
 _paces: WeakKeyDictionary[object, dict[str, Pace]] = WeakKeyDictionary()
-_numbers = count(1)  # numbers the places; global, because unequal `Limit` objects may share one name
+# numbers the places; global, because unequal `Limit` objects may share one name
+_numbers = count(1)

@@ -21,19 +21,26 @@ E = TypeVar("E")
 _LONGEST_NAME = MAX_BYTES - len("/2026-10-25T08:00:00+01:00")  # the id of a run has to fit
 
 
-async def schedule(durable: Durable[E], name: str, cron: str, /, *, zone: str = "UTC", missed: Missed = "last") -> None:
+async def schedule(
+    durable: Durable[E], name: str, cron: str, /, *, zone: str = "UTC", missed: Missed = "last"
+) -> None:
     """Starts a workflow whenever a cron expression says so, by the clocks of a time zone.
 
-    Call it at every start of the application. Each run is a workflow of the function `name`, with the time for which it was due
-    in its id and as its input. A schedule that has failed is retried. One that was cancelled stays so, and the log says it.
+    Call it at every start of the application. Each run is a workflow of the function `name`, with
+    the time for which it was due in its id and as its input. A schedule that has failed is retried.
+    One that was cancelled stays so, and the log says it.
 
-    [RUN-SCHEDULE] A run is started once, however many workers there are, and any worker can start it. With a fixed hour, a time
-        that the clocks skip is due right after the gap, and one that comes twice is due once.
-    [RUN-SCHEDULE-MISSED] When no worker was there in time, the last missed run is started as soon as one comes; with
-        `missed="each"` all of them are, and with "none" those that are more than five minutes late are left out.
-    [RUN-SCHEDULE-CHANGE] The last call wins. A new plan, a pause and its end take effect at the moment of the call, however late
-        a worker reads them: runs that were due before it follow the old plan, and later ones the new.
-    [RUN-SCHEDULE-SKIPPED] Skipped runs are logged with their number, times and cause, and published in the schedule's stream.
+    [RUN-SCHEDULE] A run is started once, however many workers there are, and any worker can start
+        it. With a fixed hour, a time that the clocks skip is due right after the gap, and one that
+        comes twice is due once.
+    [RUN-SCHEDULE-MISSED] When no worker was there in time, the last missed run is started as soon
+        as one comes; with `missed="each"` all of them are, and with "none" those that are more than
+        five minutes late are left out.
+    [RUN-SCHEDULE-CHANGE] The last call wins. A new plan, a pause and its end take effect at the
+        moment of the call, however late a worker reads them: runs that were due before it follow
+        the old plan, and later ones the new.
+    [RUN-SCHEDULE-SKIPPED] Skipped runs are logged with their number, times and cause, and published
+        in the schedule's stream.
 
     Args:
         durable: The store.
@@ -61,16 +68,23 @@ async def schedule(durable: Durable[E], name: str, cron: str, /, *, zone: str = 
     if await revive(durable, workflow):
         log.warning("%s had failed, and is tried again", workflow)
     try:
-        await send(durable, workflow, Change(plan=plan))  # also if the input has this plan: another change may be pending
+        # also if the input has this plan: another change may be pending
+        await send(durable, workflow, Change(plan=plan))
     except NotAsked as ended:  # an application has to start all the same
         if ended.state is None:
             raise
-        what = "was cancelled: delete it to begin again" if ended.state == "finished" else "has failed: revive it"
+        what = (
+            "was cancelled: delete it to begin again"
+            if ended.state == "finished"
+            else "has failed: revive it"
+        )
         log.warning("%s starts nothing, because it %s", workflow, what)
 
 
 async def pause(durable: Durable[E], name: str, /, *, paused: bool = True) -> None:
-    """Pauses a schedule until this is called with `paused=False`. Calling `schedule` does not resume it. [RUN-SCHEDULE]
+    """Pauses a schedule until this is called with `paused=False`.
+
+    Calling `schedule` does not resume it. [RUN-SCHEDULE]
 
     Args:
         durable: The store.
@@ -90,9 +104,15 @@ async def pause(durable: Durable[E], name: str, /, *, paused: bool = True) -> No
 def _id_of(name: str) -> str:
     _check_text(name, "the name of a schedule")
     if name.startswith(SCHEDULE):
-        raise ValueError(f"{name!r} is the id of a schedule: write what it starts, {name.removeprefix(SCHEDULE)!r}")
+        raise ValueError(
+            f"{name!r} is the id of a schedule: write what it starts, "
+            f"{name.removeprefix(SCHEDULE)!r}"
+        )
     if (size := len(name.encode())) > _LONGEST_NAME:
-        raise ValueError(f"the name of the schedule {name[:80]!r}... has {size} bytes of UTF-8, and the limit is {_LONGEST_NAME}")
+        raise ValueError(
+            f"the name of the schedule {name[:80]!r}... has {size} bytes of UTF-8, and the limit "
+            f"is {_LONGEST_NAME}"
+        )
     return SCHEDULE + name
 
 
@@ -101,8 +121,12 @@ def _check_text(given: object, what: str) -> None:
         raise TypeError(f"{what} must be a str, not {type(given).__name__}")
 
 
-def turns_of(durable: Durable[E], body_of: Callable[[str], object]) -> Callable[[Run[E]], Awaitable[Again[State]]]:
-    """Returns the body of all schedules. `body_of(id)` returns the worker's body for an id, or `None`.
+def turns_of(
+    durable: Durable[E], body_of: Callable[[str], object]
+) -> Callable[[Run[E]], Awaitable[Again[State]]]:
+    """Returns the body of all schedules.
+
+    `body_of(id)` returns the worker's body for an id, or `None`.
 
     Workers find it by the entry point `schedule` of the group `durable.bodies`.
     """
@@ -119,4 +143,8 @@ def turns_of(durable: Durable[E], body_of: Callable[[str], object]) -> Callable[
 @cache  # once is enough
 def say_unknown(schedule: str, name: str) -> None:
     """Logs now, and not at the first run, that this worker cannot do what a schedule starts."""
-    log.warning("%s: this worker has no function called %r, and leaves what the schedule starts to others", schedule, name)
+    log.warning(
+        "%s: this worker has no function called %r, and leaves what the schedule starts to others",
+        schedule,
+        name,
+    )

@@ -1,4 +1,6 @@
-"""The wrong schedules, graphs, limits and forks of `test_flow_mutants.py`: at least one for each clause."""
+"""The wrong schedules, graphs, limits and forks of `test_flow_mutants.py`: at least one for each
+clause.
+"""
 
 from __future__ import annotations
 
@@ -14,17 +16,29 @@ MUTANTS = Mutants()
 breaks = MUTANTS.breaks
 
 
-@breaks("RUN-GRAPH", "durable_flow.graph:Node.needs", "a node does not wait for those that it comes after")
+@breaks(
+    "RUN-GRAPH",
+    "durable_flow.graph:Node.needs",
+    "a node does not wait for those that it comes after",
+)
 def _(_real: object, node: Node[object]) -> list[object]:
     return [argument for argument in node.arguments if isinstance(argument, Node)]
 
 
-@breaks("RUN-GRAPH-VERIFIED", "durable_flow._verifying:difference", "values that compare equal count as the same")
+@breaks(
+    "RUN-GRAPH-VERIFIED",
+    "durable_flow._verifying:difference",
+    "values that compare equal count as the same",
+)
 def _(real: Callable[..., object], before: object, after: object) -> object:
     return None if before == after else real(before, after)
 
 
-@breaks("RUN-GRAPH-CONTENDED", "durable_core.codec:first_by_value", "a pass that lost the race for a node goes on")
+@breaks(
+    "RUN-GRAPH-CONTENDED",
+    "durable_core.codec:first_by_value",
+    "a pass that lost the race for a node goes on",
+)
 def _(_real: object, _store: object, _value: object, recorded: Recorded) -> Recorded:
     return replace(recorded, first=True)
 
@@ -34,17 +48,27 @@ def _(real: Callable[..., object], cron: str, _zone: str, after: datetime) -> ob
     return real(cron, "Europe/London", after)
 
 
-@breaks("RUN-SCHEDULE-MISSED", "durable_flow._schedule_round:runs_to_start", "all missed runs are made up for")
+@breaks(
+    "RUN-SCHEDULE-MISSED",
+    "durable_flow._schedule_round:runs_to_start",
+    "all missed runs are made up for",
+)
 def _(_real: object, due: object, _now: object) -> object:
     return due
 
 
-@breaks("RUN-SCHEDULE-CHANGE", "durable_flow._schedule_round:Round._sent_at", "a change takes effect when a worker reads it")
+@breaks(
+    "RUN-SCHEDULE-CHANGE",
+    "durable_flow._schedule_round:Round._sent_at",
+    "a change takes effect when a worker reads it",
+)
 async def _(_real: object, _round: object, _key: str, now: datetime) -> datetime:
     return now
 
 
-@breaks("RUN-SCHEDULE-SKIPPED", "durable_flow._schedule_round:tell", "skipped runs are not published")
+@breaks(
+    "RUN-SCHEDULE-SKIPPED", "durable_flow._schedule_round:tell", "skipped runs are not published"
+)
 def _(_real: object, _notice: str) -> None:
     return None
 
@@ -59,11 +83,19 @@ def _(_real: object, *_arguments: object) -> bool:
     return True
 
 
-@breaks("RUN-FORK-WAIT", "durable_flow.fork:_preceding", "the fork point of a wait is where its answer was stored")
+@breaks(
+    "RUN-FORK-WAIT",
+    "durable_flow.fork:_preceding",
+    "the fork point of a wait is where its answer was stored",
+)
 def _(_real: object, *_arguments: object) -> list[str]:
     return []
 
 
-@breaks("RUN-FORK-ORDER", "durable_flow._fork_order:closing_note", "the copied order reaches beyond the fork point")
+@breaks(
+    "RUN-FORK-ORDER",
+    "durable_flow._fork_order:closing_note",
+    "the copied order reaches beyond the fork point",
+)
 def _(_real: object, *_arguments: object) -> dict[str, object]:
     return {}

@@ -1,4 +1,5 @@
-"""`python -m durable_postgres schema [NAME] [PARTITIONS]` prints the schema, for a role that may create it.
+"""`python -m durable_postgres schema [NAME] [PARTITIONS]` prints the schema, for a role that may
+create it.
 
 NAME is `public` where it is not given; PARTITIONS is the number of partitions of each large table.
 """

@@ -1,4 +1,8 @@
-"""Wakes those who wait: in this process at once, in others by NOTIFY, which may get lost, so they also poll. [SCH-NEXT-WAIT]"""
+"""Wakes those who wait: in this process at once, in others by NOTIFY, which may get lost, so they
+also poll.
+
+Clauses: [SCH-NEXT-WAIT]
+"""
 
 from __future__ import annotations
 
@@ -16,7 +20,8 @@ from durable_postgres import sql
 from durable_postgres._connection import Connections
 from durable_postgres._driver import Connection, close, fetched
 
-TOLD_POLL, UNTOLD_POLL = 5.0, 0.5  # seconds between two looks, where hints arrive and where they do not
+# seconds between two looks, where hints arrive and where they do not
+TOLD_POLL, UNTOLD_POLL = 5.0, 0.5
 _PROBE = 2.0  # seconds that the first hint to ourselves may take
 _AGAIN = 5.0  # seconds before listening is tried again
 _GAP = 0.002  # seconds between two hints
@@ -37,9 +42,11 @@ class Topic:
 
 
 class Bell:
-    """Wakes takers when something may have become due, and watchers when their workflow may have ended.
+    """Wakes takers when something may have become due, and watchers when their workflow may have
+    ended.
 
-    A ring wakes the calls that wait in this process. Other processes get a hint after the commit; one hint may cover many rings.
+    A ring wakes the calls that wait in this process. Other processes get a hint after the commit;
+    one hint may cover many rings.
     """
 
     def __init__(self, connections: Connections) -> None:
@@ -78,7 +85,10 @@ class Bell:
 
     async def _channel(self) -> str:
         """Returns the name of the NOTIFY channel that all users of this schema share."""
-        return "durable_" + hashlib.sha256((await self._connections.located()).encode()).hexdigest()[:16]
+        return (
+            "durable_"
+            + hashlib.sha256((await self._connections.located()).encode()).hexdigest()[:16]
+        )
 
     def _ring(self, name: str) -> None:
         self._wake(name)
@@ -97,7 +107,9 @@ class Bell:
                 del self._topics[name]
 
     async def heard(self, topic: Topic, mark: int, seconds: float) -> None:
-        """Returns after a ring since the mark, or after so many seconds, or when it is time to look."""
+        """Returns after a ring since the mark, or after so many seconds, or when it is time to
+        look.
+        """
         if topic.rings == mark and seconds > 0:
             self._listen_if_possible()
             sleeper: asyncio.Future[None] = asyncio.get_running_loop().create_future()
@@ -115,7 +127,8 @@ class Bell:
         if self._sending is not None and not self._sending.done():
             await asyncio.wait((self._sending,), timeout=_LAST)
         for task in (self._listening, self._sending):
-            while task is not None and not task.done():  # a client that loses a cancellation is asked again
+            # a client that loses a cancellation is asked again
+            while task is not None and not task.done():
                 task.cancel()
                 await asyncio.wait((task,), timeout=_LAST)
         self._listening = self._sending = None
@@ -138,13 +151,17 @@ class Bell:
             names, self._owed = self._owed, set()
             said = "*" if "*" in names or len(names) > _NAMED else " ".join(sorted(names))
             try:
-                await self._connections.call(sql.NOTIFY, (await self._channel(), f"{self._me} {said}"))
+                await self._connections.call(
+                    sql.NOTIFY, (await self._channel(), f"{self._me} {said}")
+                )
             except (psycopg.Error, PoolTimeout):
                 return  # a hint: whoever waits looks by itself
             await asyncio.sleep(_GAP)
 
     def _listen_if_possible(self) -> None:
-        if self._connections.pool.max_size >= _LEAST and (self._listening is None or self._listening.done()):
+        if self._connections.pool.max_size >= _LEAST and (
+            self._listening is None or self._listening.done()
+        ):
             self._listening = asyncio.get_running_loop().create_task(self._listen())
 
     async def _listen(self) -> None:
@@ -188,7 +205,9 @@ async def _silent(connection: Connection) -> None:
 
 
 async def is_pooled(connection: Connection) -> bool:
-    """Says whether the connection goes through a pooler, which may give its server process to another client next."""
+    """Says whether the connection goes through a pooler, which may give its server process to
+    another client next.
+    """
     ((server,),) = await fetched(connection, b"SELECT pg_backend_pid()", ())
     return server != connection.info.backend_pid
 
@@ -199,5 +218,7 @@ def topic_of(workflow: str) -> str:
 
 
 def stream_of(workflow: str) -> str:
-    """Returns the topic of those who read a workflow's stream, and need not hear that it has ended."""
+    """Returns the topic of those who read a workflow's stream, and need not hear that it has
+    ended.
+    """
     return hashlib.blake2b(workflow.encode(), digest_size=8, person=b"stream").hexdigest()

@@ -1,4 +1,6 @@
-"""What operators see, and the sweep, which works in small parts so that it does not block other calls."""
+"""What operators see, and the sweep, which works in small parts so that it does not block other
+calls.
+"""
 
 from __future__ import annotations
 
@@ -14,11 +16,14 @@ from durable_postgres._coding import instant, moment, number, text
 from durable_postgres._connection import READING, Connections
 
 # As `Wakeups.answer` writes them.
-_Waits: TypeAlias = Iterable[tuple[Literal["value", "message", "time", "child"], str, str | None, str]]
+_Waits: TypeAlias = Iterable[
+    tuple[Literal["value", "message", "time", "child"], str, str | None, str]
+]
 
 _PART = 50  # workflows that are discarded at once: the server keeps a lock in memory for each
 _FIRST = datetime.min.replace(tzinfo=UTC)
-_LAST = "\U0010ffff" * (MAX_BYTES // 4)  # a prefix plus this is the upper bound of all ids with that prefix
+# a prefix plus this is the upper bound of all ids with that prefix
+_LAST = "\U0010ffff" * (MAX_BYTES // 4)
 
 
 class PostgresCatalog:
@@ -28,7 +33,13 @@ class PostgresCatalog:
         self._connections, self._queue = connections, queue
 
     async def workflows(
-        self, /, *, prefix: str = "", state: State | None = None, after: str | None = None, limit: int = 100
+        self,
+        /,
+        *,
+        prefix: str = "",
+        state: State | None = None,
+        after: str | None = None,
+        limit: int = 100,
     ) -> Sequence[Listed]:
         """Returns a page of workflows in the order of their ids, by code point. [CAT-LIST]"""
         check_limit(limit)
@@ -38,19 +49,32 @@ class PostgresCatalog:
         if "\0" in prefix:  # no id has one, and Postgres takes no text that has
             return []
         params = state, (after or "").partition("\0")[0], prefix, prefix + _LAST, limit
-        return [_listed(row, self._queue) for row in await self._connections.call(sql.WORKFLOWS, params, answer=READING)]
+        return [
+            _listed(row, self._queue)
+            for row in await self._connections.call(sql.WORKFLOWS, params, answer=READING)
+        ]
 
     async def counts(self, /) -> Mapping[State, int]:
         """Returns how many workflows are in each state. [CAT-COUNTS]"""
-        counted = {state: number(count) for state, count in await self._connections.call(sql.COUNTS, answer=READING)}
+        counted = {
+            state: number(count)
+            for state, count in await self._connections.call(sql.COUNTS, answer=READING)
+        }
         return {state: counted.get(state, 0) for state in get_args(State)}
 
-    async def recent(self, /, *, before: tuple[datetime, str] | None = None, limit: int = 100) -> Sequence[Listed]:
+    async def recent(
+        self, /, *, before: tuple[datetime, str] | None = None, limit: int = 100
+    ) -> Sequence[Listed]:
         """Returns the workflows whose last pass began or ended latest. [CAT-RECENT]"""
         check_limit(limit)
-        at, workflow = (None, "") if before is None else (check_moment(before[0], "before"), before[1])
+        at, workflow = (
+            (None, "") if before is None else (check_moment(before[0], "before"), before[1])
+        )
         return [
-            _listed(row, self._queue) for row in await self._connections.call(sql.RECENT, (at, workflow, limit), answer=READING)
+            _listed(row, self._queue)
+            for row in await self._connections.call(
+                sql.RECENT, (at, workflow, limit), answer=READING
+            )
         ]
 
     async def due(self, before: datetime, /, *, limit: int = 100) -> Sequence[Listed]:
@@ -58,13 +82,19 @@ class PostgresCatalog:
         check_limit(limit)
         return [
             _listed(row, self._queue)
-            for row in await self._connections.call(sql.DUE, (check_moment(before, "before"), limit), answer=READING)
+            for row in await self._connections.call(
+                sql.DUE, (check_moment(before, "before"), limit), answer=READING
+            )
         ]
 
     async def ended(self, since: datetime, /) -> Sequence[Minute]:
         """Returns how many workflows finished and failed, minute by minute. [CAT-ENDED]"""
-        rows = await self._connections.call(sql.ENDED, {"since": check_moment(since, "since")}, answer=READING)
-        return [Minute(instant(at), number(finished), number(failed)) for at, finished, failed in rows]
+        rows = await self._connections.call(
+            sql.ENDED, {"since": check_moment(since, "since")}, answer=READING
+        )
+        return [
+            Minute(instant(at), number(finished), number(failed)) for at, finished, failed in rows
+        ]
 
     async def workers(self, /) -> Sequence[WorkerSeen]:
         """Returns the workers that hold a workflow, or asked for one lately. [CAT-WORKERS]"""
@@ -72,14 +102,21 @@ class PostgresCatalog:
         return [WorkerSeen(text(worker), instant(at), number(holds)) for worker, at, holds in rows]
 
     async def failure(self, workflow: str, /) -> Failure | None:
-        """Returns the last failure of a workflow that is retrying or failed, or `None`. [DUR-PAUSE-SAID] [DUR-FAIL-SAID]"""
+        """Returns the last failure of a workflow that is retrying or failed, or `None`.
+
+        Clauses: [DUR-PAUSE-SAID] [DUR-FAIL-SAID]
+        """
         check_workflow(workflow)
         for reason, at, trace in await self._connections.call(sql.FAILURE, {"workflow": workflow}):
             return Failure(text(reason), instant(at), text(trace))
         return None
 
     async def sweep(self, finished_before: datetime, /) -> int:
-        """Discards workflows that finished before an instant of the store's clock, some in a commit. [CAT-SWEEP]"""
+        """Discards workflows that finished before an instant of the store's clock, some in a
+        commit.
+
+        Clauses: [CAT-SWEEP]
+        """
         before, count = check_moment(finished_before, "finished_before"), 0
         place: tuple[object, object] = _FIRST, ""
         while True:
@@ -91,7 +128,22 @@ class PostgresCatalog:
 
 
 def _listed(row: tuple[object, ...], own: str) -> Listed:
-    workflow, state, records, first, last, due, until, attempt, reason, failed_at, waiting, worker, moved, queue = row
+    (
+        workflow,
+        state,
+        records,
+        first,
+        last,
+        due,
+        until,
+        attempt,
+        reason,
+        failed_at,
+        waiting,
+        worker,
+        moved,
+        queue,
+    ) = row
     return Listed(
         workflow=text(workflow),
         state=cast("State", state),  # the view names no other

@@ -1,4 +1,6 @@
-"""What a handler calls, in a transaction of the store's or, `joined`, in one of the application's."""
+"""What a handler calls, in a transaction of the store's or, `joined`, in one of the
+application's.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +19,9 @@ from durable_postgres._connection import NOT_READ_COMMITTED
 from durable_postgres._driver import Connection, Rows, fetched
 from durable_postgres.checkpointer import PostgresCheckpointer
 
-_MOST = 50  # workflows that one transaction may lock: for each the server keeps a lock in memory until the commit
+# workflows that one transaction may lock: for each the server keeps a lock in memory until the
+# commit
+_MOST = 50
 
 
 class PostgresClient:
@@ -32,9 +36,18 @@ class PostgresClient:
         return f"{type(self).__name__}({self._checkpointer.connections!r}, queue={self._queue!r})"
 
     async def arrive(
-        self, workflow: str, key: str, value: object, /, *, asked: bool = False, ahead: timedelta = timedelta(0)
+        self,
+        workflow: str,
+        key: str,
+        value: object,
+        /,
+        *,
+        asked: bool = False,
+        ahead: timedelta = timedelta(0),
     ) -> Recorded:
-        """Records a value and lets the workflow run. [DUR-ARRIVE] [DUR-ARRIVE-ASKED] [DUR-ARRIVE-AHEAD]
+        """Records a value and lets the workflow run.
+
+        Clauses: [DUR-ARRIVE] [DUR-ARRIVE-ASKED] [DUR-ARRIVE-AHEAD]
 
         Raises: `ReservedKey`, `NotEncodable`, `NotAsked`.
         """
@@ -46,10 +59,14 @@ class PostgresClient:
         check_ahead(ahead)
         stored, value = self._checkpointer.coding.encode(workflow, key, value)
         params = workflow, self._queue, key, stored, None, asked, span(ahead), self._alone
-        _, other = self._checkpointer.added(workflow, key, await self._call(sql.ADD, params, locks=asked))
+        _, other = self._checkpointer.added(
+            workflow, key, await self._call(sql.ADD, params, locks=asked)
+        )
         return self._checkpointer.recorded(workflow, key, value, other)
 
-    async def deliver(self, workflow: str, value: object, /, *, once: str | None = None, asked: bool = False) -> Entry[object]:
+    async def deliver(
+        self, workflow: str, value: object, /, *, once: str | None = None, asked: bool = False
+    ) -> Entry[object]:
         """Adds a message to the inbox and lets the workflow run. [DUR-DELIVER] [DUR-DELIVER-ASKED]
 
         Raises: `NotEncodable`, `NotAsked`, and `ValueError` when the inbox is full.
@@ -58,21 +75,32 @@ class PostgresClient:
         check_once(once)
         stored, value = self._checkpointer.coding.encode(workflow, INBOX, value)
         params = workflow, self._queue, None, stored, once, asked, span(timedelta(0)), self._alone
-        return self._checkpointer.entry(workflow, value, await self._call(sql.ADD, params, locks=asked))
+        return self._checkpointer.entry(
+            workflow, value, await self._call(sql.ADD, params, locks=asked)
+        )
 
     async def delete(self, workflow: str, /) -> int:
-        """Forgets the workflow, whatever it is doing, and returns how many records it had. [DUR-DELETE]"""
+        """Forgets the workflow, whatever it is doing, and returns how many records it had.
+
+        Clauses: [DUR-DELETE]
+        """
         check_workflow(workflow)
         params = workflow, workflow, self._queue, self._queue, self._alone
         return number((await self._call(sql.DELETE, params, locks=True))[0][0])
 
     async def revive(self, workflow: str, /) -> bool:
-        """Makes a failed workflow due in its own queue, and returns whether it had failed. [DUR-REVIVE]"""
+        """Makes a failed workflow due in its own queue, and returns whether it had failed.
+
+        Clauses: [DUR-REVIVE]
+        """
         check_workflow(workflow)
         return bool(await self._call(sql.REVIVE, (self._alone, workflow), locks=False))
 
     async def _call(self, statement: str, params: tuple[object, ...], *, locks: bool) -> Rows:
-        """Makes a call. `locks` says that it takes the workflow's lock even in a transaction of the application."""
+        """Makes a call.
+
+        `locks` says that it takes the workflow's lock even in a transaction of the application.
+        """
         rows = await self._checkpointer.connections.call(statement, params)
         self._checkpointer.bell.ready()
         return rows
@@ -81,7 +109,8 @@ class PostgresClient:
 class JoinedClient(PostgresClient):
     """A `Client` bound to an open transaction: its commit decides about all the calls. [DUR-JOINED]
 
-    Raises: `Misconfigured`, from each method, for a connection without an open transaction at READ COMMITTED.
+    Raises: `Misconfigured`, from each method, for a connection without an open transaction at READ
+    COMMITTED.
     """
 
     _alone = False
@@ -91,8 +120,9 @@ class JoinedClient(PostgresClient):
         if not isinstance(connection, psycopg.AsyncConnection):
             name = f"{type(connection).__module__}.{type(connection).__qualname__}"
             raise Misconfigured(
-                f"joined() takes an AsyncConnection of psycopg, not {name}: with SQLAlchemy, take a URL that begins with "
-                "postgresql+psycopg://, and the `driver_connection` of the session"
+                f"joined() takes an AsyncConnection of psycopg, not {name}: with SQLAlchemy, take "
+                "a URL that begins with postgresql+psycopg://, and the `driver_connection` of "
+                "the session"
             )
         self._connection: Connection = connection
         self._locked: set[object] = set()
@@ -100,12 +130,19 @@ class JoinedClient(PostgresClient):
     async def _call(self, statement: str, params: tuple[object, ...], *, locks: bool) -> Rows:
         connections = self._checkpointer.connections
         connections.home.check()
-        if self._connection.autocommit and self._connection.info.transaction_status is TransactionStatus.IDLE:
-            raise Misconfigured("joined() takes a connection with a transaction open: use `async with connection.transaction()`")
+        if (
+            self._connection.autocommit
+            and self._connection.info.transaction_status is TransactionStatus.IDLE
+        ):
+            raise Misconfigured(
+                "joined() takes a connection with a transaction open: use `async with "
+                "connection.transaction()`"
+            )
         if locks:
             if len(self._locked | {params[0]}) > _MOST:
                 raise Misconfigured(
-                    f"one transaction deletes, or writes with `asked`, at most {_MOST} workflows, and {params[0]!r} is one more"
+                    f"one transaction deletes, or writes with `asked`, at most {_MOST} workflows, "
+                    f"and {params[0]!r} is one more"
                 )
             self._locked.add(params[0])
         try:
@@ -114,8 +151,9 @@ class JoinedClient(PostgresClient):
             if error.sqlstate != NOT_READ_COMMITTED:
                 raise
             raise Misconfigured(
-                "joined() needs a transaction at READ COMMITTED, whose statements see what was committed while they waited: "
-                "begin it with `await connection.set_isolation_level(IsolationLevel.READ_COMMITTED)`"
+                "joined() needs a transaction at READ COMMITTED, whose statements see what was "
+                "committed while they waited: begin it with `await "
+                "connection.set_isolation_level(IsolationLevel.READ_COMMITTED)`"
             ) from error
 
 

@@ -11,13 +11,17 @@ from durable_postgres._connection import Connections
 
 
 async def describe(connections: Connections, bell: Bell) -> Description:
-    """Asks the server, and says what that means for a write that was acknowledged on a connection of the pool."""
+    """Asks the server, and says what that means for a write that was acknowledged on a connection
+    of the pool.
+    """
     ((version, fsync, commit, pages, standbys),) = await connections.call(sql.SETTINGS)
     kept: Word = "no" if commit == "off" else "yes"
     flushed: Word = "yes" if kept == "yes" and fsync == "on" and pages == "on" else "no"
-    # Without a synchronous standby, a failover may lose the last commits. With one configured, we cannot see from here whether it
-    # exists, or whether it is the one that takes over.
-    elsewhere: Word = "unknown" if standbys and commit in ("on", "remote_apply", "remote_write") else "no"
+    # Without a synchronous standby, a failover may lose the last commits. With one configured, we
+    # cannot see from here whether it exists, or whether it is the one that takes over.
+    elsewhere: Word = (
+        "unknown" if standbys and commit in ("on", "remote_apply", "remote_write") else "no"
+    )
     return Description(
         product="PostgreSQL",
         version=str(version),

@@ -33,12 +33,18 @@ async def connect_like(pool: Pool, seconds: float) -> Connection:
     """Connects to where the pool does, with its options."""
     connect = cast("Callable[..., Awaitable[Connection]]", pool.connection_class.connect)
     options = cast("dict[str, object]", await _given(pool.kwargs) or {})  # as the pool takes them
-    ours = {"autocommit": True, "connect_timeout": max(round(seconds), 1), "client_encoding": "UTF8"}
+    ours = {
+        "autocommit": True,
+        "connect_timeout": max(round(seconds), 1),
+        "client_encoding": "UTF8",
+    }
     return await connect(await _given(pool.conninfo) or "", **(options | ours))
 
 
 async def _given(setting: object) -> object:
-    """Returns a setting of the pool, which may be a function or an async one: a password may change."""
+    """Returns a setting of the pool, which may be a function or an async one: a password may
+    change.
+    """
     value = setting() if callable(setting) else setting
     return await value if inspect.isawaitable(value) else value
 
@@ -49,7 +55,10 @@ def answers_of(connection: Connection, seconds: float) -> Answers:
 
 
 def close(connection: Connection) -> None:
-    """Closes a connection. Its own `close` would only give it back to a pool with `close_returns`, as SQLAlchemy needs one."""
+    """Closes a connection.
+
+    Its own `close` would only give it back to a pool with `close_returns`, as SQLAlchemy needs one.
+    """
     connection.pgconn.finish()
 
 
@@ -62,7 +71,9 @@ def hang_up(connection: Connection) -> None:
         wire.detach()  # it is still the driver's to close
 
 
-async def in_read_committed(cursor: AsyncCursor[TupleRow], statement: bytes, params: Params) -> Rows:
+async def in_read_committed(
+    cursor: AsyncCursor[TupleRow], statement: bytes, params: Params
+) -> Rows:
     """Runs a statement in a transaction at READ COMMITTED, in one round trip."""
     connection = cursor.connection
     refused: psycopg.Error | None = None
@@ -73,13 +84,19 @@ async def in_read_committed(cursor: AsyncCursor[TupleRow], statement: bytes, par
                 await cursor.execute(statement, params, binary=True)
                 await connection.execute(sql.COMMIT)
             except psycopg.Error as error:
-                refused = error  # the driver would log a warning for those that did not run after it
+                # the driver would log a warning for those that did not run after it
+                refused = error
         if refused is not None:
             raise refused
-        return await cursor.fetchall()  # only now: within the pipeline it would cost another round trip
+        # only now: within the pipeline it would cost another round trip
+        return await cursor.fetchall()
     except psycopg.Error as error:
         await undone(connection)
-        if refused is None and isinstance(error, PipelineAborted) and isinstance(error.__context__, psycopg.Error):
+        if (
+            refused is None
+            and isinstance(error, PipelineAborted)
+            and isinstance(error.__context__, psycopg.Error)
+        ):
             refused = error.__context__  # what came first says why
         raise refused or error from None
     except BaseException:
@@ -88,7 +105,9 @@ async def in_read_committed(cursor: AsyncCursor[TupleRow], statement: bytes, par
 
 
 async def fetched(connection: Connection, statement: bytes, params: Params) -> Rows:
-    """Executes a statement and returns its rows, whatever cursors and rows the application's connections are set to."""
+    """Executes a statement and returns its rows, whatever cursors and rows the application's
+    connections are set to.
+    """
     async with AsyncCursor(connection, row_factory=tuple_row) as cursor:
         await cursor.execute(statement, params, binary=True)
         return await cursor.fetchall()
@@ -105,11 +124,14 @@ async def undone(connection: Connection) -> None:
 
 def idle(connection: Connection) -> bool:
     """Says whether a connection is open and outside a transaction."""
-    return connection.pgconn.transaction_status == TransactionStatus.IDLE  # it is unknown once the connection is closed
+    # it is unknown once the connection is closed
+    return connection.pgconn.transaction_status == TransactionStatus.IDLE
 
 
 def heard_from(connection: Connection) -> bool:
-    """Says whether there is something to read on a connection that nobody uses: mostly that the server has closed it."""
+    """Says whether there is something to read on a connection that nobody uses: mostly that the
+    server has closed it.
+    """
     if connection.closed or not hasattr(select, "poll"):
         return connection.closed
     wire = select.poll()

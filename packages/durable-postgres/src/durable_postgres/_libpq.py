@@ -1,6 +1,7 @@
 """Waits for the answer to what was sent with `psycopg.pq`, the driver's thin layer over libpq.
 
-Why not a cursor: it costs as much as the server needs for a record. So the statements that every step waits for go without one.
+Why not a cursor: it costs as much as the server needs for a record. So the statements that every
+step waits for go without one.
 """
 
 from __future__ import annotations
@@ -16,7 +17,9 @@ from psycopg.pq.abc import PGconn, PGresult
 
 
 class Answers:
-    """Reads the answers of one connection. It listens between them too: call `stop` before anything else uses it.
+    """Reads the answers of one connection.
+
+    It listens between them too: call `stop` before anything else uses it.
 
     `when_silent` is called when an answer takes longer than `patience` seconds, and has to hang up.
     """
@@ -31,7 +34,9 @@ class Answers:
         self.deadline: float = math.inf
 
     async def next(self) -> bytes | None:
-        """Returns the first value of the last statement that was sent. After a cancellation the statement goes on.
+        """Returns the first value of the last statement that was sent.
+
+        After a cancellation the statement goes on.
 
         Raises: the driver's errors.
         """
@@ -56,7 +61,9 @@ class Answers:
     def stop(self) -> None:
         """Listens no more. Whoever still waits gets an error."""
         if self._done is not None and not self._done.done():
-            self._done.set_exception(OperationalError("the connection was closed before the answer came"))
+            self._done.set_exception(
+                OperationalError("the connection was closed before the answer came")
+            )
             self._done.exception()  # so that asyncio logs nothing when nobody waits
         self._stop_sending()
         if self._timer is not None:
@@ -72,7 +79,8 @@ class Answers:
 
     def _go_on(self) -> None:
         if self._done is None or self._done.done():
-            return self.stop()  # nobody asked: mostly the server has hung up, which the next call finds out
+            # nobody asked: mostly the server has hung up, which the next call finds out
+            return self.stop()
         try:
             if self._is_sending and not self._wire.flush():
                 self._stop_sending()
@@ -83,12 +91,17 @@ class Answers:
                 self._results.append(result)
             self._listen_anew()
         except Exception as error:
-            said = [result for result in self._results if result.status == ExecStatus.FATAL_ERROR]  # why the server hung up
+            # why the server hung up
+            said = [result for result in self._results if result.status == ExecStatus.FATAL_ERROR]
             self._done.set_exception(error_from_result(said[0]) if said else error)
-            self.stop()  # at once: libpq has closed the socket, and the next one that is opened may get its number
+            # at once: libpq has closed the socket, and the next one that is opened may get its
+            # number
+            self.stop()
 
     def _listen_anew(self) -> None:
-        """Registers the socket again: uvloop reports a reset only once, and libpq may have read only the last message then."""
+        """Registers the socket again: uvloop reports a reset only once, and libpq may have read
+        only the last message then.
+        """
         self._loop.remove_reader(self._socket)
         if self._is_sending:
             self._loop.remove_writer(self._socket)

@@ -21,12 +21,15 @@ from durable_postgres.scheduler import LEASE
 
 
 class _Connection(AsyncConnection[TupleRow]):
-    """Prepares no statements behind a pooler: there another client may be next on the same process of the server."""
+    """Prepares no statements behind a pooler: there another client may be next on the same process
+    of the server.
+    """
 
     @classmethod
     async def connect(cls, conninfo: str = "", **options: object) -> Self:
         """Connects, and checks whether there is a pooler in between."""
-        connect = cast("Callable[..., Awaitable[Self]]", super().connect)  # the options are the pool's
+        # the options are the pool's
+        connect = cast("Callable[..., Awaitable[Self]]", super().connect)
         made = await connect(conninfo, **options)
         try:
             if await is_pooled(made):
@@ -48,16 +51,19 @@ async def open(
     create: bool = True,
     connections: int = 8,
 ) -> AsyncGenerator[PostgresDurable]:
-    """Opens the store at a URL, with a pool of its own: `async with durable_postgres.open("postgresql://…") as durable: …`.
+    """Opens the store at a URL, with a pool of its own: `async with
+    durable_postgres.open("postgresql://…") as durable: …`.
 
-    `connections` is the size of the pool; `create=False` verifies the schema and issues no DDL. An application that has a pool
-    gives it to `PostgresDurable.on(pool)` instead.
+    `connections` is the size of the pool; `create=False` verifies the schema and issues no DDL. An
+    application that has a pool gives it to `PostgresDurable.on(pool)` instead.
     """
     check_url(url)
     try:
         conninfo_to_dict(url)
     except ProgrammingError:  # its text repeats the address, and with it the password
-        raise Misconfigured("the address of the database cannot be read: write postgresql://user:password@host/name") from None
+        raise Misconfigured(
+            "the address of the database cannot be read: write postgresql://user:password@host/name"
+        ) from None
     pool = WarmPool(
         url,
         connection_class=_Connection,
@@ -67,5 +73,10 @@ async def open(
         kwargs={"autocommit": True},
         reconnect_timeout=2.0,
     )
-    async with pool, PostgresDurable.on(pool, schema=schema, queue=queue, lease=lease, codec=codec, create=create) as durable:
+    async with (
+        pool,
+        PostgresDurable.on(
+            pool, schema=schema, queue=queue, lease=lease, codec=codec, create=create
+        ) as durable,
+    ):
         yield durable

@@ -15,7 +15,8 @@ from durable_core.errors import Misconfigured
 from durable_core.home import Home
 from durable_postgres._driver import Connection, Pool, close, heard_from, idle
 
-if sys.version_info >= (3, 12):  # a task that waits for nothing then takes no turn of the event loop
+# a task that waits for nothing then takes no turn of the event loop
+if sys.version_info >= (3, 12):
     _start_task = partial(asyncio.Task, eager_start=True)
 else:
     _start_task = asyncio.Task
@@ -26,14 +27,19 @@ class Borrower:
 
     def __init__(self, pool: Pool) -> None:
         if not isinstance(pool, AsyncConnectionPool):  # pyright: ignore[reportUnnecessaryIsInstance]
-            raise Misconfigured(f"the store takes a psycopg_pool.AsyncConnectionPool, and not {type(pool).__name__}")
+            raise Misconfigured(
+                f"the store takes a psycopg_pool.AsyncConnectionPool, and not {type(pool).__name__}"
+            )
         self.pool: Pool = pool
         self.home: Home = Home("this Postgres store")
         self._met_standby = False
 
     @asynccontextmanager
     async def connection(self, patience: float | None = None) -> AsyncGenerator[Connection]:
-        """Lends a connection in autocommit. Raises: `PoolTimeout` after `patience` seconds, or the pool's own timeout."""
+        """Lends a connection in autocommit.
+
+        Raises: `PoolTimeout` after `patience` seconds, or the pool's own timeout.
+        """
         connection = await self.take(patience)
         switched = not connection.autocommit
         try:
@@ -44,26 +50,38 @@ class Borrower:
             await self.give_back(connection, switched=switched)
 
     async def take(self, patience: float | None = None) -> Connection:
-        """Takes a connection, and skips those that the server has closed. The check needs no round trip."""
+        """Takes a connection, and skips those that the server has closed.
+
+        The check needs no round trip.
+        """
         task = asyncio.current_task(self.home.check())
         before = 0 if task is None else task.cancelling()
-        if self._met_standby:  # the pool probably leads to the standby too; drained earlier, it would have reconnected there
+        # the pool probably leads to the standby too; drained earlier, it would have reconnected
+        # there
+        if self._met_standby:
             self._met_standby = False
             await self.pool.drain()
         while heard_from(connection := await self.pool.getconn(patience)):
             close(connection)
             await self.give_back(connection)
-        # Python 3.11 may lose a cancellation that comes in the tick in which the pool hands a connection over.
+        # Python 3.11 may lose a cancellation that comes in the tick in which the pool hands a
+        # connection over.
         if task is not None and task.cancelling() > before:
             await self.give_back(connection)
             raise asyncio.CancelledError
         return connection
 
     async def give_back(self, connection: Connection, *, switched: bool = False) -> None:
-        """Gives a connection back; it is closed if it is still in a transaction. `switched` turns autocommit off again."""
+        """Gives a connection back; it is closed if it is still in a transaction.
+
+        `switched` turns autocommit off again.
+        """
         if not (isinstance(self.pool, WarmPool) and not switched and self.pool.keep(connection)):
-            # Shielded against a second cancellation, or the pool would lose this connection for ever.
-            await asyncio.shield(_start_task(self._put(connection, switched), loop=asyncio.get_running_loop()))
+            # Shielded against a second cancellation, or the pool would lose this connection for
+            # ever.
+            await asyncio.shield(
+                _start_task(self._put(connection, switched), loop=asyncio.get_running_loop())
+            )
 
     async def _put(self, connection: Connection, switched: bool) -> None:
         if not idle(connection):
@@ -74,14 +92,20 @@ class Borrower:
 
 
 class WarmPool(AsyncConnectionPool[Connection]):
-    """Lends the same connection again and again while one is enough. A server process that has just worked is faster."""
+    """Lends the same connection again and again while one is enough.
+
+    A server process that has just worked is faster.
+    """
 
     _spare: Connection | None = None
     _callers = 0  # who wait for a connection
 
     @cached_property
     def _kept_until(self) -> dict[Connection, float]:
-        """When each connection must go back to the base pool. Only that pool replaces old or drained connections."""
+        """When each connection must go back to the base pool.
+
+        Only that pool replaces old or drained connections.
+        """
         return {}
 
     async def getconn(self, timeout: float | None = None) -> Connection:
@@ -97,9 +121,18 @@ class WarmPool(AsyncConnectionPool[Connection]):
             self._callers -= 1
 
     def keep(self, connection: Connection) -> bool:
-        """Takes a connection back at once, to lend it next. Returns `False` if it has to go through `putconn`."""
+        """Takes a connection back at once, to lend it next.
+
+        Returns `False` if it has to go through `putconn`.
+        """
         may_stay = time.monotonic() < self._kept_until.get(connection, 0.0)
-        if may_stay and self._spare is None and not self._callers and not self.closed and idle(connection):
+        if (
+            may_stay
+            and self._spare is None
+            and not self._callers
+            and not self.closed
+            and idle(connection)
+        ):
             self._spare = connection
         return self._spare is connection
 
@@ -110,7 +143,10 @@ class WarmPool(AsyncConnectionPool[Connection]):
             await super().putconn(conn)
 
     async def reconnect_failed(self) -> None:
-        """Tries again while somebody waits. The base pool has given up, and would try again only for a new caller."""
+        """Tries again while somebody waits.
+
+        The base pool has given up, and would try again only for a new caller.
+        """
         if self._callers and not self.closed:
             await self.check()
 

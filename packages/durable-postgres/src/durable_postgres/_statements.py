@@ -12,14 +12,22 @@ from durable_postgres._driver import Params
 
 
 def together(text: str, calls: Sequence[Params]) -> tuple[str, Params]:
-    """Returns one statement and its parameters for some calls of a statement of `sql.GROUPED`. It gives one row for each."""
-    return (text, calls[0]) if len(calls) == 1 else (sql.GROUPED[text], (json.dumps(calls, default=str),))
+    """Returns one statement and its parameters for some calls of a statement of `sql.GROUPED`.
+
+    It gives one row for each.
+    """
+    return (
+        (text, calls[0])
+        if len(calls) == 1
+        else (sql.GROUPED[text], (json.dumps(calls, default=str),))
+    )
 
 
 def held(text: str, params: Params, patience: float) -> LockNotAvailable:
     """Returns the error of a call that was made again and again in vain."""
     return LockNotAvailable(
-        f"somebody else held the workflow for {patience:.0f} s, probably an open transaction: {named(text, params)}"
+        f"somebody else held the workflow for {patience:.0f} s, probably an open transaction: "
+        f"{named(text, params)}"
     )
 
 
@@ -27,7 +35,8 @@ def named(statement: str | bytes, params: Params) -> str:
     """Names a call by its function and its workflow."""
     called = statement.decode() if isinstance(statement, bytes) else statement
     name = called.partition("workflow_")[2].partition("_v1")[0].partition(" ")[0] or called
-    is_group = "jsonb_array_elements" in called  # its parameter holds values, which no message may show
+    # its parameter holds values, which no message may show
+    is_group = "jsonb_array_elements" in called
     first = params[0] if isinstance(params, Sequence) and params and not is_group else ""
     return f"{name!r} of {first!r}" if isinstance(first, str) and first else repr(name)
 

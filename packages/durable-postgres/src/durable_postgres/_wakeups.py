@@ -19,14 +19,17 @@ from durable_postgres._connection import UNREACHABLE, Connections
 
 T = TypeVar("T")
 
-_LEAST_PAUSE, _LONGEST_BUSY = 0.002, 0.25  # seconds before another look at a wakeup that is due but locked
+# seconds before another look at a wakeup that is due but locked
+_LEAST_PAUSE, _LONGEST_BUSY = 0.002, 0.25
 _LONGEST_PEEK = 0.03  # and the longest such pause of a caller who does not wait
 _ANSWERING = 2.0  # seconds that a take may still need once its caller is cancelled
 
 
 @dataclass(frozen=True, slots=True)
 class Look(Generic[T]):
-    """The result of a look: what was taken, or in how many seconds to look again; `more` says that it did not see everything."""
+    """The result of a look: what was taken, or in how many seconds to look again; `more` says that
+    it did not see everything.
+    """
 
     taken: T | None = None
     due: float | None = None
@@ -49,7 +52,10 @@ class Wakeups:
         wait: timedelta,
         topic: str = READY,
     ) -> T | None:
-        """Looks, and looks again after a ring or when something is due. If the caller is cancelled, its take is put back."""
+        """Looks, and looks again after a ring or when something is due.
+
+        If the caller is cancelled, its take is put back.
+        """
         self._connections.home.check()
         deadline, busy = time.monotonic() + wait.total_seconds(), _LEAST_PAUSE
         with self._bell.topic(topic) as heard:
@@ -61,7 +67,8 @@ class Wakeups:
                     return seen.taken
                 if seen.more:
                     continue
-                if seen.due is not None and seen.due <= 0:  # something is due, but another transaction has locked it
+                # something is due, but another transaction has locked it
+                if seen.due is not None and seen.due <= 0:
                     if left <= 0 and busy > _LONGEST_PEEK:
                         return None
                     await asyncio.sleep(busy)
@@ -69,7 +76,9 @@ class Wakeups:
                 elif left <= 0:
                     return None
                 else:
-                    await self._bell.heard(heard, mark, left if seen.due is None else min(left, seen.due))
+                    await self._bell.heard(
+                        heard, mark, left if seen.due is None else min(left, seen.due)
+                    )
                     busy = _LEAST_PAUSE
 
     async def answer(
@@ -88,11 +97,27 @@ class Wakeups:
         reason: str | None = None,
         trace: str = "",
     ) -> None:
-        """Answers for a delivery, releases a claim, or both in one commit. It also stores `waiting` and `reason`, if given."""
+        """Answers for a delivery, releases a claim, or both in one commit.
+
+        It also stores `waiting` and `reason`, if given.
+        """
         said = None if waiting is None else waits_as_json(waiting)
         given_up, reason = (None if text is None else storable(text) for text in (given_up, reason))
         after = None if delay is None else span(delay)
-        params = workflow, token, queue, receipt, due, after, attempt, lapses, given_up, said, reason, storable(trace)
+        params = (
+            workflow,
+            token,
+            queue,
+            receipt,
+            due,
+            after,
+            attempt,
+            lapses,
+            given_up,
+            said,
+            reason,
+            storable(trace),
+        )
         ((again,),) = await self._connections.call(sql.END, params)
         if again:
             self._bell.ready()
@@ -102,11 +127,17 @@ class Wakeups:
 
 def waits_as_json(waiting: Sequence[Wait]) -> str:
     """Returns what a workflow waits for, as the database keeps it."""
-    return json.dumps([(wait.kind, wait.key, wait.due and wait.due.isoformat(), wait.type) for wait in waiting])
+    return json.dumps(
+        [(wait.kind, wait.key, wait.due and wait.due.isoformat(), wait.type) for wait in waiting]
+    )
 
 
-async def _heard(look: Coroutine[object, object, Look[T]], take_back: Callable[[T], Awaitable[None]] | None) -> Look[T]:
-    """Looks in a task of its own, so that a cancellation cannot come between the commit and its answer."""
+async def _heard(
+    look: Coroutine[object, object, Look[T]], take_back: Callable[[T], Awaitable[None]] | None
+) -> Look[T]:
+    """Looks in a task of its own, so that a cancellation cannot come between the commit and its
+    answer.
+    """
     task: asyncio.Task[Look[T]] = asyncio.get_running_loop().create_task(look)
     try:
         return await asyncio.shield(task)

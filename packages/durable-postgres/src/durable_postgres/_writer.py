@@ -1,4 +1,7 @@
-"""Records that wait together go in one commit; none waits for the workflow of another. [CKP-RECORD-CONCURRENT]"""
+"""Records that wait together go in one commit; none waits for the workflow of another.
+
+Clauses: [CKP-RECORD-CONCURRENT]
+"""
 
 from __future__ import annotations
 
@@ -22,7 +25,9 @@ _SIZE = 1_000_000  # and so many characters of values, unless a single value is 
 
 @dataclass(slots=True)
 class _Record:
-    """One record on its way; `token` is `None` for a supply, and the future gets what `workflow_record_v1` said."""
+    """One record on its way; `token` is `None` for a supply, and the future gets what
+    `workflow_record_v1` said.
+    """
 
     workflow: str
     token: int | None
@@ -40,32 +45,49 @@ class _Record:
 
 
 class Writer:
-    """Writes the waiting records in one statement, one statement at a time. A single record does not wait for others."""
+    """Writes the waiting records in one statement, one statement at a time.
+
+    A single record does not wait for others.
+    """
 
     def __init__(self, connections: Connections) -> None:
         self._connections = connections
         self._waiting: list[_Record] = []
-        self._came_alone = False  # whether the last statement had one record: then the next one probably comes alone too
+        # whether the last statement had one record: then the next one probably comes alone too
+        self._came_alone = False
         self._held: set[str] = set()
         self._writing: asyncio.Task[None] | None = None
 
     def __repr__(self) -> str:
         return f"<Writer, {len(self._waiting)} waiting>"
 
-    async def write(self, workflow: str, token: int | None, key: str, value: str, took: timedelta | None = None) -> str | None:
-        """Records, and returns what is stored instead, or `None`. The record of a cancelled caller may still land.
+    async def write(
+        self, workflow: str, token: int | None, key: str, value: str, took: timedelta | None = None
+    ) -> str | None:
+        """Records, and returns what is stored instead, or `None`.
+
+        The record of a cancelled caller may still land.
 
         Raises: `Fenced`, and the driver's errors.
         """
         loop, lasted = self._connections.home.check(), None if took is None else span(took)
-        if at_once := self._came_alone and not (self._waiting or self._held) and self._connections.can_record:
+        if (
+            at_once := self._came_alone
+            and not (self._waiting or self._held)
+            and self._connections.can_record
+        ):
             try:
-                said = await self._connections.record(workflow, None if token is None else str(token), key, value, lasted)
+                said = await self._connections.record(
+                    workflow, None if token is None else str(token), key, value, lasted
+                )
                 return _stored_instead(workflow, token, key, said)
             except psycopg.Error:
-                pass  # to repeat it does no harm, and the usual way knows what to do about each error
+                # to repeat it does no harm, and the usual way knows what to do about each error
+                pass
         done: asyncio.Future[str | None] = loop.create_future()
-        self._put(_Record(workflow, token, key, value, lasted, done, time.monotonic() + PATIENCE, at_once))
+        self._put(
+            _Record(workflow, token, key, value, lasted, done, time.monotonic() + PATIENCE, at_once)
+        )
         return _stored_instead(workflow, token, key, await done)
 
     def _put(self, record: _Record) -> None:
@@ -83,7 +105,10 @@ class Writer:
             self._waiting.clear()
 
     def _next(self) -> list[_Record]:
-        """Takes the first records that fit into one statement. A record of a locked workflow goes alone, to delay no others."""
+        """Takes the first records that fit into one statement.
+
+        A record of a locked workflow goes alone, to delay no others.
+        """
         count = size = 0
         for record in self._waiting[:_GROUP]:
             size += len(record.value)
@@ -99,7 +124,9 @@ class Writer:
     async def _write_group(self, group: Sequence[_Record]) -> None:
         try:
             statement, params = together(sql.RECORD, [record.params for record in group])
-            rows = await self._connections.write(statement, params, repeat=len(group) > 1 or not group[0].was_sent)
+            rows = await self._connections.write(
+                statement, params, repeat=len(group) > 1 or not group[0].was_sent
+            )
         except HELD:
             if len(group) == 1:
                 self._again(group[0])
@@ -119,7 +146,9 @@ class Writer:
                 self._answer(record, "=" if said is None else text(said))
 
     def _apart(self, group: Sequence[_Record]) -> None:
-        """Queues each record again, to be sent alone: a single record can make the whole statement fail."""
+        """Queues each record again, to be sent alone: a single record can make the whole statement
+        fail.
+        """
         self._held.update(record.workflow for record in group)
         self._waiting[:0] = group
 

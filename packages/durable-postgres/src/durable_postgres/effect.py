@@ -1,4 +1,6 @@
-"""What this store can commit beside a record: the application's own statements, in the same transaction."""
+"""What this store can commit beside a record: the application's own statements, in the same
+transaction.
+"""
 
 from __future__ import annotations
 
@@ -27,15 +29,18 @@ from durable_postgres._driver import Connection, close, idle, undone
 SqlEffect: TypeAlias = Callable[[AsyncCursor[TupleRow]], Awaitable[object]]
 """An async function that is handed a cursor in an open transaction, and gives what is recorded.
 
-It must not end the transaction: a COMMIT, a PREPARE TRANSACTION or a ROLLBACK in it fails, and undoes what it did. So does SET
-CONSTRAINTS ALL IMMEDIATE. Where it catches an error of the database it needs a savepoint around the statement:
-`async with cursor.connection.transaction(): …`. Cursor and connection can be used no more once it has returned.
+It must not end the transaction: a COMMIT, a PREPARE TRANSACTION or a ROLLBACK in it fails, and
+undoes what it did. So does SET CONSTRAINTS ALL IMMEDIATE. Where it catches an error of the database
+it needs a savepoint around the statement: `async with cursor.connection.transaction(): …`. Cursor
+and connection can be used no more once it has returned.
 """
 
 RV = TypeVar("RV")
 FENCED, _ENDED, _RECORDED = "DU002", "DU003", "DU004"
 _OVER = "the transaction of this effect is over"
-_COMMIT = 30.0  # seconds that the commit may take, with the locks that it waits for: else the work of the effect is lost
+# seconds that the commit may take, with the locks that it waits for: else the work of the effect is
+# lost
+_COMMIT = 30.0
 
 
 class _Ended(psycopg.ProgrammingError):
@@ -43,15 +48,23 @@ class _Ended(psycopg.ProgrammingError):
 
 
 class _Guest(AsyncConnection[TupleRow]):
-    """A connection as an effect sees it. It ends with the effect; the one beneath goes back to the pool. [CKP-TRANSACT-OWN]"""
+    """A connection as an effect sees it.
+
+    It ends with the effect; the one beneath goes back to the pool. [CKP-TRANSACT-OWN]
+    """
 
     def __init__(self, beneath: Connection) -> None:
-        # It shares what the driver knows of the connection, so statements that an earlier effect prepared stay prepared.
-        # But it has its own lists of handlers, and its own lock: an effect may leave that locked.
+        # It shares what the driver knows of the connection, so statements that an earlier effect
+        # prepared stay prepared. But it has its own lists of handlers, and its own lock: an effect
+        # may leave that locked.
         shared: dict[str, object] = vars(beneath)
-        vars(self).update(shared, **{name: copy(shared[name]) for name, one in shared.items() if type(one) is list})
+        vars(self).update(
+            shared,
+            **{name: copy(shared[name]) for name, one in shared.items() if type(one) is list},
+        )
         self.row_factory, self.lock = tuple_row, type(beneath.lock)()
-        self._error: psycopg.Error | None = None  # one that the store has to see, even if the effect catches it
+        # one that the store has to see, even if the effect catches it
+        self._error: psycopg.Error | None = None
         self._beneath = beneath
         self.over: bool = False
 
@@ -71,8 +84,11 @@ class _Guest(AsyncConnection[TupleRow]):
     async def wait(self, gen: PQGen[RV], interval: float = 0.1, timeout: float | None = None) -> RV:
         """Everything that a connection or a cursor does goes through here."""
         if self.over:
-            raise psycopg.OperationalError("the effect has returned, and its connection is somebody else's now")
-        if idle(self):  # the guard has gone with the transaction, so whatever came now could be committed
+            raise psycopg.OperationalError(
+                "the effect has returned, and its connection is somebody else's now"
+            )
+        # the guard has gone with the transaction, so whatever came now could be committed
+        if idle(self):
             close(self)
             self._error = _Ended(_OVER)
             raise self._error
@@ -84,7 +100,10 @@ class _Guest(AsyncConnection[TupleRow]):
             raise
 
     async def apply(self, effect: SqlEffect) -> object:
-        """Applies an effect. After that nobody can use the connection, not even tasks that the effect left running."""
+        """Applies an effect.
+
+        After that nobody can use the connection, not even tasks that the effect left running.
+        """
         threshold = self.prepare_threshold
         try:
             value = await _applied(effect, self.cursor())
@@ -101,23 +120,40 @@ class _Guest(AsyncConnection[TupleRow]):
                         pass  # a statement that is under way ends first
             except TimeoutError:
                 close(self)
-        raise _Ended(_OVER) if idle(self) else self._error  # if it is idle, the effect may have committed: do not repeat it
+        # if it is idle, the effect may have committed: do not repeat it
+        raise _Ended(_OVER) if idle(self) else self._error
 
 
 async def _applied(effect: SqlEffect, cursor: AsyncCursor[TupleRow]) -> object:
-    """Applies an effect. Raises: `Misconfigured` for a plain function, which could not have waited for the database."""
+    """Applies an effect.
+
+    Raises: `Misconfigured` for a plain function, which could not have waited for the database.
+    """
     made = effect(cursor)
     if not inspect.isawaitable(made):
-        raise Misconfigured(f"transact on Postgres takes `async def effect(cursor)`, and {effect!r} gave {type(made).__name__}")
+        raise Misconfigured(
+            f"transact on Postgres takes `async def effect(cursor)`, and {effect!r} gave "
+            f"{type(made).__name__}"
+        )
     return await made
 
 
-async def transact(connections: Connections, coding: Coding[str], holder: Pass, key: str, effect: SqlEffect) -> object:
-    """Applies an effect and records its result in one commit, or does neither; returns what is stored. [CKP-TRANSACT-ATOMIC]"""
+async def transact(
+    connections: Connections, coding: Coding[str], holder: Pass, key: str, effect: SqlEffect
+) -> object:
+    """Applies an effect and records its result in one commit, or does neither; returns what is
+    stored.
+
+    Clauses: [CKP-TRANSACT-ATOMIC]
+    """
     if not callable(effect):
-        raise Misconfigured(f"transact on Postgres takes an async function of a cursor, and not {type(effect).__name__}")
+        raise Misconfigured(
+            "transact on Postgres takes an async function of a cursor, and not "
+            f"{type(effect).__name__}"
+        )
     workflow, token = holder.workflow, holder.token
-    await connections.compare()  # the first time this needs a connection, and the pool may have only one
+    # the first time this needs a connection, and the pool may have only one
+    await connections.compare()
     connection = await connections.take()
     try:
         try:
@@ -125,7 +161,8 @@ async def transact(connections: Connections, coding: Coding[str], holder: Pass, 
         except psycopg.Error as error:
             if not _is_stale(error):
                 raise
-        # That is no failure of the workflow. The rollback has undone the effect, and made the driver prepare everything anew.
+        # That is no failure of the workflow. The rollback has undone the effect, and made the
+        # driver prepare everything anew.
         return await _in_one_commit(connections, connection, coding, holder, key, effect)
     except psycopg.Error as error:
         if (misuse := _misuse(error)) is not None:
@@ -134,16 +171,25 @@ async def transact(connections: Connections, coding: Coding[str], holder: Pass, 
             raise
     finally:
         await connections.give_back(connection)
-    # The effect is undone: somebody else took the workflow or recorded the key, and may have deleted it since.
+    # The effect is undone: somebody else took the workflow or recorded the key, and may have
+    # deleted it since.
     for (other,) in await connections.call(sql.RECORDED, (workflow, key, token)):
         return coding.decode(workflow, key, text(other))
     raise Fenced(workflow, token, key)
 
 
 async def _in_one_commit(
-    connections: Connections, connection: Connection, coding: Coding[str], holder: Pass, key: str, effect: SqlEffect
+    connections: Connections,
+    connection: Connection,
+    coding: Coding[str],
+    holder: Pass,
+    key: str,
+    effect: SqlEffect,
 ) -> object:
-    """Sends one message before the effect, and one after it. See `workflow_transact_v1` for what the first one gives."""
+    """Sends one message before the effect, and one after it.
+
+    See `workflow_transact_v1` for what the first one gives.
+    """
     workflow, token = holder.workflow, holder.token
     try:
         said = await connections.ask(connection, sql.TRANSACT, (workflow, token, key), ANSWER)
@@ -156,7 +202,9 @@ async def _in_one_commit(
         value = await _Guest(connection).apply(effect)
         took = timedelta(0, time.monotonic() - began)
         encoded, value = coding.encode(workflow, key, value)
-        await connections.ask(connection, sql.TRANSACTED, (role, workflow, token, key, encoded, span(took)), _COMMIT)
+        await connections.ask(
+            connection, sql.TRANSACTED, (role, workflow, token, key, encoded, span(took)), _COMMIT
+        )
         return value
     finally:
         if not idle(connection):
@@ -165,7 +213,9 @@ async def _in_one_commit(
 
 
 def _is_stale(error: psycopg.Error) -> bool:
-    """Says whether a prepared statement no longer fits its table, or is gone although the driver has prepared it."""
+    """Says whether a prepared statement no longer fits its table, or is gone although the driver
+    has prepared it.
+    """
     if isinstance(error, psycopg.errors.InvalidSqlStatementName):
         return "_pg3_" in str(error)  # the driver's prefix for its own statements
     return error.diag.source_function == "RevalidateCachedQuery"  # it has no SQLSTATE of its own
@@ -174,8 +224,14 @@ def _is_stale(error: psycopg.Error) -> bool:
 def _misuse(error: psycopg.Error) -> str | None:
     """Says what the effect did wrong with its transaction, if the error comes from that."""
     if isinstance(error, psycopg.errors.InFailedSqlTransaction):
-        return "went on after an error of the database, and is undone: catch errors around `cursor.connection.transaction()`"
+        return (
+            "went on after an error of the database, and is undone: catch errors around "
+            "`cursor.connection.transaction()`"
+        )
     is_guard = error.sqlstate == "23503" and error.diag.table_name == "workflow_guard"
     if is_guard or error.sqlstate == _ENDED or isinstance(error, _Ended):
-        return "tried to end its transaction, and is not recorded: remove the commit or rollback, because the store commits"
+        return (
+            "tried to end its transaction, and is not recorded: remove the commit or rollback, "
+            "because the store commits"
+        )
     return None

@@ -8,4 +8,12 @@ from durable_redis.durable import RedisDurable
 from durable_redis.effect import LuaEffect
 from durable_redis.scheduler import LEASE, RedisScheduler, RedisStreamScheduler
 
-__all__ = ["LEASE", "LuaEffect", "RedisCheckpointer", "RedisDurable", "RedisScheduler", "RedisStreamScheduler", "open"]
+__all__ = [
+    "LEASE",
+    "LuaEffect",
+    "RedisCheckpointer",
+    "RedisDurable",
+    "RedisScheduler",
+    "RedisStreamScheduler",
+    "open",
+]

@@ -23,16 +23,21 @@ _LONGEST, _SHORTEST = 10.0, 0.25  # seconds for which one read waits
 _FIRST_PAUSE, _LONGEST_PAUSE = 0.05, 1.0  # seconds between two tries to listen
 _GOODBYE = 1.0  # seconds that closing may spend on waking other workers
 _LONGEST_TIMER = 3_600.0
-_LEFT_ALONE, _LONGEST_LEFT_ALONE = 1.0, 30.0  # seconds for which a partition that gives an error is left alone
-_TURNS_FOR_OTHERS = 8  # turns of the event loop in which taken workflows can start, before the next look
+# seconds for which a partition that gives an error is left alone
+_LEFT_ALONE, _LONGEST_LEFT_ALONE = 1.0, 30.0
+# turns of the event loop in which taken workflows can start, before the next look
+_TURNS_FOR_OTHERS = 8
 _ERRORS = (RedisError, RedisClusterException, OSError)
 
 
 class Bell:
-    """Listens while somebody waits, on one connection for each partition. `heard` counts what was heard from each.
+    """Listens while somebody waits, on one connection for each partition.
 
-    Whoever makes a workflow due puts the token into the list. A worker may die while it has the token, or while only it knows the
-    next due time. So the others look again after `block` seconds in any case.
+    `heard` counts what was heard from each.
+
+    Whoever makes a workflow due puts the token into the list. A worker may die while it has the
+    token, or while only it knows the next due time. So the others look again after `block` seconds
+    in any case.
     """
 
     def __init__(self, server: Server, layout: Layout, lease: timedelta) -> None:
@@ -76,7 +81,9 @@ class Bell:
                 try:
                     while True:
                         await self._is_wanted.wait()
-                        has_token = await connection.send(packed("BLPOP", key, str(self.block))) is not None
+                        has_token = (
+                            await connection.send(packed("BLPOP", key, str(self.block))) is not None
+                        )
                         pause = _FIRST_PAUSE
                         if has_token and not self._waiting:
                             await self._give_back(partition)
@@ -100,8 +107,14 @@ class Bell:
             await self._server.run("ring", self._layout.of_partition(partition))
 
     async def aclose(self) -> None:
-        """Stops listening, and wakes another worker, which may not know the due time that this one waited for."""
-        listening = [(partition, task) for partition, task in enumerate(self._listening) if task and not task.done()]
+        """Stops listening, and wakes another worker, which may not know the due time that this one
+        waited for.
+        """
+        listening = [
+            (partition, task)
+            for partition, task in enumerate(self._listening)
+            if task and not task.done()
+        ]
         left = {task for _, task in listening}
         while left:  # a client that loses a cancellation is asked again
             for task in left:
@@ -119,9 +132,13 @@ def _wake(waiting: asyncio.Future[None]) -> None:
 
 
 class Partitions:
-    """Looks into partitions in turn, each time beginning with another, and waits on the bell in between. [SCH-NEXT-WAIT]
+    """Looks into partitions in turn, each time beginning with another, and waits on the bell in
+    between.
 
-    A partition that gives an error is left alone for a while, so that the workflows of the others go on; the log says so.
+    Clauses: [SCH-NEXT-WAIT]
+
+    A partition that gives an error is left alone for a while, so that the workflows of the others
+    go on; the log says so.
     """
 
     def __init__(self, bell: Bell, count: int) -> None:
@@ -131,11 +148,17 @@ class Partitions:
         self._for_how_long = [0.0] * count
         self._gave = False
 
-    async def first(self, look: Callable[[int], Awaitable[tuple[T | None, float | None]]], wait: float, nothing: T) -> T:
+    async def first(
+        self,
+        look: Callable[[int], Awaitable[tuple[T | None, float | None]]],
+        wait: float,
+        nothing: T,
+    ) -> T:
         """Returns the first result that any partition has, or `nothing` when the wait is over.
 
-        `look` gives that, or `None` and in how many seconds to look there again (`None`: only a change can tell). A partition is
-        looked into once, and then when its bell has rung or its time has come. An error is raised when all of them had one.
+        `look` gives that, or `None` and in how many seconds to look there again (`None`: only a
+        change can tell). A partition is looked into once, and then when its bell has rung or its
+        time has come. An error is raised when all of them had one.
         """
         deadline = time.monotonic() + wait
         if self._gave:
@@ -174,7 +197,10 @@ class Partitions:
 
     def _leave_alone(self, partition: int, error: Exception) -> None:
         seconds = min(max(self._for_how_long[partition] * 2, _LEFT_ALONE), _LONGEST_LEFT_ALONE)
-        self._left_alone[partition], self._for_how_long[partition] = time.monotonic() + seconds, seconds
+        self._left_alone[partition], self._for_how_long[partition] = (
+            time.monotonic() + seconds,
+            seconds,
+        )
         if self._count > 1:  # else the caller is told
             text = "no workflow of partition %d of %d can run: %s: %s; the next look is in %.0f s"
             logger.warning(text, partition, self._count, type(error).__name__, error, seconds)

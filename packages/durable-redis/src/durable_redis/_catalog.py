@@ -1,4 +1,6 @@
-"""What operators see, and the sweep: in small parts, so that the server does other things in between."""
+"""What operators see, and the sweep: in small parts, so that the server does other things in
+between.
+"""
 
 from __future__ import annotations
 
@@ -18,21 +20,41 @@ from durable_redis.schema import Layout
 
 _FIRST_LOOK, _MOST = 100, 5_000  # ids that one script looks for
 _MINUTES = 1_000  # that one script counts
-_COUNTED: tuple[State, ...] = ("finished", "failed", "due", "retrying", "sleeping", "waiting", "running")
+_COUNTED: tuple[State, ...] = (
+    "finished",
+    "failed",
+    "due",
+    "retrying",
+    "sleeping",
+    "waiting",
+    "running",
+)
 _NEVER = 3_999_999_999_999_999  # a time after all others, as scripts have it
 LATELY = timedelta(minutes=5)  # how long a worker that asks for nothing is remembered
 
 
 class RedisCatalog:
-    """The views of a store. Wakeups are those of its queue; workers and claims are those of all queues."""
+    """The views of a store.
+
+    Wakeups are those of its queue; workers and claims are those of all queues.
+    """
 
     def __init__(self, server: Server, layout: Layout, retention: timedelta | None) -> None:
         self._server, self._layout, self._retention = server, layout, retention
 
     async def workflows(
-        self, /, *, prefix: str = "", state: State | None = None, after: str | None = None, limit: int = 100
+        self,
+        /,
+        *,
+        prefix: str = "",
+        state: State | None = None,
+        after: str | None = None,
+        limit: int = 100,
     ) -> Sequence[Listed]:
-        """Returns a page in the order of the ids, by code point; wakeups are those of this queue. [CAT-LIST]"""
+        """Returns a page in the order of the ids, by code point; wakeups are those of this queue.
+
+        Clauses: [CAT-LIST]
+        """
         check_limit(limit)
         state = current_state(state)
         if state is not None and state not in get_args(State):
@@ -43,21 +65,37 @@ class RedisCatalog:
         page.sort(key=lambda one: one.workflow)
         return page[:limit]
 
-    async def _page_of(self, partition: int, prefix: str, state: State | None, after: str | None, limit: int) -> list[Listed]:
-        first, last, keys = prefix.encode(), (after or "").encode(), self._layout.of_partition(partition)
+    async def _page_of(
+        self, partition: int, prefix: str, state: State | None, after: str | None, limit: int
+    ) -> list[Listed]:
+        first, last, keys = (
+            prefix.encode(),
+            (after or "").encode(),
+            self._layout.of_partition(partition),
+        )
         start = b"(" + last if last and last >= first else b"[" + first if first else b"-"
         page, count = list[Listed](), _MOST if state else min(limit, _FIRST_LOOK)
         while len(page) < limit:
-            looked_at, reached, names, *taken = parts(await self._server.run("find", keys, start, state or "", count))
+            looked_at, reached, names, *taken = parts(
+                await self._server.run("find", keys, start, state or "", count)
+            )
             found = {text(name) for part in (names, *taken) for name in parts(part)}
             wanted = sorted(
-                name.encode() for name in found if name.startswith(prefix) and (after is None or name.encode() > last)
+                name.encode()
+                for name in found
+                if name.startswith(prefix) and (after is None or name.encode() > last)
             )
             for begin in range(0, len(wanted), _FIRST_LOOK):
                 if len(page) < limit:
-                    reply = await self._server.run("workflows", keys, *wanted[begin : begin + _FIRST_LOOK])
+                    reply = await self._server.run(
+                        "workflows", keys, *wanted[begin : begin + _FIRST_LOOK]
+                    )
                     page += [one for one in _shown(parts(reply)) if state in (None, one.state)]
-            if number(looked_at) < count or not isinstance(reached, bytes) or not reached.startswith(first):
+            if (
+                number(looked_at) < count
+                or not isinstance(reached, bytes)
+                or not reached.startswith(first)
+            ):
                 break
             start = b"(" + reached
         return page
@@ -72,7 +110,9 @@ class RedisCatalog:
             found.update(dict(zip(_COUNTED, map(number, counts), strict=True)))
         return {state: found[state] for state in get_args(State)}
 
-    async def recent(self, /, *, before: tuple[datetime, str] | None = None, limit: int = 100) -> Sequence[Listed]:
+    async def recent(
+        self, /, *, before: tuple[datetime, str] | None = None, limit: int = 100
+    ) -> Sequence[Listed]:
         """Returns the workflows whose last pass began or ended latest. [CAT-RECENT]"""
         check_limit(limit)
         last = None if before is None else (check_moment(before[0], "before"), before[1])
@@ -82,11 +122,17 @@ class RedisCatalog:
         page.sort(key=lambda one: one[:2], reverse=True)
         return [one for _, _, one in page[:limit]]
 
-    async def _recent(self, partition: int, last: tuple[datetime, str] | None, limit: int) -> list[tuple[datetime, str, Listed]]:
+    async def _recent(
+        self, partition: int, last: tuple[datetime, str] | None, limit: int
+    ) -> list[tuple[datetime, str, Listed]]:
         page, passed_over = list[tuple[datetime, str, Listed]](), 0
         latest, count = _NEVER if last is None else micros_at(last[0]), min(limit + 1, _FIRST_LOOK)
         while len(page) < limit:
-            reply = parts(await self._server.run("recent", self._layout.of_partition(partition), latest, passed_over, count))
+            reply = parts(
+                await self._server.run(
+                    "recent", self._layout.of_partition(partition), latest, passed_over, count
+                )
+            )
             page += [
                 (one.moved, one.workflow, one)
                 for one in _shown(reply)
@@ -100,12 +146,24 @@ class RedisCatalog:
     async def due(self, before: datetime, /, *, limit: int = 100) -> Sequence[Listed]:
         """Returns the workflows that have been due since an instant or longer. [CAT-DUE]"""
         check_limit(limit)
-        since, page = micros_at(check_moment(before, "before")), list[tuple[datetime, str, Listed]]()
+        since, page = (
+            micros_at(check_moment(before, "before")),
+            list[tuple[datetime, str, Listed]](),
+        )
         for partition in range(self._layout.partitions):
-            keys, found, passed_over, looked_at = self._layout.of_partition(partition), 0, 0, _FIRST_LOOK
+            keys, found, passed_over, looked_at = (
+                self._layout.of_partition(partition),
+                0,
+                0,
+                _FIRST_LOOK,
+            )
             while found < limit and looked_at == _FIRST_LOOK:
                 reply = parts(await self._server.run("due", keys, since, passed_over, _FIRST_LOOK))
-                due = [(one.due, one.workflow, one) for one in _shown(reply) if one.state == "due" and one.due is not None]
+                due = [
+                    (one.due, one.workflow, one)
+                    for one in _shown(reply)
+                    if one.state == "due" and one.due is not None
+                ]
                 page += due
                 found, looked_at = found + len(due), len(parts(reply[1]))
                 passed_over += looked_at
@@ -119,21 +177,36 @@ class RedisCatalog:
         for partition in range(self._layout.partitions):
             start, is_last = first, False
             while not is_last:
-                minutes = parts(await self._server.run("ended", self._layout.of_partition(partition), start, _MINUTES))
+                minutes = parts(
+                    await self._server.run(
+                        "ended", self._layout.of_partition(partition), start, _MINUTES
+                    )
+                )
                 is_last = len(minutes) < _MINUTES
                 for minute in minutes:
                     began, *counts = map(number, parts(minute))
                     finished[moment(began)] += counts[0]
                     failed[moment(began)] += counts[1]
                     start = began + 60_000_000
-        return [Minute(at, finished[at], failed[at]) for at in sorted(finished) if finished[at] or failed[at]]
+        return [
+            Minute(at, finished[at], failed[at])
+            for at in sorted(finished)
+            if finished[at] or failed[at]
+        ]
 
     async def workers(self, /) -> Sequence[WorkerSeen]:
         """Returns the workers that the store heard of lately. [CAT-WORKERS]"""
         heard, holds = dict[str, int](), Counter[str]()
         for partition in range(self._layout.partitions):
-            now, asked, claims = parts(await self._server.run("workers", self._layout.of_partition(partition), micros(LATELY)))
-            seen = [(text(name), int(float(text(at)))) for name, at in zip(parts(asked)[::2], parts(asked)[1::2], strict=True)]
+            now, asked, claims = parts(
+                await self._server.run(
+                    "workers", self._layout.of_partition(partition), micros(LATELY)
+                )
+            )
+            seen = [
+                (text(name), int(float(text(at))))
+                for name, at in zip(parts(asked)[::2], parts(asked)[1::2], strict=True)
+            ]
             for claim in claims if isinstance(claims, list) else []:
                 name, *times = parts(claim)
                 if None not in times and number(times[0]) > number(now):
@@ -142,23 +215,36 @@ class RedisCatalog:
                     seen.append((text(name), max(granted, lapses - window)))
             for name, at in seen:
                 heard[name] = max(at, heard.get(name, at))
-        return [WorkerSeen(name, moment(at), holds[name]) for name, at in sorted(heard.items()) if name]
+        return [
+            WorkerSeen(name, moment(at), holds[name]) for name, at in sorted(heard.items()) if name
+        ]
 
     async def failure(self, workflow: str, /) -> Failure | None:
-        """Returns the last failure of a workflow that is retrying or failed, or `None`. [DUR-PAUSE-SAID] [DUR-FAIL-SAID]"""
+        """Returns the last failure of a workflow that is retrying or failed, or `None`.
+
+        Clauses: [DUR-PAUSE-SAID] [DUR-FAIL-SAID]
+        """
         check_workflow(workflow)
-        left, trace, reason, since = parts(await self._server.run("failure", self._layout.of(workflow), workflow))
+        left, trace, reason, since = parts(
+            await self._server.run("failure", self._layout.of(workflow), workflow)
+        )
         failed, said, _ = what_was_left(left)
         if failed is not None and said is not None:
             return Failure(said, failed, text(trace))
         return None if reason is None else Failure(text(reason), moment(since))
 
     async def sweep(self, finished_before: datetime, /) -> int:
-        """Discards workflows that finished before an instant of the store's clock, a hundred in a script. [CAT-SWEEP]"""
+        """Discards workflows that finished before an instant of the store's clock, a hundred in a
+        script.
+
+        Clauses: [CAT-SWEEP]
+        """
         return await self._sweep(micros_at(check_moment(finished_before, "finished_before")))
 
     async def _forget(self, retention: timedelta) -> None:
-        """Removes expired workflows from the index: Redis does not do that when their keys expire."""
+        """Removes expired workflows from the index: Redis does not do that when their keys
+        expire.
+        """
         now = moment(await self._server.run("now", self._layout.of_partition(0)))
         await self._sweep(micros_at(now - retention), expired=True)
 
@@ -168,7 +254,9 @@ class RedisCatalog:
             passed_over, looked_at = 0, 1
             while looked_at:
                 keys = self._layout.of_sweep(partition, nonce())
-                reply = await self._server.run("sweep", keys, before, "1" if expired else "", passed_over)
+                reply = await self._server.run(
+                    "sweep", keys, before, "1" if expired else "", passed_over
+                )
                 looked_at, swept, left = (number(part) for part in parts(reply))
                 count += swept
                 passed_over += left

@@ -1,4 +1,7 @@
-"""Between Python and the scripts: the codec, and the types of their replies. `lua/include/records.lua` says what a record is."""
+"""Between Python and the scripts: the codec, and the types of their replies.
+
+`lua/include/records.lua` says what a record is.
+"""
 
 from __future__ import annotations
 
@@ -63,14 +66,20 @@ class RedisCoding:
     """Encodes for the store, and decodes what is in it."""
 
     def __init__(self, codec: RedisCodec | None) -> None:
-        # What is decoded was encoded by the same codec, or by another that the application replaced: then decoding refuses it.
+        # What is decoded was encoded by the same codec, or by another that the
+        # application replaced: then decoding refuses it.
         self._coding = Coding(cast("CheckpointCodec[str | bytes] | None", codec), str, bytes)
         self.is_json: bool = self._coding.is_json
 
     def encode(self, workflow: str, key: str, value: object) -> Encoded:
-        """Returns what is to be stored, after a look whether it can be read back. Raises: `NotEncodable`."""
+        """Returns what is to be stored, after a look whether it can be read back.
+
+        Raises: `NotEncodable`.
+        """
         encoded, decoded = self._coding.encode(workflow, key, value)
-        return Encoded(_BYTES + encoded if isinstance(encoded, bytes) else _TEXT + encoded.encode(), decoded)
+        return Encoded(
+            _BYTES + encoded if isinstance(encoded, bytes) else _TEXT + encoded.encode(), decoded
+        )
 
     def none(self, workflow: str, key: str) -> bytes:
         """Returns what is stored for an effect that returns nothing."""
@@ -84,7 +93,9 @@ class RedisCoding:
             try:
                 return self._coding.decode(workflow, key, marked[1:].decode())
             except UnicodeDecodeError as refused:
-                raise NotParsed(workflow, key, shortened(marked[1:]), f"it is not UTF-8: {refused}") from refused
+                raise NotParsed(
+                    workflow, key, shortened(marked[1:]), f"it is not UTF-8: {refused}"
+                ) from refused
         return self._coding.decode(workflow, key, marked[1:])
 
     def whole(self, workflow: str, key: str, marked: bytes) -> object:
@@ -99,21 +110,30 @@ class RedisCoding:
         return self._coding.roundtrip(value)
 
     def recorded(self, workflow: str, key: str, mine: Encoded, reply: Reply) -> Recorded:
-        """Returns the answer of a write: 1, or what was there instead. Raises: `EffectTorn`, `NotParsed`."""
+        """Returns the answer of a write: 1, or what was there instead.
+
+        Raises: `EffectTorn`, `NotParsed`.
+        """
         if isinstance(reply, bytes):
             stored = self.whole(workflow, key, reply)
             return Recorded(stored, is_same_value(stored, mine.value))
         return Recorded(mine.value, True)
 
     def values(self, workflow: str, reply: Reply) -> dict[str, object]:
-        """Returns the value of each record of a list, or `Torn`. Raises: `NotParsed`. [CKP-LOAD-ORDER]"""
+        """Returns the value of each record of a list, or `Torn`.
+
+        Raises: `NotParsed`. [CKP-LOAD-ORDER]
+        """
         records = cast("Sequence[bytes]", parts(reply))
         if self.is_json and records:
-            # One text for all of them is split faster. JSON has no NUL, so each record has three parts.
+            # One text for all of them is split faster. JSON has no NUL, so each record has three
+            # parts.
             with suppress(UnicodeDecodeError):  # the loop below reports which record it is
                 split = b"\0".join(records).decode().split("\0")
                 if len(split) == 3 * len(records) and {about[0] for about in split[1::3]} == {" "}:
-                    return self._coding.decode_all(workflow, dict(zip(split[::3], split[2::3], strict=True)))
+                    return self._coding.decode_all(
+                        workflow, dict(zip(split[::3], split[2::3], strict=True))
+                    )
         found = dict[str, object]()
         for key, about, encoding in _split(reply):
             name = key.decode()
@@ -121,7 +141,10 @@ class RedisCoding:
         return found
 
     def history(self, workflow: str, reply: Reply) -> dict[str, Written]:
-        """Returns each record with its time and its maker. Raises: `NotParsed`. [CKP-HISTORY-MAKER]"""
+        """Returns each record with its time and its maker.
+
+        Raises: `NotParsed`. [CKP-HISTORY-MAKER]
+        """
         values, found = self.values(workflow, reply), dict[str, Written]()
         for (name, value), (_, about, _) in zip(values.items(), _split(reply), strict=True):
             at, took, token, worker = about[1:].split(b" ", 3)
@@ -135,22 +158,37 @@ class RedisCoding:
         return found
 
     def published(self, workflow: str, reply: Reply) -> Published[object]:
-        """Returns an entry of a stream: `lua/publish.lua` says what it is. Raises: `NotParsed`. [STR-READ]"""
+        """Returns an entry of a stream: `lua/publish.lua` says what it is.
+
+        Raises: `NotParsed`. [STR-READ]
+        """
         name, fields = parts(reply)
         entry = parts(fields)[1]
         assert isinstance(entry, bytes)
         step, made, marked = entry.split(b"\0", 2)
         at, token = made.split(b" ")
         told = step.decode()
-        return Published(int(text(name).split("-")[0]), moment(at), told, int(token), self.decode(workflow, told, marked))
+        return Published(
+            int(text(name).split("-")[0]),
+            moment(at),
+            told,
+            int(token),
+            self.decode(workflow, told, marked),
+        )
 
 
 def decoded(coding: RedisCoding, workflow: str, reply: Reply) -> Decoded[bytes]:
     """Returns the records of a turn. [CKP-LOAD-CODEC]"""
-    return Decoded(coding.decode, workflow, {key.decode(): about[:1] + encoding for key, about, encoding in _split(reply)})
+    return Decoded(
+        coding.decode,
+        workflow,
+        {key.decode(): about[:1] + encoding for key, about, encoding in _split(reply)},
+    )
 
 
 def _split(reply: Reply) -> list[tuple[bytes, bytes, bytes]]:
-    """Returns the three parts of each record: its key, its mark with time and maker, and its encoding."""
+    """Returns the three parts of each record: its key, its mark with time and maker, and its
+    encoding.
+    """
     records = cast("Sequence[bytes]", parts(reply))
     return [cast("tuple[bytes, bytes, bytes]", tuple(record.split(b"\0", 2))) for record in records]

@@ -20,7 +20,8 @@ Keys: TypeAlias = tuple[bytes, ...]  # of a script; the first one says where on 
 Reply: TypeAlias = "bytes | int | Sequence[Reply] | None"
 
 _TIME_LIMIT = 5.0  # seconds that a server may be silent, where the client has no socket timeout
-_TOGETHER = 10  # calls are sent at once: the server works on them while this process makes the next ones
+# calls are sent at once: the server works on them while this process makes the next ones
+_TOGETHER = 10
 _UNFINISHED = object()
 _pack = cast("Callable[[tuple[Argument, ...]], bytes]", hiredis.pack_command)  # pyright: ignore[reportUnknownMemberType]
 _error = cast("Callable[[str], Exception]", DefaultParser.parse_error)  # pyright: ignore[reportUnknownMemberType]
@@ -29,9 +30,9 @@ _error = cast("Callable[[str], Exception]", DefaultParser.parse_error)  # pyrigh
 class SharedConnection(asyncio.Protocol):
     """Sends together what is asked at the same time, and answers in the order in which it was sent.
 
-    redis-py connects, because it knows addresses, encryption and credentials. Then this class reads and writes by itself, which
-    takes a third of the processor time. It makes one connection and never another. However that ends, each call that is left gets
-    an error.
+    redis-py connects, because it knows addresses, encryption and credentials. Then this class reads
+    and writes by itself, which takes a third of the processor time. It makes one connection and
+    never another. However that ends, each call that is left gets an error.
     """
 
     def __init__(self, made: AbstractConnection, extra_time: float = 0.0) -> None:
@@ -46,7 +47,8 @@ class SharedConnection(asyncio.Protocol):
         self._lost: asyncio.Future[None] = self._loop.create_future()
         self.known_scripts: set[str] = set()
         self._task = self._loop.create_task(self._live(), name="durable-redis connection")
-        self._task.add_done_callback(self._fail_the_rest)  # a task that is cancelled before it began never reaches a `finally`
+        # a task that is cancelled before it began never reaches a `finally`
+        self._task.add_done_callback(self._fail_the_rest)
 
     def __repr__(self) -> str:
         return f"<SharedConnection: {len(self._unanswered)} calls under way>"
@@ -57,7 +59,10 @@ class SharedConnection(asyncio.Protocol):
         return self._lost.done() or self._task.done()
 
     def send(self, command: bytes) -> asyncio.Future[Reply]:
-        """Sends a command, and returns a future for its answer. Cancelling that future does not affect other calls."""
+        """Sends a command, and returns a future for its answer.
+
+        Cancelling that future does not affect other calls.
+        """
         answer: asyncio.Future[Reply] = self._loop.create_future()
         if self._task.done():
             answer.set_exception(RedisConnectionError("the connection was closed before the call"))
@@ -66,7 +71,8 @@ class SharedConnection(asyncio.Protocol):
             self._silent_since = self._loop.time()
         self._unsent.append(command)
         self._unanswered.append(answer)
-        if len(self._unanswered) == 1 or len(self._unsent) == _TOGETHER:  # a single call does not wait for others
+        # a single call does not wait for others
+        if len(self._unanswered) == 1 or len(self._unsent) == _TOGETHER:
             self._flush()
         elif len(self._unsent) == 1:
             self._loop.call_soon(self._flush)
@@ -82,7 +88,8 @@ class SharedConnection(asyncio.Protocol):
         self._silent_since = self._loop.time()
         self._reader.feed(data)
         while (reply := self._reader.gets()) is not _UNFINISHED:
-            if not isinstance(reply, hiredis.PushNotification):  # news that the server sends by itself
+            # news that the server sends by itself
+            if not isinstance(reply, hiredis.PushNotification):
                 settle(self._unanswered.popleft(), cast("Reply | Exception", reply))
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -91,7 +98,9 @@ class SharedConnection(asyncio.Protocol):
             self._lost.set_result(None)
 
     async def _live(self) -> None:
-        """Connects, and stays until the connection is lost, or the server owes an answer for too long."""
+        """Connects, and stays until the connection is lost, or the server owes an answer for too
+        long.
+        """
         made = self._made
         made.retry = Retry(NoBackoff(), 0)  # `Server` decides whether to ask again
         try:
@@ -99,11 +108,15 @@ class SharedConnection(asyncio.Protocol):
                 await made.connect()  # type: ignore[no-untyped-call]
             writer: asyncio.StreamWriter | None = getattr(made, "_writer", None)
             if writer is None:
-                raise RedisConnectionError(f"{type(made).__name__} hides its stream, and the store needs it")
-            # What a stream writes to is the transport of a socket, encrypted or not, which can be read as well.
+                raise RedisConnectionError(
+                    f"{type(made).__name__} hides its stream, and the store needs it"
+                )
+            # What a stream writes to is the transport of a socket, encrypted or not, which can be
+            # read as well.
             transport = self._transport = cast("asyncio.Transport", writer.transport)
             reader: asyncio.StreamReader | None = getattr(made, "_reader", None)
-            # If the connection is closed already, only the stream was told: `connection_lost` will not be called.
+            # If the connection is closed already, only the stream was told: `connection_lost` will
+            # not be called.
             if transport.is_closing() or (reader is not None and reader.at_eof()):
                 raise RedisConnectionError("the server closed the connection at once")
             transport.set_protocol(self)
@@ -126,8 +139,12 @@ class SharedConnection(asyncio.Protocol):
             error = RedisConnectionError("the connection was closed before the answer came")
         elif isinstance(error, TimeoutError):
             error = RedisTimeoutError(f"no connection within {self._time_limit:g} s")
-        elif not isinstance(error, (RedisError, OSError)):  # of a provider of credentials, for instance
-            cause, error = error, RedisConnectionError(f"the client cannot connect: {type(error).__name__}")
+        elif not isinstance(error, (RedisError, OSError)):
+            # of a provider of credentials, for instance
+            cause, error = (
+                error,
+                RedisConnectionError(f"the client cannot connect: {type(error).__name__}"),
+            )
             error.__cause__ = cause
         for answer in self._unanswered:
             settle(answer, cast("Exception", error))
@@ -135,7 +152,8 @@ class SharedConnection(asyncio.Protocol):
 
     async def aclose(self) -> None:
         """Closes the connection."""
-        self.connection_lost(None)  # on Python 3.11 redis-py may lose a cancellation while it connects
+        # on Python 3.11 redis-py may lose a cancellation while it connects
+        self.connection_lost(None)
         self._task.cancel()
         await asyncio.wait((self._task,))
 
@@ -143,12 +161,15 @@ class SharedConnection(asyncio.Protocol):
 class ConfirmedConnection(SharedConnection):
     """Lets its callers wait until replicas, or disks, have what they wrote.
 
-    One WAIT covers all that was sent together. What comes meanwhile is sent when that is over, so that nobody waits for more
-    than two of them. `confirmation` makes a small write in the slot of a key, and the WAIT: a server waits for what was written
-    on the same connection, and a call that is repeated may write nothing.
+    One WAIT covers all that was sent together. What comes meanwhile is sent when that is over, so
+    that nobody waits for more than two of them. `confirmation` makes a small write in the slot of a
+    key, and the WAIT: a server waits for what was written on the same connection, and a call that
+    is repeated may write nothing.
     """
 
-    def __init__(self, made: AbstractConnection, extra_time: float, confirmation: Callable[[bytes], bytes]) -> None:
+    def __init__(
+        self, made: AbstractConnection, extra_time: float, confirmation: Callable[[bytes], bytes]
+    ) -> None:
         super().__init__(made, extra_time)
         self._confirmation = confirmation
         self._last_key = b""
@@ -156,7 +177,10 @@ class ConfirmedConnection(SharedConnection):
         self._next = self._two_answers()
 
     def confirmed(self, key: bytes) -> tuple[asyncio.Future[Reply], asyncio.Future[Reply]]:
-        """Returns futures for the small write and the WAIT that follow the next commands. They are shared: shield them."""
+        """Returns futures for the small write and the WAIT that follow the next commands.
+
+        They are shared: shield them.
+        """
         self._last_key = key  # the slot of an earlier key may have moved to another node
         return self._next
 

@@ -1,4 +1,7 @@
-"""Where deprecated arguments are noticed, out of sight of type checkers. `_compat.arguments` handles them."""
+"""Where deprecated arguments are noticed, out of sight of type checkers.
+
+`_compat.arguments` handles them.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +35,9 @@ def accepts_declared(function: Callable[P, T]) -> Callable[P, T]:
 
 
 def accepts_workflow_first(hash_key: Callable[P, str]) -> Callable[P, str]:
-    """Lets the `hash_key` of a checkpointer take `(workflow, name=name)`, and marks the key of two positional arguments."""
+    """Lets the `hash_key` of a checkpointer take `(workflow, name=name)`, and marks the key of two
+    positional arguments.
+    """
 
     @wraps(hash_key)
     def call(*args: P.args, **kwargs: P.kwargs) -> str:
@@ -46,14 +51,19 @@ def accepts_workflow_first(hash_key: Callable[P, str]) -> Callable[P, str]:
             return hash_key(*args, **kwargs)
         from durable_redis._compat.arguments import workflow_first
 
-        checkpointer, workflow = cast("tuple[RedisCheckpointer, str]", args)  # `self`, and the one positional argument
-        return workflow_first(checkpointer, workflow, cast("str", kwargs["name"]))  # as that release declared it
+        # `self`, and the one positional argument
+        checkpointer, workflow = cast("tuple[RedisCheckpointer, str]", args)
+        # as that release declared it
+        return workflow_first(checkpointer, workflow, cast("str", kwargs["name"]))
 
     return call
 
 
 def check_argument_order(workflow: str, keys: Sequence[str | bytes]) -> None:
-    """Refuses an effect's key that came from `hash_key(workflow, name)`. Raises: `Misconfigured`."""
+    """Refuses an effect's key that came from `hash_key(workflow, name)`.
+
+    Raises: `Misconfigured`.
+    """
     for key in keys:
         if type(key) not in (str, bytes):
             from durable_redis._compat.arguments import refuse_workflow_first

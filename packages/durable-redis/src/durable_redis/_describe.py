@@ -1,4 +1,8 @@
-"""What the server is, whether the store can be kept there, and what that means for what was promised. [DUR-DESCRIBE]"""
+"""What the server is, whether the store can be kept there, and what that means for what was
+promised.
+
+Clauses: [DUR-DESCRIBE]
+"""
 
 from __future__ import annotations
 
@@ -14,7 +18,9 @@ from durable_redis._server import Server
 from durable_redis.schema import VERSION, Layout
 
 
-async def prepare(server: Server, layout: Layout, *, retention: bool = False, evictions: bool = False) -> None:
+async def prepare(
+    server: Server, layout: Layout, *, retention: bool = False, evictions: bool = False
+) -> None:
     """Refuses a server that may evict keys, and a layout that differs from the stored one.
 
     Raises: `Misconfigured`, `SchemaMismatch`.
@@ -24,19 +30,23 @@ async def prepare(server: Server, layout: Layout, *, retention: bool = False, ev
     harmless = policy == "noeviction" or (policy.startswith("volatile-") and not retention)
     if not harmless and not evictions:
         raise Misconfigured(
-            f"the server's maxmemory-policy is {policy}: under pressure it would drop records, claims and wakeups. Set it to "
-            "noeviction, or open the store with evictions=True if you accept that workflows are forgotten"
+            f"the server's maxmemory-policy is {policy}: under pressure it would drop records, "
+            "claims and wakeups. Set it to noeviction, or open the store with evictions=True if "
+            "you accept that workflows are forgotten"
         )
     written = f"partitions {layout.partitions}, version {VERSION}"
     kind = "stream" if layout.stream else "set"
     for keys in layout.written:
-        stored, found_kind = parts(await server.run("prepare", keys, written, layout.queue, kind, keys[0] + b":probe"))
+        stored, found_kind = parts(
+            await server.run("prepare", keys, written, layout.queue, kind, keys[0] + b":probe")
+        )
         layout.check_version(text(stored))
         layout.check_partitions(text(stored))
         if text(found_kind) != kind:
             raise Misconfigured(
-                f"queue {layout.queue!r} of namespace {layout.namespace!r} was made as a {text(found_kind)}, and this is a "
-                f"{kind}: use the same scheduler, or another queue"
+                f"queue {layout.queue!r} of namespace {layout.namespace!r} was made as a "
+                f"{text(found_kind)}, and this is a {kind}: use the same scheduler, or another "
+                "queue"
             )
 
 
@@ -45,18 +55,33 @@ async def describe(
 ) -> Description:
     """Asks the server, and says what that means."""
     said, settings = await _info(server), await _settings(server, "*append*")
-    # What is acknowledged with `flushed` is on the disk: without an append-only file nothing is acknowledged.
+    # What is acknowledged with `flushed` is on the disk: without an append-only file nothing is
+    # acknowledged.
     kept: Word = "yes" if server.flushed else _is_kept(said, settings)
     policy = "always" if server.flushed else settings.get("appendfsync", "unknown")
-    if settings.get("no-appendfsync-on-rewrite") == "yes" and policy == "always" and not server.flushed:
+    if (
+        settings.get("no-appendfsync-on-rewrite") == "yes"
+        and policy == "always"
+        and not server.flushed
+    ):
         policy = "no"  # while the server writes a snapshot it flushes nothing
     return Description(
         product="Valkey" if "valkey_version" in said else "Redis",
         version=said.get("valkey_version", said.get("redis_version", "unknown")),
-        # With everysec the server holds writes back in its own memory, for up to two seconds, while the last flush is not over.
-        survives_kill=kept if kept != "yes" or policy in ("always", "no") else "no" if policy == "everysec" else "unknown",
-        survives_power_cut=kept if kept != "yes" or policy == "always" else "unknown" if policy == "unknown" else "no",
-        # Replicas hear of a write after it was acknowledged, and WAIT does not take back what a failover has dropped.
+        # With everysec the server holds writes back in its own memory, for up to two seconds, while
+        # the last flush is not over.
+        survives_kill=kept
+        if kept != "yes" or policy in ("always", "no")
+        else "no"
+        if policy == "everysec"
+        else "unknown",
+        survives_power_cut=kept
+        if kept != "yes" or policy == "always"
+        else "unknown"
+        if policy == "unknown"
+        else "no",
+        # Replicas hear of a write after it was acknowledged, and WAIT does not take back what a
+        # failover has dropped.
         survives_failover="no",
         transacts=True,
         undoes=False,

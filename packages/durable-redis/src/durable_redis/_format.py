@@ -1,4 +1,6 @@
-"""The check before a store's first call: a namespace of an older or a newer format is never taken for an empty one."""
+"""The check before a store's first call: a namespace of an older or a newer format is never taken
+for an empty one.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +18,8 @@ from durable_redis._connection import Reply
 from durable_redis._server import Server, together
 from durable_redis.schema import Layout, tags_of
 
-NOTE = ":layout:searched"  # after the namespace's tag: no workflow of format 1 is left under a tag of its own
+# after the namespace's tag: no workflow of format 1 is left under a tag of its own
+NOTE = ":layout:searched"
 _PAGES = 10  # of SCAN on each server, at most: opening must not take longer among many keys
 _MOST_CHECKED = 10_000  # ids of workflows that are remembered
 _FORMAT_RECORD = f"{FORMAT}\0".encode()
@@ -32,18 +35,23 @@ class Found(NamedTuple):
 
     @property
     def is_current(self) -> bool:
-        """Whether the tag was prepared by a release that writes down its version, as format 1 did not."""
+        """Whether the tag was prepared by a release that writes down its version, as format 1 did
+        not.
+        """
         return ", version " in self.layout
 
 
 class FormatCheck:
     """Looks for data of format 1, and has it migrated.
 
-    In that format a checkpointer by itself gave each workflow a tag of its own, and only SCAN finds those. Where the server has
-    too many keys for that, or refuses it, such a checkpointer (`is_split`) looks for each workflow when it first uses it.
+    In that format a checkpointer by itself gave each workflow a tag of its own, and only SCAN finds
+    those. Where the server has too many keys for that, or refuses it, such a checkpointer
+    (`is_split`) looks for each workflow when it first uses it.
     """
 
-    def __init__(self, server: Server, layout: Layout, coding: RedisCoding, *, is_split: bool = False) -> None:
+    def __init__(
+        self, server: Server, layout: Layout, coding: RedisCoding, *, is_split: bool = False
+    ) -> None:
         self.server, self.layout, self.coding, self.is_split = server, layout, coding, is_split
         self.may_hide_workflows = is_split
         self._checked = set[str]()
@@ -59,13 +67,20 @@ class FormatCheck:
 
     async def is_migration_needed(self) -> bool:
         """Says whether there is data of format 1, or a migration that has not ended."""
-        # Format 1 did not escape its tags. They come first, since a migration that runs meanwhile empties them.
-        old_tags = [tag for tag in tags_of(self.layout.namespace, self.layout.partitions) if tag not in self.layout.tags]
+        # Format 1 did not escape its tags. They come first, since a migration that runs meanwhile
+        # empties them.
+        old_tags = [
+            tag
+            for tag in tags_of(self.layout.namespace, self.layout.partitions)
+            if tag not in self.layout.tags
+        ]
         unescaped = await self.probe(old_tags)
         found = await self.probe(self.layout.tags)
         for one in found:
             self.layout.check_version(one.layout)
-        if any(one.state for one in found) or any(one.state and not one.is_current for one in unescaped):
+        if any(one.state for one in found) or any(
+            one.state and not one.is_current for one in unescaped
+        ):
             return True
         if found[0].was_searched:
             self.may_hide_workflows = False
@@ -80,10 +95,21 @@ class FormatCheck:
 
     async def _probe(self, tag: str) -> Found:
         queue = self.layout.queue
-        names = [":layout", ":queues", ":layout:migration", NOTE, ":i", ":u", ":m", *(f":q:{queue}:{part}" for part in "zdxbs")]
+        names = [
+            ":layout",
+            ":queues",
+            ":layout:migration",
+            NOTE,
+            ":i",
+            ":u",
+            ":m",
+            *(f":q:{queue}:{part}" for part in "zdxbs"),
+        ]
         keys = tuple(f"{tag}{name}".encode() for name in names)
         try:
-            layout, state, note = parts(await self.server.run_unchecked("format", keys, queue, f"{tag}:r:", f"{tag}:l:"))
+            layout, state, note = parts(
+                await self.server.run_unchecked("format", keys, queue, f"{tag}:r:", f"{tag}:l:")
+            )
         except NoPermissionError:
             return Found()  # these keys were never this user's
         return Found(text(layout), text(state), note == 1)
@@ -92,7 +118,9 @@ class FormatCheck:
         """Says whether some pages of the server's keys show a workflow with a tag of its own."""
         namespace = self.layout.namespace
         try:
-            keys, is_complete = await self.server.scan(f"{{{glob_escaped(namespace)}:*}}:[rc]", pages)
+            keys, is_complete = await self.server.scan(
+                f"{{{glob_escaped(namespace)}:*}}:[rc]", pages
+            )
         except ResponseError:
             return False  # SCAN is refused
         if not self.is_split:  # an id with a colon may be a workflow of a longer namespace
@@ -107,7 +135,9 @@ class FormatCheck:
         return False
 
     async def check_workflow(self, workflow: str) -> None:
-        """Migrates the namespace if it has this workflow in format 1. Call it while `may_hide_workflows`."""
+        """Migrates the namespace if it has this workflow in format 1. Call it while
+        `may_hide_workflows`.
+        """
         await self.server.check()
         if not self.may_hide_workflows or workflow in self._checked:
             return

@@ -1,4 +1,7 @@
-"""One workflow as operators see it, and what its last pass left. `lua/include/listed.lua` says what a script gives of each."""
+"""One workflow as operators see it, and what its last pass left.
+
+`lua/include/listed.lua` says what a script gives of each.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +21,21 @@ Kind: TypeAlias = Literal["value", "message", "time", "child"]
 
 def listed(now: datetime, one: Sequence[Reply]) -> Listed | None:
     """Returns a workflow, or `None` where there is nothing of it."""
-    workflow, records, finished, first, last, lapses, worker, left, raw, time, again, moved, queue = one
+    (
+        workflow,
+        records,
+        finished,
+        first,
+        last,
+        lapses,
+        worker,
+        left,
+        raw,
+        time,
+        again,
+        moved,
+        queue,
+    ) = one
     held = moment(lapses) if lapses is not None and moment(lapses) > now else None
     if not records and held is None and raw is None and time is None:
         return None
@@ -55,13 +72,26 @@ def _at(score: Reply) -> datetime | None:
 
 
 def _moved(score: Reply) -> datetime | None:
-    """Returns the time in a score, without the offset `APART` that some scores have: see `lua/include/clock.lua`."""
+    """Returns the time in a score, without the offset `APART` that some scores have: see
+    `lua/include/clock.lua`.
+    """
     at = 0 if score is None else int(float(text(score))) % APART
     return moment(at) if at else None
 
 
-def _state(now: datetime, finished: bool, held: datetime | None, receipt: str, due: datetime | None, *, is_retry: bool) -> State:
-    """Returns the first state that applies. A workflow whose delivery is taken counts as running."""
+def _state(
+    now: datetime,
+    finished: bool,
+    held: datetime | None,
+    receipt: str,
+    due: datetime | None,
+    *,
+    is_retry: bool,
+) -> State:
+    """Returns the first state that applies.
+
+    A workflow whose delivery is taken counts as running.
+    """
     if finished:
         return "finished"
     if receipt == "!":
@@ -76,11 +106,21 @@ def _state(now: datetime, finished: bool, held: datetime | None, receipt: str, d
 
 
 def what_to_leave(reason: str | None, waiting: Sequence[Wait]) -> str:
-    """Encodes the failure of a pass and what it waits for as one text: see `lua/include/claims.lua`."""
+    """Encodes the failure of a pass and what it waits for as one text: see
+    `lua/include/claims.lua`.
+    """
     waits = [
-        f"{wait.kind} {'' if wait.due is None else micros_at(wait.due)} {wait.type} {storable(wait.key)}" for wait in waiting
+        (
+            f"{wait.kind} {'' if wait.due is None else micros_at(wait.due)} {wait.type} "
+            f"{storable(wait.key)}"
+        )
+        for wait in waiting
     ]
-    return "\0".join(["-" if reason is None else "f" + storable(reason), *waits]) if waits or reason is not None else ""
+    return (
+        "\0".join(["-" if reason is None else "f" + storable(reason), *waits])
+        if waits or reason is not None
+        else ""
+    )
 
 
 def what_was_left(left: Reply) -> tuple[datetime | None, str | None, tuple[Wait, ...]]:
@@ -92,14 +132,22 @@ def what_was_left(left: Reply) -> tuple[datetime | None, str | None, tuple[Wait,
     return (
         moment(int(at)),
         failure[1:] if failure[:1] == "f" else None,
-        tuple(Wait(cast("Kind", kind), key, moment(int(due)) if due else None, type_) for kind, due, type_, key in waiting),
+        tuple(
+            Wait(cast("Kind", kind), key, moment(int(due)) if due else None, type_)
+            for kind, due, type_, key in waiting
+        ),
     )
 
 
 def check_asked(workflow: str, key: str | None, reply: Reply) -> None:
-    """Raises `NotAsked` when a script has refused what it was to write. [DUR-ARRIVE-ASKED] [DUR-DELIVER-ASKED]"""
+    """Raises `NotAsked` when a script has refused what it was to write.
+
+    Clauses: [DUR-ARRIVE-ASKED] [DUR-DELIVER-ASKED]
+    """
     if isinstance(reply, list) and reply[0] == -1:
         _, now, one = parts(reply)
         found = listed(moment(now), parts(one))
-        waiting = [] if found is None else [wait.key for wait in found.waiting if wait.kind == "value"]
+        waiting = (
+            [] if found is None else [wait.key for wait in found.waiting if wait.kind == "value"]
+        )
         raise NotAsked(workflow, key, None if found is None else found.state, tuple(waiting))

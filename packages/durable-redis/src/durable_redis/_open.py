@@ -35,11 +35,13 @@ def open(
     stream: bool = False,
     evictions: bool = False,
 ) -> RedisDurable:
-    """Returns the store at a URL: `async with durable_redis.open("redis://localhost") as durable: …`.
+    """Returns the store at a URL: `async with durable_redis.open("redis://localhost") as durable:
+    …`.
 
-    `redis://` and `rediss://` (with TLS) are one node, `redis+cluster://host,host` and `rediss+cluster://` some nodes
-    of a cluster (which takes `partitions`), `redis+sentinel://host,host/primary/0` the primary that these sentinels name,
-    database 0; `rediss+sentinel://` speaks TLS with it. What follows a `?` goes to redis-py. `stream` takes
+    `redis://` and `rediss://` (with TLS) are one node, `redis+cluster://host,host` and
+    `rediss+cluster://` some nodes of a cluster (which takes `partitions`),
+    `redis+sentinel://host,host/primary/0` the primary that these sentinels name, database 0;
+    `rediss+sentinel://` speaks TLS with it. What follows a `?` goes to redis-py. `stream` takes
     `RedisStreamScheduler`. See `RedisDurable` for the others.
 
     Raises: `Misconfigured` for another URL.
@@ -64,11 +66,16 @@ def open(
 
 
 def client_of(url: str) -> tuple[Client, Sequence[Closable]]:
-    """Returns a client for a URL, and what else has to be closed with it. Raises: `Misconfigured`."""
+    """Returns a client for a URL, and what else has to be closed with it.
+
+    Raises: `Misconfigured`.
+    """
     try:
         scheme = urlsplit(url).scheme
     except ValueError:  # its text may repeat the password
-        raise Misconfigured("the URL cannot be read: percent-encode the password in it, such as %5B for [") from None
+        raise Misconfigured(
+            "the URL cannot be read: percent-encode the password in it, such as %5B for ["
+        ) from None
     made = _MAKERS.get(scheme)
     if made is None:
         raise Misconfigured(f"{scheme}:// is none of {', '.join(sorted(_MAKERS))}")
@@ -84,8 +91,11 @@ def _cluster(url: str) -> tuple[Client, Sequence[Closable]]:
     parts = urlsplit(url.replace("+cluster", "", 1))
     login, at, hosts = parts.netloc.rpartition("@")
     first, *others = hosts.split(",")
-    nodes = [ClusterNode(*_address(host, 6379)) for host in others]  # which take the options of the first one
-    return RedisCluster.from_url(parts._replace(netloc=login + at + first).geturl(), startup_nodes=nodes), ()
+    # which take the options of the first one
+    nodes = [ClusterNode(*_address(host, 6379)) for host in others]
+    return RedisCluster.from_url(
+        parts._replace(netloc=login + at + first).geturl(), startup_nodes=nodes
+    ), ()
 
 
 def _sentinel(url: str) -> tuple[Client, Sequence[Closable]]:
@@ -94,9 +104,16 @@ def _sentinel(url: str) -> tuple[Client, Sequence[Closable]]:
     login, at, hosts = parts.netloc.rpartition("@")
     if not hosts or not name or (database and not database.isdigit()):
         form = "redis+sentinel://host:port,host:port/primary or …/primary/database"
-        raise Misconfigured(f"the URL of {hosts or 'no sentinel'} is not {form}")  # without the password that may be in it
+        # without the password that may be in it
+        raise Misconfigured(f"the URL of {hosts or 'no sentinel'} is not {form}")
     scheme = parts.scheme.partition("+")[0]
-    options = dict(parse_url(parts._replace(scheme=scheme, netloc=f"{login}{at}primary", path=f"/{database}").geturl()))
+    options = dict(
+        parse_url(
+            parts._replace(
+                scheme=scheme, netloc=f"{login}{at}primary", path=f"/{database}"
+            ).geturl()
+        )
+    )
     for ours in ("host", "port", "connection_class"):
         options.pop(ours, None)
     sentinel = Sentinel([_address(host, 26_379) for host in hosts.split(",")], **options)  # type: ignore[no-untyped-call] # pyright: ignore[reportArgumentType]

@@ -1,4 +1,7 @@
-"""Limits over all processes. The places of a name are in one slot, and the claims of those who have them may be in others."""
+"""Limits over all processes.
+
+The places of a name are in one slot, and the claims of those who have them may be in others.
+"""
 
 from __future__ import annotations
 
@@ -14,17 +17,32 @@ from durable_redis._server import Server
 from durable_redis.schema import Layout
 
 
-async def enter(server: Server, layout: Layout, holder: Pass, name: str, step: str, most: int, keep: timedelta | None) -> int:
-    """Takes a place and returns zero, or returns in how many microseconds one ends. Raises: `Fenced`. [PLC-MOST] [PLC-FENCED]
+async def enter(
+    server: Server,
+    layout: Layout,
+    holder: Pass,
+    name: str,
+    step: str,
+    most: int,
+    keep: timedelta | None,
+) -> int:
+    """Takes a place and returns zero, or returns in how many microseconds one ends.
 
-    Nobody cleans up after a dead worker: whoever finds all places taken asks for the claims of those who have them, and names
-    those that have ended in the next try. A place is removed only as it was seen, so one that was taken again stays.
+    Raises: `Fenced`. [PLC-MOST] [PLC-FENCED]
+
+    Nobody cleans up after a dead worker: whoever finds all places taken asks for the claims of
+    those who have them, and names those that have ended in the next try. A place is removed only as
+    it was seen, so one that was taken again stays.
     """
     if (await _left(server, layout, [(holder.workflow, holder.token)])) == [0]:
         raise Fenced(holder.workflow, holder.token, step)
     ended = list[Argument]()
     by_pass = place(holder, step), most, str(holder.token), ""
-    asked = by_pass if keep is None else (f"{place(holder, step)}\0{holder.token}", most, "", micros(keep))
+    asked = (
+        by_pass
+        if keep is None
+        else (f"{place(holder, step)}\0{holder.token}", most, "", micros(keep))
+    )
     while True:
         reply = await server.run("enter", layout.of_places(name), *asked, *ended)
         if reply == 0:
@@ -32,12 +50,30 @@ async def enter(server: Server, layout: Layout, holder: Pass, name: str, step: s
         if reply == 1:
             return 0
         now, taken = parts(reply)
-        places = list(zip(map(_bytes, parts(taken)[::2]), map(_bytes, parts(taken)[1::2]), strict=True))
+        places = list(
+            zip(map(_bytes, parts(taken)[::2]), map(_bytes, parts(taken)[1::2]), strict=True)
+        )
         held = [(one, token) for one, token in places if token.startswith(b"-")]
-        left = await _left(server, layout, [(one.decode().split("\0")[0], -int(float(token))) for one, token in held])
+        left = await _left(
+            server,
+            layout,
+            [(one.decode().split("\0")[0], -int(float(token))) for one, token in held],
+        )
         ended = [part for one, each in zip(held, left, strict=True) if not each for part in one]
         if not ended:
-            return max(min([*left, *(int(float(time)) - number(now) for _, time in places if not time.startswith(b"-"))]), 1)
+            return max(
+                min(
+                    [
+                        *left,
+                        *(
+                            int(float(time)) - number(now)
+                            for _, time in places
+                            if not time.startswith(b"-")
+                        ),
+                    ]
+                ),
+                1,
+            )
 
 
 async def leave(server: Server, layout: Layout, holder: Pass, name: str, step: str) -> None:
@@ -51,7 +87,9 @@ def place(holder: Pass, step: str) -> str:
 
 
 async def _left(server: Server, layout: Layout, holders: Sequence[tuple[str, int]]) -> list[int]:
-    """Returns for how many microseconds each pass still holds its workflow: one call for each partition."""
+    """Returns for how many microseconds each pass still holds its workflow: one call for each
+    partition.
+    """
     found, by_partition = [0] * len(holders), defaultdict[int, list[int]](list)
     for at, (workflow, _) in enumerate(holders):
         by_partition[layout.partition_of(workflow)].append(at)

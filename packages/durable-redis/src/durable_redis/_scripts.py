@@ -1,4 +1,6 @@
-"""The Lua scripts, one file an operation, read when first used: a line `--@include NAME` stands for `lua/include/NAME.lua`."""
+"""The Lua scripts, one file an operation, read when first used: a line `--@include NAME` stands for
+`lua/include/NAME.lua`.
+"""
 
 from __future__ import annotations
 
@@ -19,13 +21,19 @@ class Script(NamedTuple):
 
 @cache
 def script(name: str, *, old: bool = False) -> Script:
-    """Returns the script of an operation. `old` is for servers below 7.0, which refuse a first line that begins with `#!`.
+    """Returns the script of an operation.
+
+    `old` is for servers below 7.0, which refuse a first line that begins with `#!`.
 
     A name that begins with `_compat/` is that of a file in the `lua` folder of that package.
     """
     lines = list[str]()
     for line in _read("lua", name)[old:]:
-        lines += _read("lua/include", line.removeprefix(_INCLUDE)) if line.startswith(_INCLUDE) else [line]
+        lines += (
+            _read("lua/include", line.removeprefix(_INCLUDE))
+            if line.startswith(_INCLUDE)
+            else [line]
+        )
     text = "\n".join(lines).encode()
     sha = hashlib.sha1(text, usedforsecurity=False).hexdigest().encode()
     return Script(text, sha)
@@ -33,4 +41,9 @@ def script(name: str, *, old: bool = False) -> Script:
 
 def _read(folder: str, name: str) -> list[str]:
     package, slash, stem = name.rpartition("/")
-    return files("durable_redis").joinpath(f"{package}{slash}{folder}/{stem}.lua").read_text(encoding="utf-8").splitlines()
+    return (
+        files("durable_redis")
+        .joinpath(f"{package}{slash}{folder}/{stem}.lua")
+        .read_text(encoding="utf-8")
+        .splitlines()
+    )

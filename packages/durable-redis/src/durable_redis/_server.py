@@ -1,4 +1,6 @@
-"""How scripts reach their server, or the servers of a cluster: over few connections, and again when an answer was lost."""
+"""How scripts reach their server, or the servers of a cluster: over few connections, and again when
+an answer was lost.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +31,14 @@ from redis.exceptions import TimeoutError as RedisTimeoutError
 
 from durable_core.errors import Misconfigured
 from durable_core.home import Home
-from durable_redis._connection import Argument, ConfirmedConnection, Keys, Reply, SharedConnection, packed
+from durable_redis._connection import (
+    Argument,
+    ConfirmedConnection,
+    Keys,
+    Reply,
+    SharedConnection,
+    packed,
+)
 from durable_redis._scripts import script
 
 Client: TypeAlias = "Redis | RedisCluster"
@@ -46,10 +55,11 @@ _SMALL_WRITE = b"redis.call('SET', KEYS[1], '')"
 
 # Calls that look for work: their callers repeat them, and look elsewhere meanwhile.
 _LOOKING = frozenset({"begin", "next_delivery"})
-# Calls whose replies may be long. They use another connection, so that short calls do not wait for them.
+# Calls whose replies may be long. They use another connection, so that short calls do not wait for
+# them.
 _LONG = frozenset({"begin", "workflows", "find", "recent", "due", "counts", "ended", "workers"})
-# What has to last when `replicas` or `flushed` is asked for. The others may be lost with a server: a claim and a wakeup then come
-# back by themselves.
+# What has to last when `replicas` or `flushed` is asked for. The others may be lost with a server:
+# a claim and a wakeup then come back by themselves.
 _LASTING = frozenset(
     {
         "append",
@@ -69,25 +79,39 @@ _LASTING = frozenset(
 )
 _LOST = (RedisConnectionError, RedisTimeoutError, OSError)
 # Errors of a server that does not have the key, or no longer has it. AskError also covers MOVED.
-_ELSEWHERE = (AskError, ClusterDownError, MasterDownError, ReadOnlyError, TryAgainError, RedisClusterException)
+_ELSEWHERE = (
+    AskError,
+    ClusterDownError,
+    MasterDownError,
+    ReadOnlyError,
+    TryAgainError,
+    RedisClusterException,
+)
 
 
 class Server:
     """Runs scripts for a store and its halves.
 
-    It has a connection for short calls, which also carries signs of life, so that a worker which cannot write does not keep its
-    workflows; one for long ones; and with `replicas` or `flushed` one for writes that wait. On a cluster it has these for each
-    node. They are made with the settings of the client's pool, and are not taken out of it. `longest_wait` is how many seconds a
+    It has a connection for short calls, which also carries signs of life, so that a worker which
+    cannot write does not keep its workflows; one for long ones; and with `replicas` or `flushed`
+    one for writes that wait. On a cluster it has these for each node. They are made with the
+    settings of the client's pool, and are not taken out of it. `longest_wait` is how many seconds a
     write may wait for its replicas.
     """
 
-    def __init__(self, client: Client, replicas: int = 0, *, flushed: bool = False, longest_wait: float = 1.0) -> None:
+    def __init__(
+        self, client: Client, replicas: int = 0, *, flushed: bool = False, longest_wait: float = 1.0
+    ) -> None:
         _check_client(client)
         self.client: Client = client
         self.flushed: bool = flushed
         self._replicas = replicas
-        self._wait = 3.0 if flushed else longest_wait  # with everysec the disk has it after up to two seconds
-        self._is_lasting, self._is_cluster = bool(replicas or flushed), isinstance(client, RedisCluster)
+        # with everysec the disk has it after up to two seconds
+        self._wait = 3.0 if flushed else longest_wait
+        self._is_lasting, self._is_cluster = (
+            bool(replicas or flushed),
+            isinstance(client, RedisCluster),
+        )
         self._home = Home("this store")
         self._connections: dict[tuple[str, str], SharedConnection] = {}
         self._tidying: set[asyncio.Task[None]] = set()
@@ -104,7 +128,13 @@ class Server:
         self._home.check()
         if self._check is not None:
             await self.check()
-        purpose = "lasting" if self._is_lasting and name in _LASTING else "long" if name in _LONG else "short"
+        purpose = (
+            "lasting"
+            if self._is_lasting and name in _LASTING
+            else "long"
+            if name in _LONG
+            else "short"
+        )
         return await self._ask(purpose, keys[0], (len(keys), *keys, *arguments), name)
 
     async def read(self, command: str, key: bytes, *arguments: Argument) -> Reply:
@@ -115,11 +145,17 @@ class Server:
         return await self._ask("long", key, (command, key, *arguments))
 
     def check_first(self, check: Callable[[], Coroutine[object, object, None]]) -> None:
-        """Makes `run` and `read` wait until a check has succeeded. The check uses `run_unchecked`, `send` and `scan`."""
+        """Makes `run` and `read` wait until a check has succeeded.
+
+        The check uses `run_unchecked`, `send` and `scan`.
+        """
         self._check = check
 
     async def check(self) -> None:
-        """Waits for the check, if one is left. All callers share it, and it goes on when they are cancelled."""
+        """Waits for the check, if one is left.
+
+        All callers share it, and it goes on when they are cancelled.
+        """
         self._home.check()
         if self._check is None:
             return
@@ -149,7 +185,8 @@ class Server:
     async def scan(
         self, pattern: str, pages: int | None = None, on_page: Callable[[int], None] | None = None
     ) -> tuple[set[bytes], bool]:
-        """Returns the matching keys in at most so many pages of each server, and whether there can be no others.
+        """Returns the matching keys in at most so many pages of each server, and whether there can
+        be no others.
 
         `on_page` is told how many were found so far.
         """
@@ -158,7 +195,9 @@ class Server:
         for key in await self._key_of_each_node():
             cursor = b"0"
             for _ in islice(count(), pages):
-                reply = await self._ask("short", key, ("SCAN", cursor, "MATCH", pattern, "COUNT", _SCANNED))
+                reply = await self._ask(
+                    "short", key, ("SCAN", cursor, "MATCH", pattern, "COUNT", _SCANNED)
+                )
                 cursor, keys = cast("tuple[bytes, list[bytes]]", reply)  # as SCAN answers
                 found.update(keys)
                 if on_page is not None:
@@ -169,7 +208,10 @@ class Server:
         return found, is_complete
 
     async def _key_of_each_node(self) -> list[bytes]:
-        """Returns a key for each primary that has slots. Calls for that key find the primary's successor too."""
+        """Returns a key for each primary that has slots.
+
+        Calls for that key find the primary's successor too.
+        """
         if not isinstance(self.client, RedisCluster):
             return [b""]
         _ = await self.client.initialize()
@@ -185,7 +227,10 @@ class Server:
         return list(keys.values())
 
     async def listen(self, stream: bytes, after: int, seconds: float) -> None:
-        """Returns when a stream has an entry after a number, when time is up, or sooner. Each caller has its own connection."""
+        """Returns when a stream has an entry after a number, when time is up, or sooner.
+
+        Each caller has its own connection.
+        """
         if not self._idle_listeners:
             return await asyncio.sleep(min(seconds, _LONGEST_PAUSE))
         number = self._idle_listeners.pop()
@@ -194,7 +239,9 @@ class Server:
             node = await self._node(stream) if self._is_cluster else None
             connection = self._connection(f"listener {number}", node)
             milliseconds = max(int(min(seconds, LISTENING) * 1000), 1)
-            await connection.send(packed("XREAD", "COUNT", 1, "BLOCK", milliseconds, "STREAMS", stream, after))
+            await connection.send(
+                packed("XREAD", "COUNT", 1, "BLOCK", milliseconds, "STREAMS", stream, after)
+            )
             connection = None
         except (RedisError, RedisClusterException, OSError):
             await asyncio.sleep(min(seconds, _LONGEST_PAUSE))  # the next look says what is wrong
@@ -204,13 +251,24 @@ class Server:
             self._idle_listeners.append(number)
 
     async def ask(self, *command: str) -> Reply:
-        """Asks a server about itself; on a cluster any one of them, since they are taken to be alike."""
+        """Asks a server about itself; on a cluster any one of them, since they are taken to be
+        alike.
+        """
         self._home.check()
         return _flat(await self._ask("short", b"", command))
 
-    async def _ask(self, purpose: str, key: bytes, command: tuple[Argument, ...], name: str = "") -> Reply:
-        """Sends a command until there is an answer or time is up. With `name`, `command` holds the arguments of that script."""
-        data = packed(b"EVALSHA", script(name, old=self._is_old).sha, *command) if name else packed(*command)
+    async def _ask(
+        self, purpose: str, key: bytes, command: tuple[Argument, ...], name: str = ""
+    ) -> Reply:
+        """Sends a command until there is an answer or time is up.
+
+        With `name`, `command` holds the arguments of that script.
+        """
+        data = (
+            packed(b"EVALSHA", script(name, old=self._is_old).sha, *command)
+            if name
+            else packed(*command)
+        )
         if purpose == "short" and len(data) > _LARGE:
             purpose = "long"
         loop = asyncio.get_running_loop()
@@ -233,7 +291,8 @@ class Server:
                 if self._is_closed or not _may_pass(error) or (tries > 1 and loop.time() >= last):
                     raise
                 if connection is not None and isinstance(error, (MasterDownError, ReadOnlyError)):
-                    await connection.aclose()  # it was the primary: a new connection finds the next one
+                    # it was the primary: a new connection finds the next one
+                    await connection.aclose()
             await asyncio.sleep(pause)
             pause = min(pause * 2, _LONGEST_PAUSE)
             if isinstance(self.client, RedisCluster):
@@ -257,10 +316,16 @@ class Server:
         return reply
 
     def _check_confirmed(self, said: Reply) -> None:
-        """WAIT gives how many replicas have the write, WAITAOF how many disks, the server's own first."""
+        """WAIT gives how many replicas have the write, WAITAOF how many disks, the server's own
+        first.
+        """
         here, others = cast("Sequence[int]", said) if self.flushed else (1, cast("int", said))
         if not here or others < self._replicas:
-            missing = f"{others} of {self._replicas} replicas have" if here else "the server's disk does not have"
+            missing = (
+                f"{others} of {self._replicas} replicas have"
+                if here
+                else "the server's disk does not have"
+            )
             raise NotConfirmed(f"{missing} the write in time; the primary has it: ask again")
 
     def _connection(self, purpose: str, node: ClusterNode | None) -> SharedConnection:
@@ -272,18 +337,29 @@ class Server:
             if purpose == "lasting":
                 connection = ConfirmedConnection(self._made(node), self._wait, self._confirmation)
             else:
-                connection = SharedConnection(self._made(node), LISTENING if purpose.startswith("listener") else 0.0)
+                connection = SharedConnection(
+                    self._made(node), LISTENING if purpose.startswith("listener") else 0.0
+                )
             self._connections[place] = connection
         return connection
 
     async def own_connection(self, key: bytes, extra_time: float) -> SharedConnection:
-        """Returns a connection for the caller alone, who closes it. The server may be silent on it for so much longer."""
-        return SharedConnection(self._made(await self._node(key) if self._is_cluster else None), extra_time)
+        """Returns a connection for the caller alone, who closes it.
+
+        The server may be silent on it for so much longer.
+        """
+        return SharedConnection(
+            self._made(await self._node(key) if self._is_cluster else None), extra_time
+        )
 
     async def _node(self, key: bytes) -> ClusterNode:
         assert isinstance(self.client, RedisCluster)
         _ = await self.client.initialize()
-        node = self.client.get_node_from_key(key.decode(errors="ignore")) if key else self.client.get_primaries()[0]
+        node = (
+            self.client.get_node_from_key(key.decode(errors="ignore"))
+            if key
+            else self.client.get_primaries()[0]
+        )
         assert node is not None
         return node
 
@@ -295,14 +371,21 @@ class Server:
 
     def _confirmation(self, key: bytes) -> bytes:
         flags = b"" if self._is_old else b"#!lua flags=allow-oom\n"
-        small_write = packed("EVAL", flags + _SMALL_WRITE, 1, key[: key.index(b"}") + 1] + b":written")
+        small_write = packed(
+            "EVAL", flags + _SMALL_WRITE, 1, key[: key.index(b"}") + 1] + b":written"
+        )
         milliseconds = int(self._wait * 1000)
         if self.flushed:
             return small_write + packed("WAITAOF", 1, self._replicas, milliseconds)
         return small_write + packed("WAIT", self._replicas, milliseconds)
 
-    async def granted(self, call: Coroutine[object, object, T], take_back: Callable[[T], Awaitable[None]]) -> T:
-        """Awaits a call that may grant something. When its caller is cancelled meanwhile, what was granted is taken back."""
+    async def granted(
+        self, call: Coroutine[object, object, T], take_back: Callable[[T], Awaitable[None]]
+    ) -> T:
+        """Awaits a call that may grant something.
+
+        When its caller is cancelled meanwhile, what was granted is taken back.
+        """
         task = asyncio.ensure_future(call)
         try:
             return await asyncio.shield(task)
@@ -312,7 +395,10 @@ class Server:
             raise
 
     def tidy(self, call: Coroutine[object, object, None]) -> None:
-        """Runs a call in the background. Only `aclose` waits for it, and only for a limited time."""
+        """Runs a call in the background.
+
+        Only `aclose` waits for it, and only for a limited time.
+        """
         task = asyncio.ensure_future(call)
         self._tidying.add(task)
         task.add_done_callback(self._tidied)
@@ -330,7 +416,9 @@ class Server:
         try:
             self._home.check()
         except Misconfigured:
-            return  # its event loop is gone, with all connections, or the store belongs to the parent process
+            # its event loop is gone, with all connections, or the store belongs to the parent
+            # process
+            return
         if self._checking is not None:  # a migration releases its lock
             self._checking.cancel()
             await asyncio.wait((self._checking,))
@@ -362,7 +450,9 @@ def _flat(reply: object) -> Reply:
 
 
 def _may_pass(error: Exception) -> bool:
-    """Whether an error may be temporary: it is about the connection, a slot or the server's state, and not about the call."""
+    """Whether an error may be temporary: it is about the connection, a slot or the server's state,
+    and not about the call.
+    """
     if isinstance(error, (AuthenticationError, NotConfirmed)):
         return False
     if str(error).startswith("UNBLOCKED"):  # the primary became a replica during a WAIT
@@ -371,15 +461,28 @@ def _may_pass(error: Exception) -> bool:
 
 
 def _check_client(client: object) -> None:
-    """Refuses what is no client of redis-py, or one that may read from replicas, which lag behind. [CKP-LOAD-PREFIX]"""
+    """Refuses what is no client of redis-py, or one that may read from replicas, which lag behind.
+
+    Clauses: [CKP-LOAD-PREFIX]
+    """
     if not isinstance(client, (Redis, RedisCluster)):
-        raise Misconfigured(f"a store takes a redis.asyncio.Redis or RedisCluster, and not {type(client).__name__}")
-    if isinstance(client, RedisCluster) and (client.read_from_replicas or client.load_balancing_strategy):
-        raise Misconfigured("this RedisCluster reads from replicas, which lag behind: give the store a client that does not")
+        raise Misconfigured(
+            f"a store takes a redis.asyncio.Redis or RedisCluster, and not {type(client).__name__}"
+        )
+    if isinstance(client, RedisCluster) and (
+        client.read_from_replicas or client.load_balancing_strategy
+    ):
+        raise Misconfigured(
+            "this RedisCluster reads from replicas, which lag behind: give the store a client "
+            "that does not"
+        )
 
 
 async def together(calls: Sequence[Coroutine[object, object, T]]) -> list[T]:
-    """Awaits calls at the same time, and returns their results. The first error ends the others, and is raised as it is."""
+    """Awaits calls at the same time, and returns their results.
+
+    The first error ends the others, and is raised as it is.
+    """
     try:
         async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(call) for call in calls]

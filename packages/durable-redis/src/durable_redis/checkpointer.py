@@ -8,7 +8,17 @@ from datetime import timedelta
 
 from redis.exceptions import ResponseError
 
-from durable_core.contract import Checkpointer, Description, Entry, Pass, Places, Published, Recorded, Streams, Written
+from durable_core.contract import (
+    Checkpointer,
+    Description,
+    Entry,
+    Pass,
+    Places,
+    Published,
+    Recorded,
+    Streams,
+    Written,
+)
 from durable_core.errors import EffectTorn, Fenced, NotEncodable, NotParsed
 from durable_core.keys import (
     INBOX,
@@ -40,17 +50,23 @@ from durable_redis.schema import OF_WORKFLOW, Layout
 
 
 class RedisCheckpointer:
-    """A `Checkpointer[LuaEffect]`, `Streams` and `Places`: the clauses of `durable_core.contract` hold, each write is one script.
+    """A `Checkpointer[LuaEffect]`, `Streams` and `Places`: the clauses of `durable_core.contract`
+    hold, each write is one script.
 
-    By itself it is a half of a `SplitDurable`. It puts records where a `RedisDurable` with the same `namespace` and `partitions`
-    has them. A codec may give `str` or `bytes`.
+    By itself it is a half of a `SplitDurable`. It puts records where a `RedisDurable` with the same
+    `namespace` and `partitions` has them. A codec may give `str` or `bytes`.
 
-    Every method may raise what redis-py raises when the server cannot be reached. A call whose answer was lost is repeated for
-    ten seconds, and gives the same answer. [ANY-REPEAT] [ANY-ENDS]
+    Every method may raise what redis-py raises when the server cannot be reached. A call whose
+    answer was lost is repeated for ten seconds, and gives the same answer. [ANY-REPEAT] [ANY-ENDS]
     """
 
     def __init__(
-        self, client: Client, *, namespace: str = "durable", partitions: int | None = None, codec: RedisCodec | None = None
+        self,
+        client: Client,
+        *,
+        namespace: str = "durable",
+        partitions: int | None = None,
+        codec: RedisCodec | None = None,
     ) -> None:
         layout = Layout(client, namespace, partitions_of(self, client, partitions))
         self._set_up(Server(client), layout, RedisCoding(codec), has_queue=False)
@@ -62,9 +78,12 @@ class RedisCheckpointer:
         made._set_up(server, layout, coding, has_queue=True)
         return made
 
-    def _set_up(self, server: Server, layout: Layout, coding: RedisCoding, *, has_queue: bool) -> None:
+    def _set_up(
+        self, server: Server, layout: Layout, coding: RedisCoding, *, has_queue: bool
+    ) -> None:
         self._server, self._layout, self._coding = server, layout, coding
-        self._count = None if has_queue else OF_WORKFLOW  # keys of a script that may touch the queue
+        # keys of a script that may touch the queue
+        self._count = None if has_queue else OF_WORKFLOW
         self._format = FormatCheck(server, layout, coding, is_split=not has_queue)
         server.check_first(self._format.run)
 
@@ -72,7 +91,10 @@ class RedisCheckpointer:
         return f"RedisCheckpointer({self._layout!r})"
 
     async def prepare(self) -> None:
-        """Connects, and refuses a server that cannot keep the contract, or another layout. Raises: `Misconfigured`."""
+        """Connects, and refuses a server that cannot keep the contract, or another layout.
+
+        Raises: `Misconfigured`.
+        """
         await prepare(self._server, self._layout)
 
     async def aclose(self) -> None:
@@ -81,12 +103,15 @@ class RedisCheckpointer:
 
     @accepts_workflow_first
     def hash_key(self, name: str, workflow: str | None = None) -> str:
-        """Returns a key for application data that a workflow's effects can use. With one partition, all workflows can.
+        """Returns a key for application data that a workflow's effects can use.
+
+        With one partition, all workflows can.
 
         Args:
-            name: What the key is called. Given alone, it is also the id of the workflow, so that `hash_key(workflow)` is a
-                prefix for that workflow's own keys.
-            workflow: The workflow in whose partition the key lives. All workflows of a partition share the key of one name.
+            name: What the key is called. Given alone, it is also the id of the workflow, so that
+                `hash_key(workflow)` is a prefix for that workflow's own keys.
+            workflow: The workflow in whose partition the key lives. All workflows of a partition
+                share the key of one name.
 
         Example:
             ```python
@@ -102,11 +127,17 @@ class RedisCheckpointer:
         return self._coding.roundtrip(value)
 
     async def load(self, workflow: str, /, *, skip: int = 0) -> dict[str, object]:
-        """Returns every record but the first `skip`. Raises: `NotParsed`. [CKP-LOAD-ORDER] [CKP-LOAD-PREFIX] [CKP-LOAD-SKIP]"""
+        """Returns every record but the first `skip`.
+
+        Raises: `NotParsed`. [CKP-LOAD-ORDER] [CKP-LOAD-PREFIX] [CKP-LOAD-SKIP]
+        """
         return self._coding.values(workflow, await self._list(workflow, skip))
 
     async def history(self, workflow: str, /) -> dict[str, Written]:
-        """Returns every record with its time and its maker. Raises: `NotParsed`. [CKP-HISTORY-SAME] [CKP-HISTORY-MAKER]"""
+        """Returns every record with its time and its maker.
+
+        Raises: `NotParsed`. [CKP-HISTORY-SAME] [CKP-HISTORY-MAKER]
+        """
         return self._coding.history(workflow, await self._list(workflow))
 
     async def _list(self, workflow: str, skip: int = 0) -> Reply:
@@ -115,15 +146,24 @@ class RedisCheckpointer:
         if self._format.may_hide_workflows:
             await self._format.check_workflow(workflow)
         listed = await self._server.read("LRANGE", self._layout.names(workflow)[1], skip, -1)
-        return listed if self._coding.is_json else with_readable_format(self._coding, workflow, listed)
+        return (
+            listed if self._coding.is_json else with_readable_format(self._coding, workflow, listed)
+        )
 
-    async def record(self, holder: Pass, key: str, value: object, /, *, took: timedelta | None = None) -> Recorded:
-        """Records as the holder. Raises: `Fenced`, `NotEncodable`. [CKP-RECORD-ONCE] [CKP-RECORD-FENCED] [CKP-RECORD-DURABLE]"""
+    async def record(
+        self, holder: Pass, key: str, value: object, /, *, took: timedelta | None = None
+    ) -> Recorded:
+        """Records as the holder.
+
+        Raises: `Fenced`, `NotEncodable`. [CKP-RECORD-ONCE] [CKP-RECORD-FENCED] [CKP-RECORD-DURABLE]
+        """
         workflow = holder.workflow
         check_key(workflow, key)
         mine = self._coding.encode(workflow, key, value)
         lasted = "" if took is None else micros(took)
-        reply = await self._write("record", workflow, key, mine.marked, _message(key), str(holder.token), lasted)
+        reply = await self._write(
+            "record", workflow, key, mine.marked, _message(key), str(holder.token), lasted
+        )
         if reply == -1:
             raise Fenced(workflow, holder.token, key)
         return self._coding.recorded(workflow, key, mine, reply)
@@ -131,22 +171,29 @@ class RedisCheckpointer:
     async def _write(self, name: str, workflow: str, *arguments: Argument) -> Reply:
         if self._format.may_hide_workflows:
             await self._format.check_workflow(workflow)
-        return await self._server.run(name, self._layout.of(workflow, OF_WORKFLOW), workflow, *arguments)
+        return await self._server.run(
+            name, self._layout.of(workflow, OF_WORKFLOW), workflow, *arguments
+        )
 
     async def _hold(self, name: str, workflow: str, *arguments: Argument) -> Reply:
         """Runs a script that may let go of a workflow for which this queue waits. [DUR-BEGIN]"""
         check_workflow(workflow)
         if self._format.may_hide_workflows:
             await self._format.check_workflow(workflow)
-        return await self._server.run(name, self._layout.of(workflow, self._count), workflow, *arguments)
+        return await self._server.run(
+            name, self._layout.of(workflow, self._count), workflow, *arguments
+        )
 
     async def transact(self, holder: Pass, key: str, effect_: LuaEffect, /) -> object:
-        """Applies an effect and records its result in one script. [CKP-TRANSACT-ONCE] [CKP-TRANSACT-TORN] [CKP-TRANSACT-OWN]
+        """Applies an effect and records its result in one script.
 
-        The server does nothing else while the effect runs. An error before its first write leaves nothing and is raised as
-        redis-py's `ResponseError`; one after it leaves the key torn.
+        Clauses: [CKP-TRANSACT-ONCE] [CKP-TRANSACT-TORN] [CKP-TRANSACT-OWN]
 
-        Raises: `Fenced`, `NotEncodable`, `EffectTorn`, `Misconfigured`, and `ValueError` for a key in another slot.
+        The server does nothing else while the effect runs. An error before its first write leaves
+        nothing and is raised as redis-py's `ResponseError`; one after it leaves the key torn.
+
+        Raises: `Fenced`, `NotEncodable`, `EffectTorn`, `Misconfigured`, and `ValueError` for a key
+        in another slot.
         """
         workflow = holder.workflow
         check_key(workflow, key)
@@ -183,28 +230,51 @@ class RedisCheckpointer:
         raise NotEncodable(reason, holder.workflow, key)
 
     async def supply(self, workflow: str, key: str, value: object, /) -> Recorded:
-        """Records from outside any pass. Raises: `NotEncodable`. [CKP-SUPPLY-FREE] [CKP-SUPPLY-ONCE]"""
+        """Records from outside any pass.
+
+        Raises: `NotEncodable`. [CKP-SUPPLY-FREE] [CKP-SUPPLY-ONCE]
+        """
         check_key(workflow, key)
         mine = self._coding.encode(workflow, key, value)
         reply = await self._write("supply", workflow, key, mine.marked, _message(key))
         return self._coding.recorded(workflow, key, mine, reply)
 
-    async def append(self, workflow: str, value: object, /, *, once: str | None = None) -> Entry[object]:
-        """Adds a message to the inbox. Raises: `NotEncodable`, `ValueError` if it is full. [CKP-APPEND-ONCE]"""
+    async def append(
+        self, workflow: str, value: object, /, *, once: str | None = None
+    ) -> Entry[object]:
+        """Adds a message to the inbox.
+
+        Raises: `NotEncodable`, `ValueError` if it is full. [CKP-APPEND-ONCE]
+        """
         check_workflow(workflow)
         check_once(once)
         mine = self._coding.encode(workflow, INBOX, value)
-        return entry(self._coding, workflow, await self._write("append", workflow, mine.marked, message_id(once)))
+        return entry(
+            self._coding,
+            workflow,
+            await self._write("append", workflow, mine.marked, message_id(once)),
+        )
 
-    async def claim(self, workflow: str, budget: timedelta, alive: timedelta, /, *, worker: str = "") -> Pass | None:
-        """Takes the workflow for one pass, or returns `None`. [CKP-CLAIM-ONE] [CKP-CLAIM-RISING] [CKP-CLAIM-REPEAT]"""
+    async def claim(
+        self, workflow: str, budget: timedelta, alive: timedelta, /, *, worker: str = ""
+    ) -> Pass | None:
+        """Takes the workflow for one pass, or returns `None`.
+
+        Clauses: [CKP-CLAIM-ONE] [CKP-CLAIM-RISING] [CKP-CLAIM-REPEAT]
+        """
         check_workflow(workflow)
         check_duration(budget, "budget")
         check_duration(alive, "alive")
-        return await self._server.granted(self._claim(workflow, budget, alive, storable(worker)), self._take_back)
+        return await self._server.granted(
+            self._claim(workflow, budget, alive, storable(worker)), self._take_back
+        )
 
-    async def _claim(self, workflow: str, budget: timedelta, alive: timedelta, worker: str) -> Pass | None:
-        granted = await self._write("claim", workflow, nonce(), micros(budget), micros(alive), worker)
+    async def _claim(
+        self, workflow: str, budget: timedelta, alive: timedelta, worker: str
+    ) -> Pass | None:
+        granted = await self._write(
+            "claim", workflow, nonce(), micros(budget), micros(alive), worker
+        )
         if granted is None:
             return None
         token, at = parts(granted)
@@ -218,7 +288,12 @@ class RedisCheckpointer:
         """Grants `budget` from now. [CKP-EXTEND-GRANT] [CKP-EXTEND-LAPSED] [CKP-HOLD-LOST]"""
         check_duration(budget, "budget")
         check_duration(alive, "alive")
-        return await self._hold("extend", holder.workflow, str(holder.token), micros(budget), micros(alive)) == 1
+        return (
+            await self._hold(
+                "extend", holder.workflow, str(holder.token), micros(budget), micros(alive)
+            )
+            == 1
+        )
 
     async def renew(self, holder: Pass, alive: timedelta, /) -> bool:
         """Gives a sign of life. [CKP-RENEW-LIVE] [CKP-RENEW-BUDGET] [CKP-HOLD-LOST]"""
@@ -230,27 +305,45 @@ class RedisCheckpointer:
         await self._hold("release", holder.workflow, str(holder.token))
 
     async def restart(self, holder: Pass, value: object, /, *, after: str | None = None) -> None:
-        """Begins the workflow again with another input, and releases. Raises: `Fenced`, `NotEncodable`. [CKP-RESTART]"""
+        """Begins the workflow again with another input, and releases.
+
+        Raises: `Fenced`, `NotEncodable`. [CKP-RESTART]
+        """
         await self.begin_anew(holder, value, after, "")
 
-    async def begin_anew(self, holder: Pass, value: object, after: str | None, receipt: str) -> None:
-        """Does what `restart` does, and answers the delivery where there is a receipt. [DUR-RESTART]"""
+    async def begin_anew(
+        self, holder: Pass, value: object, after: str | None, receipt: str
+    ) -> None:
+        """Does what `restart` does, and answers the delivery where there is a receipt.
+
+        Clauses: [DUR-RESTART]
+        """
         workflow, read = holder.workflow, check_after(after)
         check_workflow(workflow)
         mine = self._coding.encode(workflow, INPUT, value).marked
         life = self._coding.encode(workflow, LIFE, holder.token).marked
         last = inbox_number(read) if read else 0
-        if await self._hold("restart", workflow, str(holder.token), mine, life, last, receipt) == -1:
+        if (
+            await self._hold("restart", workflow, str(holder.token), mine, life, last, receipt)
+            == -1
+        ):
             raise Fenced(workflow, holder.token, INPUT)
 
     async def discard(self, workflow: str, /) -> int:
-        """Forgets every record, and returns how many there were. [CKP-DISCARD-ALL] [CKP-DISCARD-FENCE] [CKP-DISCARD-FREE]"""
+        """Forgets every record, and returns how many there were.
+
+        Clauses: [CKP-DISCARD-ALL] [CKP-DISCARD-FENCE] [CKP-DISCARD-FREE]
+        """
         return number(await self._hold("discard", workflow, nonce()))
 
     async def mend(self, workflow: str, key: str, value: object, /) -> bool:
-        """Replaces what is torn, or what the codec cannot read, by the value that was found to be true. [CKP-TRANSACT-TORN]
+        """Replaces what is torn, or what the codec cannot read, by the value that was found to be
+        true.
 
-        Place and time stay. Returns `False` where another value is stored, or none. Raises: `NotEncodable`.
+        Clauses: [CKP-TRANSACT-TORN]
+
+        Place and time stay. Returns `False` where another value is stored, or none. Raises:
+        `NotEncodable`.
         """
         check_key(workflow, key)
         mine = self._coding.encode(workflow, key, value).marked
@@ -262,21 +355,39 @@ class RedisCheckpointer:
                 found = await self._write("mend", workflow, key, mine, found)
         return found == 1
 
-    async def publish(self, holder: Pass, step: str, values: Sequence[object], /, *, keep: int = 10_000) -> int:
-        """Adds entries to the workflow's stream. Raises: `Fenced`, `NotEncodable`. [STR-PUBLISH-RISING] [STR-PUBLISH-KEEP]"""
+    async def publish(
+        self, holder: Pass, step: str, values: Sequence[object], /, *, keep: int = 10_000
+    ) -> int:
+        """Adds entries to the workflow's stream.
+
+        Raises: `Fenced`, `NotEncodable`. [STR-PUBLISH-RISING] [STR-PUBLISH-KEEP]
+        """
         workflow = holder.workflow
         check_publish(workflow, step, values, keep)
         encoded = [self._coding.encode(workflow, step, value).marked for value in values]
         keys = self._layout.of_stream(workflow)
-        last = number(await self._server.run("publish", keys, str(holder.token), nonce(), step, keep, *encoded))
+        last = number(
+            await self._server.run(
+                "publish", keys, str(holder.token), nonce(), step, keep, *encoded
+            )
+        )
         if last == -1:
             raise Fenced(workflow, holder.token, step)
         return last
 
     async def published(
-        self, workflow: str, /, *, after: int = 0, wait: timedelta = timedelta(0), limit: int = 1_000
+        self,
+        workflow: str,
+        /,
+        *,
+        after: int = 0,
+        wait: timedelta = timedelta(0),
+        limit: int = 1_000,
     ) -> Sequence[Published[object]]:
-        """Returns the entries after a number; a caller that waits uses its own connection. Raises: `NotParsed`. [STR-READ]"""
+        """Returns the entries after a number; a caller that waits uses its own connection.
+
+        Raises: `NotParsed`. [STR-READ]
+        """
         check_workflow(workflow)
         check_limit(limit)
         deadline = time.monotonic() + check_wait(wait).total_seconds()
@@ -288,8 +399,13 @@ class RedisCheckpointer:
                 return [self._coding.published(workflow, one) for one in found]
             await self._server.listen(stream, first - 1, left)
 
-    async def enter(self, holder: Pass, name: str, step: str, /, *, most: int, keep: timedelta | None = None) -> timedelta | None:
-        """Takes one of `most` places, or returns when one ends. Raises: `Fenced`. [PLC-MOST] [PLC-END] [PLC-REPEAT] [PLC-FULL]"""
+    async def enter(
+        self, holder: Pass, name: str, step: str, /, *, most: int, keep: timedelta | None = None
+    ) -> timedelta | None:
+        """Takes one of `most` places, or returns when one ends.
+
+        Raises: `Fenced`. [PLC-MOST] [PLC-END] [PLC-REPEAT] [PLC-FULL]
+        """
         check_place(holder.workflow, name, step)
         check_limit(most, "most")
         if keep is not None:
@@ -308,14 +424,19 @@ class RedisCheckpointer:
 
 
 def message_id(once: str | None) -> str:
-    """Returns what tells a repeated message from a new one: the sender's id, or a name for this call."""
+    """Returns what tells a repeated message from a new one: the sender's id, or a name for this
+    call.
+    """
     return f"n{nonce()}" if once is None else f"o{once}"
 
 
 def entry(coding: RedisCoding, workflow: str, reply: Reply) -> Entry[object]:
     """Returns the answer of an append. Raises: `ValueError` where the inbox is full."""
     if reply is None:
-        raise ValueError(f"the inbox of workflow {workflow!r} is full: the number of its next entry would be 2^53")
+        raise ValueError(
+            f"the inbox of workflow {workflow!r} is full: the number of its next entry would be "
+            "2^53"
+        )
     digits, marked = parts(reply)
     assert isinstance(marked, bytes)
     key = inbox_key(number(digits))

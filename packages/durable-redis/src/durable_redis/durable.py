@@ -44,7 +44,17 @@ from durable_core.keys import (
 )
 from durable_core.sealing import reveals
 from durable_redis._catalog import RedisCatalog
-from durable_redis._coding import RedisCodec, RedisCoding, decoded, micros, micros_at, moment, number, parts, text
+from durable_redis._coding import (
+    RedisCodec,
+    RedisCoding,
+    decoded,
+    micros,
+    micros_at,
+    moment,
+    number,
+    parts,
+    text,
+)
 from durable_redis._connection import Argument, Reply
 from durable_redis._deprecated import accepts_declared
 from durable_redis._describe import describe, prepare
@@ -56,7 +66,8 @@ from durable_redis.scheduler import LEASE, RedisScheduler, receipt_of, seconds_o
 from durable_redis.schema import Layout
 
 _MOST_TURNS = 100  # of one script
-_MOST_LATE = 256  # turns that other partitions may give before a partition gives its first [SCH-NEXT-OLDEST]
+# turns that other partitions may give before a partition gives its first [SCH-NEXT-OLDEST]
+_MOST_LATE = 256
 _FORGETTING = 60.0  # seconds between two looks for what has expired
 _NOTING = 30.0  # seconds between two notes that a worker asks for work [CAT-WORKERS]
 _FIRST_PAUSE, _LONGEST_PAUSE = 0.02, 1.0  # seconds between two looks of a watch
@@ -72,16 +83,19 @@ class Closable(Protocol):
 
 @reveals
 class RedisDurable(Opened, RedisCatalog):
-    """A `Durable[LuaEffect]` and a `Catalog`: the clauses of `durable_core.contract` hold, and each transition is one script.
+    """A `Durable[LuaEffect]` and a `Catalog`: the clauses of `durable_core.contract` hold, and each
+    transition is one script.
 
-    `partitions` says over how many tags workflows are spread, each with its queue: with one, all is in one slot and effects of
-    all workflows can touch the same keys; on a cluster, more use more nodes. It is written down when the store is first
-    prepared, and another number is refused. `retention` is how long a finished workflow is kept: for ever by default.
+    `partitions` says over how many tags workflows are spread, each with its queue: with one, all is
+    in one slot and effects of all workflows can touch the same keys; on a cluster, more use more
+    nodes. It is written down when the store is first prepared, and another number is refused.
+    `retention` is how long a finished workflow is kept: for ever by default.
 
-    With `replicas` a write returns when so many replicas have it, or raises redis-py's `TimeoutError` after a second at most. A
-    failover then loses less, but can still lose writes. With `flushed` a write waits until it is on the disks of the server and
-    of those replicas (`WAITAOF`, from Redis 7.2 on): with everysec that takes a second. `evictions` accepts a server that evicts
-    keys when memory is short.
+    With `replicas` a write returns when so many replicas have it, or raises redis-py's
+    `TimeoutError` after a second at most. A failover then loses less, but can still lose writes.
+    With `flushed` a write waits until it is on the disks of the server and of those replicas
+    (`WAITAOF`, from Redis 7.2 on): with everysec that takes a second. `evictions` accepts a server
+    that evicts keys when memory is short.
 
     `async with` prepares it; the client stays open: it is the application's, unless `open` made it.
 
@@ -108,7 +122,9 @@ class RedisDurable(Opened, RedisCatalog):
             check_duration(retention, "retention")
         check_duration(lease, "lease")
         # A write that waits for longer than a part of the lease could cost the pass its claim.
-        self._server = Server(client, replicas, flushed=flushed, longest_wait=min(1.0, lease.total_seconds() / 4))
+        self._server = Server(
+            client, replicas, flushed=flushed, longest_wait=min(1.0, lease.total_seconds() / 4)
+        )
         self._layout = Layout(client, namespace, partitions, queue, stream=scheduler.has_stream)
         super().__init__(self._server, self._layout, retention)
         self._coding, self._evictions = RedisCoding(codec), evictions
@@ -122,11 +138,17 @@ class RedisDurable(Opened, RedisCatalog):
         return f"RedisDurable({self._layout!r})"
 
     async def prepare(self) -> None:
-        """Connects, refuses a server that cannot keep the contract and another layout, and migrates data of format 1.
+        """Connects, refuses a server that cannot keep the contract and another layout, and migrates
+        data of format 1.
 
         Raises: `Misconfigured`, `SchemaMismatch`.
         """
-        await prepare(self._server, self._layout, retention=self._retention is not None, evictions=self._evictions)
+        await prepare(
+            self._server,
+            self._layout,
+            retention=self._retention is not None,
+            evictions=self._evictions,
+        )
 
     async def aclose(self) -> None:
         """Stops listening, and ends what is under way."""
@@ -149,18 +171,29 @@ class RedisDurable(Opened, RedisCatalog):
         return self._scheduler
 
     def hash_key(self, name: str, workflow: str | None = None) -> str:
-        """Returns a key for application data that the workflow's effects can use. With one partition, all workflows can.
+        """Returns a key for application data that the workflow's effects can use.
+
+        With one partition, all workflows can.
 
         Raises: `Misconfigured` with several partitions, when no workflow is named.
         """
         return self._layout.hash_key(name, workflow)
 
-    # ---------------------------------------------------------------------------------------------------------- client
+    # --------------------------------------------------------------------------------------- client
 
     async def arrive(
-        self, workflow: str, key: str, value: object, /, *, asked: bool = False, ahead: timedelta = timedelta(0)
+        self,
+        workflow: str,
+        key: str,
+        value: object,
+        /,
+        *,
+        asked: bool = False,
+        ahead: timedelta = timedelta(0),
     ) -> Recorded:
-        """Records a value and lets the workflow run. [DUR-ARRIVE] [DUR-ARRIVE-ASKED] [DUR-ARRIVE-ENGINE] [DUR-ARRIVE-AHEAD]
+        """Records a value and lets the workflow run.
+
+        Clauses: [DUR-ARRIVE] [DUR-ARRIVE-ASKED] [DUR-ARRIVE-ENGINE] [DUR-ARRIVE-AHEAD]
 
         Raises: `ReservedKey`, `NotEncodable`, `EffectTorn`, `NotAsked`.
         """
@@ -176,8 +209,13 @@ class RedisDurable(Opened, RedisCatalog):
         check_asked(workflow, key, reply)
         return self._coding.recorded(workflow, key, mine, reply)
 
-    async def deliver(self, workflow: str, value: object, /, *, once: str | None = None, asked: bool = False) -> Entry[object]:
-        """Adds a message and lets the workflow run. Raises: `NotEncodable`, `NotAsked`. [DUR-DELIVER] [DUR-DELIVER-ASKED]"""
+    async def deliver(
+        self, workflow: str, value: object, /, *, once: str | None = None, asked: bool = False
+    ) -> Entry[object]:
+        """Adds a message and lets the workflow run.
+
+        Raises: `NotEncodable`, `NotAsked`. [DUR-DELIVER] [DUR-DELIVER-ASKED]
+        """
         check_workflow(workflow)
         check_once(once)
         mine = self._coding.encode(workflow, INBOX, value).marked
@@ -186,11 +224,17 @@ class RedisDurable(Opened, RedisCatalog):
         return entry(self._coding, workflow, reply)
 
     async def delete(self, workflow: str, /) -> int:
-        """Forgets the workflow, whatever it is doing, and returns how many records it had. [DUR-DELETE]"""
+        """Forgets the workflow, whatever it is doing, and returns how many records it had.
+
+        Clauses: [DUR-DELETE]
+        """
         return number(await self._run("delete", workflow, nonce()))
 
     async def revive(self, workflow: str, /) -> bool:
-        """Makes a failed workflow due in its own queue, and returns whether it had failed. [DUR-REVIVE]"""
+        """Makes a failed workflow due in its own queue, and returns whether it had failed.
+
+        Clauses: [DUR-REVIVE]
+        """
         return await self._run("revive", workflow, nonce()) == 1
 
     async def locate(self, workflow: str, /) -> Listed | None:
@@ -199,10 +243,14 @@ class RedisDurable(Opened, RedisCatalog):
         found = listed(moment(now), parts(one))
         return None if found is None else replace(found, other_queue=text(queue))
 
-    # ---------------------------------------------------------------------------------------------------------- worker
+    # --------------------------------------------------------------------------------------- worker
 
-    async def begin(self, wait: timedelta, budget: timedelta, /, *, limit: int = 1, worker: str = "") -> Sequence[Turn]:
-        """Takes up to `limit` deliveries, claims their workflows and loads them. [DUR-BEGIN] [DUR-BEGIN-FRESH] [DUR-BEGIN-REPEAT]
+    async def begin(
+        self, wait: timedelta, budget: timedelta, /, *, limit: int = 1, worker: str = ""
+    ) -> Sequence[Turn]:
+        """Takes up to `limit` deliveries, claims their workflows and loads them.
+
+        Clauses: [DUR-BEGIN] [DUR-BEGIN-FRESH] [DUR-BEGIN-REPEAT]
 
         With several partitions one call takes from one of them, the next from the one after it.
         """
@@ -213,19 +261,27 @@ class RedisDurable(Opened, RedisCatalog):
         arguments = micros(self._scheduler.lease), micros(budget), min(limit, _MOST_TURNS, share)
 
         async def look(partition: int) -> tuple[list[Turn] | None, float | None]:
-            return await self._server.granted(self._begin(partition, storable(worker), *arguments), self._take_back)
+            return await self._server.granted(
+                self._begin(partition, storable(worker), *arguments), self._take_back
+            )
 
         return await self._scheduler.partitions.first(look, seconds, list[Turn]())
 
-    async def _begin(self, partition: int, worker: str, *arguments: Argument) -> tuple[list[Turn] | None, float | None]:
+    async def _begin(
+        self, partition: int, worker: str, *arguments: Argument
+    ) -> tuple[list[Turn] | None, float | None]:
         keys, now, to_note = self._layout.of_partition(partition), time.monotonic(), ""
         if worker and (self._told[0] != worker or now - self._told[1] > _NOTING):
             self._told, to_note = (worker, now), "1"
         while True:
-            again, more, *turns = parts(await self._server.run("begin", keys, nonce(), *arguments, worker, to_note))
+            again, more, *turns = parts(
+                await self._server.run("begin", keys, nonce(), *arguments, worker, to_note)
+            )
             if turns:
                 return [self._turn(parts(turn), worker) for turn in turns], None
-            if more == 0:  # otherwise the first wakeups could not run and were moved away, so look again [DUR-BEGIN-ALL]
+            # otherwise the first wakeups could not run and were moved away, so look
+            # again [DUR-BEGIN-ALL]
+            if more == 0:
                 return None, seconds_of(again)
 
     def _turn(self, turn: Sequence[Reply], worker: str) -> Turn:
@@ -243,12 +299,22 @@ class RedisDurable(Opened, RedisCatalog):
             await self.hand_back(turn, timedelta(0))
 
     async def renew(self, turn: Turn, /, *, waiting: Sequence[Wait] | None = None) -> Turn | None:
-        """Gives a sign of life for the turn; `None` when its claim is lost. [DUR-KEEP] [DUR-KEEP-SAID]"""
+        """Gives a sign of life for the turn; `None` when its claim is lost.
+
+        Clauses: [DUR-KEEP] [DUR-KEEP-SAID]
+        """
         waits = "" if waiting is None else what_to_leave(None, waiting) or "-"
-        return turn if await self._end("renew_turn", turn, micros(self._scheduler.lease), waits) == 1 else None
+        return (
+            turn
+            if await self._end("renew_turn", turn, micros(self._scheduler.lease), waits) == 1
+            else None
+        )
 
     async def finish(self, turn: Turn, value: object, /, *, seen: str | None = None) -> Recorded:
-        """Ends the workflow with its outcome. Raises: `Fenced`, `NotEncodable`, `Unread`. [DUR-FINISH] [DUR-FINISH-UNREAD]"""
+        """Ends the workflow with its outcome.
+
+        Raises: `Fenced`, `NotEncodable`, `Unread`. [DUR-FINISH] [DUR-FINISH-UNREAD]
+        """
         workflow = turn.holder.workflow
         check_workflow(workflow)
         mine = self._coding.encode(workflow, OUTCOME, value)
@@ -264,21 +330,41 @@ class RedisDurable(Opened, RedisCatalog):
         return self._coding.recorded(workflow, OUTCOME, mine, reply)
 
     async def restart(self, turn: Turn, value: object, /, *, after: str | None = None) -> None:
-        """Ends the pass, and begins the workflow again. Raises: `Fenced`, `NotEncodable`. [DUR-RESTART] [DUR-RESTART-ONCE]"""
+        """Ends the pass, and begins the workflow again.
+
+        Raises: `Fenced`, `NotEncodable`. [DUR-RESTART] [DUR-RESTART-ONCE]
+        """
         _check_turn(turn)
         await self._checkpointer.begin_anew(turn.holder, value, after, receipt_of(turn.delivery))
 
     async def pause(
-        self, turn: Turn, due: datetime | None, /, *, waiting: Sequence[Wait] = (), reason: str | None = None, trace: str = ""
+        self,
+        turn: Turn,
+        due: datetime | None,
+        /,
+        *,
+        waiting: Sequence[Wait] = (),
+        reason: str | None = None,
+        trace: str = "",
     ) -> None:
         """Ends the pass while the workflow waits. [DUR-PAUSE] [DUR-PAUSE-SAID] [DUR-TURN-FENCED]"""
         at = "" if due is None else micros_at(check_moment(due, "due"))
         await self._end("pause", turn, at, what_to_leave(reason, waiting), storable(trace))
 
     async def fail(
-        self, turn: Turn, reason: str, again_in: timedelta | None, /, *, trace: str = "", attempt: int | None = None
+        self,
+        turn: Turn,
+        reason: str,
+        again_in: timedelta | None,
+        /,
+        *,
+        trace: str = "",
+        attempt: int | None = None,
     ) -> None:
-        """Ends the pass as a failed attempt, to be tried again or given up. [DUR-FAIL] [DUR-FAIL-SAID] [DUR-TURN-FENCED]"""
+        """Ends the pass as a failed attempt, to be tried again or given up.
+
+        Clauses: [DUR-FAIL] [DUR-FAIL-SAID] [DUR-TURN-FENCED]
+        """
         if again_in is not None:
             check_duration(again_in, "again_in")
         delay = "" if again_in is None else micros(again_in)
@@ -288,22 +374,34 @@ class RedisDurable(Opened, RedisCatalog):
         self._tell()
 
     async def hand_back(self, turn: Turn, again_in: timedelta, /) -> None:
-        """Ends the pass without counting an attempt; an `again_in` of zero means at once. [DUR-HAND-BACK] [DUR-TURN-FENCED]"""
+        """Ends the pass without counting an attempt; an `again_in` of zero means at once.
+
+        Clauses: [DUR-HAND-BACK] [DUR-TURN-FENCED]
+        """
         delay, delivery = micros(check_wait(again_in, "again_in")), turn.delivery
         await self._end("hand_back", turn, delay, delivery.attempt, delivery.lapses)
 
     async def _end(self, name: str, turn: Turn, *arguments: Argument) -> Reply:
         _check_turn(turn)
-        return await self._run(name, turn.holder.workflow, str(turn.holder.token), receipt_of(turn.delivery), *arguments)
+        return await self._run(
+            name,
+            turn.holder.workflow,
+            str(turn.holder.token),
+            receipt_of(turn.delivery),
+            *arguments,
+        )
 
     async def _run(self, name: str, workflow: str, *arguments: Argument) -> Reply:
         check_workflow(workflow)
         return await self._server.run(name, self._layout.of(workflow), workflow, *arguments)
 
-    # --------------------------------------------------------------------------------------------------------- results
+    # -------------------------------------------------------------------------------------- results
 
     async def result(self, workflow: str, /) -> Finished[object] | Failed | None:
-        """Returns how the workflow ended, or `None`. Raises: `NotParsed`, `EffectTorn`. [DUR-RESULT]"""
+        """Returns how the workflow ended, or `None`.
+
+        Raises: `NotParsed`, `EffectTorn`. [DUR-RESULT]
+        """
         outcome, reason = parts(await self._run("result", workflow))
         if isinstance(outcome, bytes):
             return Finished(self._coding.whole(workflow, OUTCOME, outcome))
@@ -312,7 +410,8 @@ class RedisDurable(Opened, RedisCatalog):
     async def watch(self, workflow: str, wait: timedelta, /) -> None:
         """Returns when the workflow has a result, or after `wait`. [DUR-RESULT]
 
-        An end in this process is seen at once, one in another process after a look: at growing intervals, of a second at most.
+        An end in this process is seen at once, one in another process after a look: at growing
+        intervals, of a second at most.
         """
         deadline, pause = time.monotonic() + check_wait(wait).total_seconds(), _FIRST_PAUSE
         while True:
@@ -335,10 +434,17 @@ class RedisDurable(Opened, RedisCatalog):
 
     async def describe(self, /) -> Description:
         """Says what the store is and promises now. [DUR-DESCRIBE]"""
-        return await describe(self._server, lists=True, co_commits=True, poll=timedelta(seconds=self._scheduler.bell.block))
+        return await describe(
+            self._server,
+            lists=True,
+            co_commits=True,
+            poll=timedelta(seconds=self._scheduler.bell.block),
+        )
 
     def _forget_expired(self) -> None:
-        """Removes expired workflows from the index, once a minute: Redis does not do that when their keys expire."""
+        """Removes expired workflows from the index, once a minute: Redis does not do that when
+        their keys expire.
+        """
         now = time.monotonic()
         if self._retention is not None and now - self._forgotten > _FORGETTING:
             self._forgotten = now
@@ -348,7 +454,9 @@ class RedisDurable(Opened, RedisCatalog):
 def _check_turn(turn: Turn) -> None:
     workflow, other = turn.holder.workflow, turn.delivery.workflow
     if other != workflow:
-        raise ValueError(f"the turn's pass is of workflow {workflow!r} and its delivery of {other!r}")
+        raise ValueError(
+            f"the turn's pass is of workflow {workflow!r} and its delivery of {other!r}"
+        )
 
 
 _: type[Durable[LuaEffect]] = RedisDurable

@@ -12,12 +12,14 @@ from durable_core.errors import Misconfigured
 class LuaEffect:
     """A piece of Lua that runs in the script that records its result.
 
-    It sees `KEYS`, `ARGV` and `redis.call`, `pcall`, `sha1hex`, `error_reply`, `status_reply`, `setresp` and `log`. It returns a
-    string that already is the encoding of its value, or nothing, which stands for None: a number, a table or a status is refused,
-    because Lua changes large numbers and empty tables. Write `return redis.call('HGET', KEYS[1], 'n')` after the HINCRBY.
+    It sees `KEYS`, `ARGV` and `redis.call`, `pcall`, `sha1hex`, `error_reply`, `status_reply`,
+    `setresp` and `log`. It returns a string that already is the encoding of its value, or nothing,
+    which stands for None: a number, a table or a status is refused, because Lua changes large
+    numbers and empty tables. Write `return redis.call('HGET', KEYS[1], 'n')` after the HINCRBY.
 
-    Redis does not undo: check everything before the first write, or an error after it leaves the key torn. [CKP-TRANSACT-TORN]
-    Every key carries the tag of the workflow's partition: see `hash_key`. Arguments are sent as their digits or their text.
+    Redis does not undo: check everything before the first write, or an error after it leaves the
+    key torn. [CKP-TRANSACT-TORN] Every key carries the tag of the workflow's partition: see
+    `hash_key`. Arguments are sent as their digits or their text.
     """
 
     source: str
@@ -36,9 +38,15 @@ class LuaEffect:
 def check(effect: object) -> None:
     """Refuses what is no effect of this store."""
     if not isinstance(effect, LuaEffect):
-        raise Misconfigured(f"transact on Redis takes a LuaEffect(source, keys, args), and not {type(effect).__name__}")
+        raise Misconfigured(
+            "transact on Redis takes a LuaEffect(source, keys, args), and not "
+            f"{type(effect).__name__}"
+        )
     if effect.source.lstrip().startswith("#!"):
-        raise Misconfigured("the source of a LuaEffect is run inside the store's own script: leave out its first line, '#!lua'")
+        raise Misconfigured(
+            "the source of a LuaEffect is run inside the store's own script: leave out its first "
+            "line, '#!lua'"
+        )
 
 
 def _wire(value: object) -> bytes:
@@ -48,4 +56,6 @@ def _wire(value: object) -> bytes:
         return value.encode()
     if isinstance(value, (int, float)) and not isinstance(value, bool):
         return repr(value).encode()
-    raise TypeError(f"a LuaEffect sends str, bytes, int and float, and not {type(value).__name__}: {value!r}")
+    raise TypeError(
+        f"a LuaEffect sends str, bytes, int and float, and not {type(value).__name__}: {value!r}"
+    )

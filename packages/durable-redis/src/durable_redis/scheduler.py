@@ -1,4 +1,6 @@
-"""The wakeups of workflows in Redis: one set a queue, in which each workflow's score says when to look at it."""
+"""The wakeups of workflows in Redis: one set a queue, in which each workflow's score says when to
+look at it.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +9,15 @@ from typing import ClassVar
 
 from durable_core.contract import Delivery, Description, Scheduler
 from durable_core.deprecation import FormerSchedulerMethods
-from durable_core.keys import check_ahead, check_count, check_duration, check_moment, check_wait, check_workflow, storable
+from durable_core.keys import (
+    check_ahead,
+    check_count,
+    check_duration,
+    check_moment,
+    check_wait,
+    check_workflow,
+    storable,
+)
 from durable_redis._bell import Bell, Partitions
 from durable_redis._coding import RedisCoding, micros, micros_at, moment, number, parts, text
 from durable_redis._connection import Argument, Reply
@@ -21,11 +31,12 @@ LEASE = timedelta(seconds=60)
 
 
 class RedisScheduler(FormerSchedulerMethods):
-    """A `Scheduler`: the clauses of `durable_core.contract.Scheduler` hold, each operation is one script.
+    """A `Scheduler`: the clauses of `durable_core.contract.Scheduler` hold, each operation is one
+    script.
 
-    An idle worker waits on a list and does not poll. `queue` divides wakeups only. Every method may raise what redis-py raises
-    when the server cannot be reached. A call whose answer was lost is repeated for ten seconds, and gives the same answer.
-    [ANY-REPEAT]
+    An idle worker waits on a list and does not poll. `queue` divides wakeups only. Every method may
+    raise what redis-py raises when the server cannot be reached. A call whose answer was lost is
+    repeated for ten seconds, and gives the same answer. [ANY-REPEAT]
     """
 
     has_stream: ClassVar[bool] = False
@@ -39,7 +50,13 @@ class RedisScheduler(FormerSchedulerMethods):
         queue: str = "default",
         lease: timedelta = LEASE,
     ) -> None:
-        layout = Layout(client, namespace, partitions_of(self, client, partitions), queue, stream=self.has_stream)
+        layout = Layout(
+            client,
+            namespace,
+            partitions_of(self, client, partitions),
+            queue,
+            stream=self.has_stream,
+        )
         server = Server(client)
         server.check_first(FormatCheck(server, layout, RedisCoding(None)).run)
         self._set_up(server, layout, lease)
@@ -61,11 +78,17 @@ class RedisScheduler(FormerSchedulerMethods):
         return f"{type(self).__name__}({self._layout!r})"
 
     async def prepare(self) -> None:
-        """Connects, and refuses a server that cannot keep the contract, or another layout. Raises: `Misconfigured`."""
+        """Connects, and refuses a server that cannot keep the contract, or another layout.
+
+        Raises: `Misconfigured`.
+        """
         await prepare(self._server, self._layout)
 
     async def aclose(self) -> None:
-        """Stops listening, and ends what is under way. The client stays open: it is the application's."""
+        """Stops listening, and ends what is under way.
+
+        The client stays open: it is the application's.
+        """
         await self.bell.aclose()
         await self._server.aclose()
 
@@ -78,13 +101,21 @@ class RedisScheduler(FormerSchedulerMethods):
         """Returns the store's clock, UTC: the server's. [ANY-CLOCK]"""
         return moment(await self._server.run("now", self._layout.of_partition(0)))
 
-    async def make_due(self, workflow: str, /, *, revive: bool = False, ahead: timedelta = timedelta(0)) -> None:
-        """Lets the workflow run as soon as it can. [SCH-READY-EVENTUALLY] [SCH-READY-COALESCE] [DUR-ARRIVE-AHEAD]"""
+    async def make_due(
+        self, workflow: str, /, *, revive: bool = False, ahead: timedelta = timedelta(0)
+    ) -> None:
+        """Lets the workflow run as soon as it can.
+
+        Clauses: [SCH-READY-EVENTUALLY] [SCH-READY-COALESCE] [DUR-ARRIVE-AHEAD]
+        """
         check_ahead(ahead)
         await self._run("make_due", workflow, "1" if revive else "", micros(ahead))
 
     async def next_delivery(self, wait: timedelta, /) -> Delivery | None:
-        """Takes the next wakeup that is due. [SCH-NEXT-WAIT] [SCH-NEXT-OLDEST] [SCH-NEXT-ONE] [SCH-NEXT-LAPSED]"""
+        """Takes the next wakeup that is due.
+
+        Clauses: [SCH-NEXT-WAIT] [SCH-NEXT-OLDEST] [SCH-NEXT-ONE] [SCH-NEXT-LAPSED]
+        """
         seconds = check_wait(wait).total_seconds()
         return await self.partitions.first(self._look, seconds, None)
 
@@ -93,7 +124,9 @@ class RedisScheduler(FormerSchedulerMethods):
 
     async def _take(self, partition: int) -> tuple[Delivery | None, float | None]:
         receipt, keys = nonce(), self._layout.of_partition(partition)
-        again, *taken = parts(await self._server.run("next_delivery", keys, receipt, micros(self._lease)))
+        again, *taken = parts(
+            await self._server.run("next_delivery", keys, receipt, micros(self._lease))
+        )
         if not taken:
             return None, seconds_of(again)
         workflow, attempt, lapses, due = taken
@@ -102,25 +135,43 @@ class RedisScheduler(FormerSchedulerMethods):
     async def _take_back(self, taken: tuple[Delivery | None, float | None]) -> None:
         delivery, _ = taken
         if delivery is not None:
-            await self.wake_at(delivery, delivery.due, attempt=delivery.attempt, lapses=delivery.lapses)
+            await self.wake_at(
+                delivery, delivery.due, attempt=delivery.attempt, lapses=delivery.lapses
+            )
 
     async def renew(self, delivery: Delivery, /) -> Delivery:
-        """Keeps the delivery for another lease; its receipt stays. [SCH-RENEW-NAME] [SCH-RENEW-SILENT]"""
-        await self._run("renew_delivery", delivery.workflow, receipt_of(delivery), micros(self._lease))
+        """Keeps the delivery for another lease; its receipt stays.
+
+        Clauses: [SCH-RENEW-NAME] [SCH-RENEW-SILENT]
+        """
+        await self._run(
+            "renew_delivery", delivery.workflow, receipt_of(delivery), micros(self._lease)
+        )
         return delivery
 
-    async def wake_at(self, delivery: Delivery, when: datetime, /, *, attempt: int = 1, lapses: int = 0) -> None:
-        """Answers, and sets the next wakeup. [SCH-WAKE-ANSWERS] [SCH-WAKE-COUNT] [SCH-WAKE-NOT-BEFORE] [SCH-WAKE-NEWER]"""
+    async def wake_at(
+        self, delivery: Delivery, when: datetime, /, *, attempt: int = 1, lapses: int = 0
+    ) -> None:
+        """Answers, and sets the next wakeup.
+
+        Clauses: [SCH-WAKE-ANSWERS] [SCH-WAKE-COUNT] [SCH-WAKE-NOT-BEFORE] [SCH-WAKE-NEWER]
+        """
         at = micros_at(check_moment(when, "when"))
         check_count(attempt, lapses)
         await self._run("wake_at", delivery.workflow, receipt_of(delivery), at, attempt, lapses)
 
     async def done(self, delivery: Delivery, /) -> None:
-        """Answers, with nothing further to do. [SCH-DONE-ANSWERS] [SCH-DONE-NEWER] [SCH-DONE-STALE] [SCH-DONE-CANCELLED]"""
+        """Answers, with nothing further to do.
+
+        Clauses: [SCH-DONE-ANSWERS] [SCH-DONE-NEWER] [SCH-DONE-STALE] [SCH-DONE-CANCELLED]
+        """
         await self._run("done", delivery.workflow, receipt_of(delivery))
 
     async def give_up(self, delivery: Delivery, reason: str, /) -> None:
-        """Answers, and gives the workflow up. [SCH-BURY-KEEPS] [SCH-BURY-CANCELLED] [SCH-BURY-STALE]"""
+        """Answers, and gives the workflow up.
+
+        Clauses: [SCH-BURY-KEEPS] [SCH-BURY-CANCELLED] [SCH-BURY-STALE]
+        """
         await self._run("give_up", delivery.workflow, receipt_of(delivery), storable(reason))
 
     async def given_up(self, workflow: str, /) -> str | None:
@@ -142,17 +193,21 @@ class RedisScheduler(FormerSchedulerMethods):
 
 
 class RedisStreamScheduler(RedisScheduler):
-    """A `RedisScheduler` that mirrors its queue in a stream, so that it can be monitored with stream commands.
+    """A `RedisScheduler` that mirrors its queue in a stream, so that it can be monitored with
+    stream commands.
 
-    XLEN counts what is due or taken, XPENDING what is taken, by the one consumer of the group `durable`. The stream decides
-    nothing: when somebody trims it, no workflow is lost.
+    XLEN counts what is due or taken, XPENDING what is taken, by the one consumer of the group
+    `durable`. The stream decides nothing: when somebody trims it, no workflow is lost.
     """
 
     has_stream = True
 
 
 def receipt_of(delivery: Delivery) -> str:
-    """Returns the receipt. One that cannot be from this store is replaced by one that is never current. [SCH-DONE-STALE]"""
+    """Returns the receipt.
+
+    One that cannot be from this store is replaced by one that is never current. [SCH-DONE-STALE]
+    """
     receipt = delivery.receipt
     return receipt if receipt.isascii() and receipt.replace(".", "").isalnum() else "?"
 

@@ -1,4 +1,6 @@
-"""Every key of the store: made here and nowhere else, each with the tag that says where on a cluster it lives."""
+"""Every key of the store: made here and nowhere else, each with the tag that says where on a
+cluster it lives.
+"""
 
 from __future__ import annotations
 
@@ -13,11 +15,12 @@ from durable_core.keys import check_name, check_queue, check_workflow
 from durable_redis._connection import Keys
 from durable_redis._server import Client
 
-# The format version of all keys. A namespace keeps the oldest version that can work with it. A release raises that number only
-# when older ones would do harm, so that two releases can work side by side during a deploy. Format 1 wrote no version down, so
-# version 1 is format 2.
+# The format version of all keys. A namespace keeps the oldest version that can work with it. A
+# release raises that number only when older ones would do harm, so that two releases can work side
+# by side during a deploy. Format 1 wrote no version down, so version 1 is format 2.
 VERSION = 1
-MIGRATING = " and is being migrated"  # in a layout, after the number of partitions, so that the released versions refuse it
+# in a layout, after the number of partitions, so that the released versions refuse it
+MIGRATING = " and is being migrated"
 MAX_PARTITIONS = 1_024
 OF_WORKFLOW = 8  # how many keys a script takes if it does not use the queue
 
@@ -29,44 +32,62 @@ def tags_of(name: str, partitions: int) -> list[str]:
 
 
 class Layout:
-    """Where everything is. A partition has one tag for its workflows, its queues and the application's own keys.
+    """Where everything is.
 
-    So all that a script touches is in one slot. `lua/include/keys.lua` says what each key is for. With `stream` the queue also
-    has a stream that shows it.
+    A partition has one tag for its workflows, its queues and the application's own keys.
+
+    So all that a script touches is in one slot. `lua/include/keys.lua` says what each key is for.
+    With `stream` the queue also has a stream that shows it.
 
     Raises: `ValueError`, and `Misconfigured` for a cluster's client without `partitions`.
     """
 
     def __init__(
-        self, client: Client, namespace: str, partitions: int | None, queue: str = "default", *, stream: bool = False
+        self,
+        client: Client,
+        namespace: str,
+        partitions: int | None,
+        queue: str = "default",
+        *,
+        stream: bool = False,
     ) -> None:
         check_name(namespace, "namespace")
         if "{" in namespace or "}" in namespace:
-            raise ValueError(f"namespace {namespace!r} must not contain braces: it is put between them")
+            raise ValueError(
+                f"namespace {namespace!r} must not contain braces: it is put between them"
+            )
         if partitions is None and isinstance(client, RedisCluster):
             raise Misconfigured(
-                "on a cluster the store takes partitions=: 1 keeps everything in one slot, on one node; more spread workflows "
-                "over nodes, and an effect then reaches the keys of its own workflow's partition only"
+                "on a cluster the store takes partitions=: 1 keeps everything in one slot, on one "
+                "node; more spread workflows over nodes, and an effect then reaches the keys of "
+                "its own workflow's partition only"
             )
         self.partitions: int = 1 if partitions is None else partitions
         if not 1 <= self.partitions <= MAX_PARTITIONS:
-            raise ValueError(f"partitions must be between 1 and {MAX_PARTITIONS}, and is {partitions}")
+            raise ValueError(
+                f"partitions must be between 1 and {MAX_PARTITIONS}, and is {partitions}"
+            )
         check_queue(queue)
         self.namespace: str = namespace
         self.queue: str = queue
         self.stream: bool = stream
-        # Colons are escaped, so that the namespace "a:1" differs from partition 1 of the namespace "a".
+        # Colons are escaped, so that the namespace "a:1" differs from partition 1 of the namespace
+        # "a".
         name = namespace.replace("%", "%25").replace(":", "%3A")
         self.tags: list[str] = tags_of(name, self.partitions)
         self._tags = self.tags[-self.partitions :]
-        self.written: list[tuple[bytes, bytes]] = [(f"{tag}:layout".encode(), f"{tag}:queues".encode()) for tag in self.tags]
+        self.written: list[tuple[bytes, bytes]] = [
+            (f"{tag}:layout".encode(), f"{tag}:queues".encode()) for tag in self.tags
+        ]
         self._shared = [self._shared_keys(tag) for tag in self._tags]
 
     def __repr__(self) -> str:
         return f"namespace={self.namespace!r}, partitions={self.partitions}, queue={self.queue!r}"
 
     def _shared_keys(self, tag: str) -> tuple[bytes, ...]:
-        names = [f"{tag}:{part}" for part in "iufm"] + [f"{tag}:q:{self.queue}:{part}" for part in "zdxnbyw" + "s" * self.stream]
+        names = [f"{tag}:{part}" for part in "iufm"] + [
+            f"{tag}:q:{self.queue}:{part}" for part in "zdxnbyw" + "s" * self.stream
+        ]
         return tuple(name.encode() for name in names)
 
     def check_version(self, stored: str) -> None:
@@ -74,8 +95,8 @@ class Layout:
         oldest = stored.partition(", version ")[2]
         if int(oldest or 1) > VERSION:
             raise SchemaMismatch(
-                f"namespace {self.namespace!r} needs a durable-redis that knows version {oldest} of its format, and this one "
-                f"knows {VERSION}: upgrade it"
+                f"namespace {self.namespace!r} needs a durable-redis that knows version {oldest} "
+                f"of its format, and this one knows {VERSION}: upgrade it"
             )
 
     def check_partitions(self, stored: str) -> None:
@@ -84,8 +105,9 @@ class Layout:
         wanted = f"partitions {self.partitions}"
         if found != wanted:
             raise Misconfigured(
-                f"namespace {self.namespace!r} was laid out with {found}, and this store was opened with {wanted}: it "
-                "would not find its workflows. Open it with the first number, or take another namespace"
+                f"namespace {self.namespace!r} was laid out with {found}, and this store was "
+                f"opened with {wanted}: it would not find its workflows. Open it with the first "
+                "number, or take another namespace"
             )
 
     def partition_of(self, workflow: str) -> int:
@@ -93,31 +115,49 @@ class Layout:
         return zlib.crc32(workflow.encode()) % self.partitions if self.partitions > 1 else 0
 
     def names(self, workflow: str, partition: int | None = None) -> tuple[bytes, ...]:
-        """Returns the keys of a workflow, of its partition and of the queue, in the order in which every script takes them."""
+        """Returns the keys of a workflow, of its partition and of the queue, in the order in which
+        every script takes them.
+        """
         if partition is None:
             partition = self.partition_of(workflow)
         base, name = self._tags[partition].encode(), workflow.encode()
-        return (base + b":r:" + name, base + b":l:" + name, base + b":c:" + name, base + b":t:" + name, *self._shared[partition])
+        return (
+            base + b":r:" + name,
+            base + b":l:" + name,
+            base + b":c:" + name,
+            base + b":t:" + name,
+            *self._shared[partition],
+        )
 
     def of(self, workflow: str, count: int | None = None) -> Keys:
         """Returns the first `count` keys of a workflow, or all: see `names`."""
         return self.names(workflow)[:count]
 
     def of_partition(self, partition: int, *more: bytes) -> Keys:
-        """Returns the keys for a script that picks workflows itself. They have an empty id, and the script appends each id."""
+        """Returns the keys for a script that picks workflows itself.
+
+        They have an empty id, and the script appends each id.
+        """
         return (*self.names("", partition), *more)
 
     def of_stream(self, workflow: str) -> Keys:
-        """Returns the keys of what a workflow publishes: its claim, its stream, and the calls that were made lately."""
+        """Returns the keys of what a workflow publishes: its claim, its stream, and the calls that
+        were made lately.
+        """
         base = self._tags[self.partition_of(workflow)].encode()
         return (*self.names(workflow)[2:4], base + b":p:" + workflow.encode())
 
     def of_sweep(self, partition: int, nonce: str) -> Keys:
         """Returns the keys of one call of `sweep`. One of them keeps its answer for a repeat."""
-        return self.of_partition(partition, f"{self._tags[partition]}:swept:{nonce}".encode(), self.queues(partition))
+        return self.of_partition(
+            partition, f"{self._tags[partition]}:swept:{nonce}".encode(), self.queues(partition)
+        )
 
     def of_places(self, name: str) -> Keys:
-        """Returns the key of the places under the name of a limit. Its partition is found as that of a workflow."""
+        """Returns the key of the places under the name of a limit.
+
+        Its partition is found as that of a workflow.
+        """
         return (f"{self._tags[self.partition_of(name)]}:e:{name}".encode(),)
 
     def queues(self, partition: int) -> bytes:
@@ -129,18 +169,25 @@ class Layout:
         return [shared[7] for shared in self._shared]
 
     def hash_key(self, name: str, workflow: str | None = None) -> str:
-        """Returns a key for application data that the workflow's effects can use. With one partition, all workflows can.
+        """Returns a key for application data that the workflow's effects can use.
+
+        With one partition, all workflows can.
 
         Raises: `Misconfigured` with several partitions, when no workflow is named.
         """
         if workflow is None and self.partitions > 1:
-            raise Misconfigured(f"with {self.partitions} partitions hash_key takes a workflow: keys live in its partition")
+            raise Misconfigured(
+                f"with {self.partitions} partitions hash_key takes a workflow: keys live in its "
+                "partition"
+            )
         if workflow is not None:
             check_workflow(workflow)
         return f"{self._tags[self.partition_of(workflow or '')]}/{name}"
 
     def check_effect_keys(self, workflow: str, keys: Sequence[bytes]) -> None:
-        """Refuses an effect's key in another slot than the workflow's, also on a single node, and one that is the store's own."""
+        """Refuses an effect's key in another slot than the workflow's, also on a single node, and
+        one that is the store's own.
+        """
         tag = self._tags[self.partition_of(workflow)]
         for key in keys:
             if key.startswith(f"{tag}/".encode()):
@@ -148,8 +195,9 @@ class Layout:
             slot, shown = key_slot(tag.encode()), repr(key.decode(errors="replace"))
             if key_slot(key) != slot:
                 raise ValueError(
-                    f"the effect's key {shown} is in slot {key_slot(key)}, and workflow {workflow!r} is in slot {slot}: one "
-                    f"script cannot reach both on a cluster. Begin the key with {tag + '/'!r}, as hash_key does"
+                    f"the effect's key {shown} is in slot {key_slot(key)}, and workflow "
+                    f"{workflow!r} is in slot {slot}: one script cannot reach both on a cluster. "
+                    f"Begin the key with {tag + '/'!r}, as hash_key does"
                 )
             if key.startswith(f"{tag}:".encode()):
                 raise ValueError(f"the effect's key {shown} belongs to the store: see hash_key")

@@ -10,7 +10,10 @@ from durable_core.keys import OUTCOME
 
 @dataclass(frozen=True, slots=True)
 class Readable:
-    """The records after the first `skip`. `error` says why the last skipped one cannot be decoded, if that is so."""
+    """The records after the first `skip`.
+
+    `error` says why the last skipped one cannot be decoded, if that is so.
+    """
 
     skip: int
     records: Mapping[str, object]
@@ -28,12 +31,16 @@ class Readable:
 
 
 async def load_readable(checkpointer: Checkpointer, workflow: str, *, skip: int = 0) -> Readable:
-    """Loads the records that follow the last unreadable one. Usually all are readable, and this is one load."""
+    """Loads the records that follow the last unreadable one.
+
+    Usually all are readable, and this is one load.
+    """
     try:
         return Readable(skip, await checkpointer.load(workflow, skip=skip))
     except NotParsed as first:
         error = first
-    # The error does not say where the record is, but a load does not decode what it skips: so bisect. [CKP-LOAD-SKIP]
+    # The error does not say where the record is, but a load does not decode what it skips: so
+    # bisect. [CKP-LOAD-SKIP]
     fails, works, records = skip, None, dict[str, object]()
     while works is None or works > fails + 1:
         skip = fails * 2 + 1 if works is None else (fails + works) // 2

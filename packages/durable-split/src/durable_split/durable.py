@@ -1,4 +1,7 @@
-"""`SplitDurable`: any checkpointer and any scheduler as one store. They cannot share a commit, so it writes in a fixed order."""
+"""`SplitDurable`: any checkpointer and any scheduler as one store.
+
+They cannot share a commit, so it writes in a fixed order.
+"""
 
 from __future__ import annotations
 
@@ -35,8 +38,10 @@ E = TypeVar("E")
 
 _ZERO = timedelta(0)
 _WORDS: Final[Sequence[Word]] = ("no", "unknown", "yes")
-_FIRST_PAUSE, _LONGEST_PAUSE, _SHORTEST_PAUSE = 0.02, 1.0, 0.005  # seconds between two looks of a watch
-_TIDYING = 5.0  # seconds that a `begin` which failed or was cancelled may spend on giving back what it took
+# seconds between two looks of a watch
+_FIRST_PAUSE, _LONGEST_PAUSE, _SHORTEST_PAUSE = 0.02, 1.0, 0.005
+# seconds that a `begin` which failed or was cancelled may spend on giving back what it took
+_TIDYING = 5.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,40 +53,59 @@ class _SplitTurn(Turn):
 
 @reveals
 class SplitDurable(Generic[E_contra]):
-    """Any two stores as one. Each transition is several writes, in the order of DUR-SPLIT-ORDER. After a crash, repeat the call.
+    """Any two stores as one.
+
+    Each transition is several writes, in the order of DUR-SPLIT-ORDER. After a crash, repeat the
+    call.
 
     How this differs from a single datastore:
 
-    * A crash, an error or a cancellation between two writes is seen: a value without its wakeup (`arrive`, `deliver`: ask again),
-      an outcome whose claim and delivery have to lapse (`finish`), records without a wakeup (`delete`: ask again). No value is
-      lost.
-    * [DUR-TURN-FENCED] `finish` looks whether the turn has ended and then writes: it is `Fenced` after an earlier end of the turn
-      and after another claim, but not by an end of the same turn that runs at the same time. And one that landed is `Fenced` when
-      it is repeated after another `begin` has looked at the workflow, since that took a claim.
-    * A workflow whose claim is held comes back after half a lease, not when the claim is released. [DUR-BEGIN]
-    * There are two clocks: a due instant is passed on as a duration, and `holder.at` is never before `delivery.due`. [ANY-CLOCK]
-    * `result` and `watch` read the records, and `watch` looks at growing intervals of at most a second, which `describe` states.
-    * [DUR-FINISH-UNREAD] `finish` looks for unread messages and then writes: a message that arrives in between is not seen.
-    * [DUR-RESTART] `restart` replaces the records and releases the claim in one commit, and then answers the delivery. After a
-      crash in between, the workflow runs with its new input once the delivery's lease is over.
-    * [DUR-ARRIVE-ASKED] Neither half keeps what a workflow waits for, so `arrive(asked=True)` is refused with `Misconfigured`.
-    * [DUR-DELIVER-ASKED] `deliver(asked=True)` looks whether the workflow has ended and then writes. It cannot detect a repeat,
-      so it refuses a repeat too once the workflow has ended.
-    * A record that cannot be decoded fails the pass even if the body does not ask for it, and a parent is not told. If such a
-      record arrives after the outcome, it hides the outcome, and the workflow counts as failed, until it can be decoded.
+    * A crash, an error or a cancellation between two writes is seen: a value without its wakeup
+      (`arrive`, `deliver`: ask again), an outcome whose claim and delivery have to lapse
+      (`finish`), records without a wakeup (`delete`: ask again). No value is lost.
+    * [DUR-TURN-FENCED] `finish` looks whether the turn has ended and then writes: it is `Fenced`
+      after an earlier end of the turn and after another claim, but not by an end of the same turn
+      that runs at the same time. And one that landed is `Fenced` when it is repeated after another
+      `begin` has looked at the workflow, since that took a claim.
+    * A workflow whose claim is held comes back after half a lease, not when the claim is
+      released. [DUR-BEGIN]
+    * There are two clocks: a due instant is passed on as a duration, and `holder.at` is never
+      before `delivery.due`. [ANY-CLOCK]
+    * `result` and `watch` read the records, and `watch` looks at growing intervals of at most a
+      second, which `describe` states.
+    * [DUR-FINISH-UNREAD] `finish` looks for unread messages and then writes: a message that arrives
+      in between is not seen.
+    * [DUR-RESTART] `restart` replaces the records and releases the claim in one commit, and then
+      answers the delivery. After a crash in between, the workflow runs with its new input once the
+      delivery's lease is over.
+    * [DUR-ARRIVE-ASKED] Neither half keeps what a workflow waits for, so `arrive(asked=True)` is
+      refused with `Misconfigured`.
+    * [DUR-DELIVER-ASKED] `deliver(asked=True)` looks whether the workflow has ended and then
+      writes. It cannot detect a repeat, so it refuses a repeat too once the workflow has ended.
+    * A record that cannot be decoded fails the pass even if the body does not ask for it, and a
+      parent is not told. If such a record arrives after the outcome, it hides the outcome, and the
+      workflow counts as failed, until it can be decoded.
     * Streams and places are those of the checkpointer: ask `checkpointer` for them.
-    * There is no catalog. Of what a pass says when it ends only the reason of a failed workflow is kept, and not `waiting`, a
-      traceback, or the failure of a workflow that is tried again. [DUR-PAUSE-SAID] [DUR-FAIL-SAID]
-    * Each half says where it may be used and how long its calls may take. A call here usually makes up to five of them, one
-      after the other; `begin` does so for each delivery. [ANY-HOME] [ANY-ENDS]
+    * There is no catalog. Of what a pass says when it ends only the reason of a failed workflow is
+      kept, and not `waiting`, a traceback, or the failure of a workflow that is tried
+      again. [DUR-PAUSE-SAID] [DUR-FAIL-SAID]
+    * Each half says where it may be used and how long its calls may take. A call here usually makes
+      up to five of them, one after the other; `begin` does so for each
+      delivery. [ANY-HOME] [ANY-ENDS]
 
-    `monotonic` returns seconds that advance with the stores' clocks. Pass it only in tests that move those clocks.
+    `monotonic` returns seconds that advance with the stores' clocks. Pass it only in tests that
+    move those clocks.
     """
 
-    # Each half checks ids in its first call. This class checks what would otherwise be refused only after a write.
+    # Each half checks ids in its first call. This class checks what would otherwise be refused only
+    # after a write.
 
     def __init__(
-        self, checkpointer: Checkpointer[E_contra], scheduler: Scheduler, *, monotonic: Callable[[], float] = time.monotonic
+        self,
+        checkpointer: Checkpointer[E_contra],
+        scheduler: Scheduler,
+        *,
+        monotonic: Callable[[], float] = time.monotonic,
     ) -> None:
         self._checkpointer, self._scheduler = current_store(checkpointer), current_store(scheduler)
         self.monotonic: Callable[[], float] = monotonic
@@ -100,7 +124,14 @@ class SplitDurable(Generic[E_contra]):
         return self._scheduler
 
     async def arrive(
-        self, workflow: str, key: str, value: object, /, *, asked: bool = False, ahead: timedelta = _ZERO
+        self,
+        workflow: str,
+        key: str,
+        value: object,
+        /,
+        *,
+        asked: bool = False,
+        ahead: timedelta = _ZERO,
     ) -> Recorded:
         """Records a value, then lets the workflow run. [DUR-ARRIVE] [DUR-ARRIVE-AHEAD]
 
@@ -116,7 +147,8 @@ class SplitDurable(Generic[E_contra]):
             await self._check_asked(workflow, key)
         elif asked:
             raise Misconfigured(
-                f"{self!r} does not know what a workflow waits for: leave out `asked`, or take one store for both"
+                f"{self!r} does not know what a workflow waits for: leave out `asked`, or take "
+                "one store for both"
             )
         recorded = await self._checkpointer.supply(workflow, key, value)
         if ahead:
@@ -125,8 +157,13 @@ class SplitDurable(Generic[E_contra]):
             await self._scheduler.make_due(workflow)
         return recorded
 
-    async def deliver(self, workflow: str, value: object, /, *, once: str | None = None, asked: bool = False) -> Entry[object]:
-        """Adds a message to the inbox, then lets the workflow run. Repeated without `once` it adds another. [DUR-DELIVER]"""
+    async def deliver(
+        self, workflow: str, value: object, /, *, once: str | None = None, asked: bool = False
+    ) -> Entry[object]:
+        """Adds a message to the inbox, then lets the workflow run.
+
+        Repeated without `once` it adds another. [DUR-DELIVER]
+        """
         if asked:
             await self._check_asked(workflow)
         entry = await self._checkpointer.append(workflow, value, once=once)
@@ -138,11 +175,16 @@ class SplitDurable(Generic[E_contra]):
         await self._scheduler.cancel(workflow)
         return await self._checkpointer.discard(workflow)
 
-    async def begin(self, wait: timedelta, budget: timedelta, /, *, limit: int = 1, worker: str = "") -> Sequence[Turn]:
-        """Takes, claims and loads up to `limit` workflows, waiting for the first only. [DUR-BEGIN] [DUR-BEGIN-ALL]
+    async def begin(
+        self, wait: timedelta, budget: timedelta, /, *, limit: int = 1, worker: str = ""
+    ) -> Sequence[Turn]:
+        """Takes, claims and loads up to `limit` workflows, waiting for the first only.
 
-        An error after the first turn ends the batch and is not raised: if it lasts, the next call raises it. Deliveries that
-        cannot be returned to the caller are put back with unchanged counts, if the stores still answer.
+        Clauses: [DUR-BEGIN] [DUR-BEGIN-ALL]
+
+        An error after the first turn ends the batch and is not raised: if it lasts, the next call
+        raises it. Deliveries that cannot be returned to the caller are put back with unchanged
+        counts, if the stores still answer.
         """
         wait = keys.check_wait(wait)
         keys.check_duration(budget, "budget")
@@ -151,7 +193,9 @@ class SplitDurable(Generic[E_contra]):
         try:
             while len(turns) < limit:
                 waited = timedelta(seconds=self.monotonic() - began)
-                delivery = await self._scheduler.next_delivery(_ZERO if turns else max(wait - waited, _ZERO))
+                delivery = await self._scheduler.next_delivery(
+                    _ZERO if turns else max(wait - waited, _ZERO)
+                )
                 if delivery is None:
                     break
                 turn = await self._turn(delivery, budget, worker)
@@ -166,13 +210,19 @@ class SplitDurable(Generic[E_contra]):
         return turns
 
     async def renew(self, turn: Turn, /, *, waiting: Sequence[Wait] | None = None) -> Turn | None:
-        """Renews the claim, then the delivery. What it waits for is not kept. [DUR-KEEP] [DUR-KEEP-SAID]"""
+        """Renews the claim, then the delivery.
+
+        What it waits for is not kept. [DUR-KEEP] [DUR-KEEP-SAID]
+        """
         if not await self._checkpointer.renew(turn.holder, self._scheduler.lease):
             return None
         return replace(turn, delivery=await self._scheduler.renew(turn.delivery))
 
     async def finish(self, turn: Turn, value: object, /, *, seen: str | None = None) -> Recorded:
-        """Records the outcome, releases, answers. [DUR-FINISH] [DUR-TURN-FENCED] [DUR-FINISH-UNREAD]"""
+        """Records the outcome, releases, answers.
+
+        Clauses: [DUR-FINISH] [DUR-TURN-FENCED] [DUR-FINISH-UNREAD]
+        """
         holder = turn.holder
         keys.check_after(seen)
         await self._check_finish(turn, value, seen)
@@ -182,12 +232,22 @@ class SplitDurable(Generic[E_contra]):
         return recorded
 
     async def restart(self, turn: Turn, value: object, /, *, after: str | None = None) -> None:
-        """Begins the workflow again with another input, then answers. [DUR-RESTART] [DUR-RESTART-FENCED] [DUR-RESTART-ONCE]"""
+        """Begins the workflow again with another input, then answers.
+
+        Clauses: [DUR-RESTART] [DUR-RESTART-FENCED] [DUR-RESTART-ONCE]
+        """
         await self._checkpointer.restart(turn.holder, value, after=after)
         await self._scheduler.wake_at(turn.delivery, await self._scheduler.now())
 
     async def pause(
-        self, turn: Turn, due: datetime | None, /, *, waiting: Sequence[Wait] = (), reason: str | None = None, trace: str = ""
+        self,
+        turn: Turn,
+        due: datetime | None,
+        /,
+        *,
+        waiting: Sequence[Wait] = (),
+        reason: str | None = None,
+        trace: str = "",
     ) -> None:
         """Releases, then answers, with the next wakeup when there is a due time. [DUR-PAUSE]
 
@@ -201,9 +261,18 @@ class SplitDurable(Generic[E_contra]):
             await self._scheduler.wake_at(turn.delivery, await self._over_there(turn, moment))
 
     async def fail(
-        self, turn: Turn, reason: str, again_in: timedelta | None, /, *, trace: str = "", attempt: int | None = None
+        self,
+        turn: Turn,
+        reason: str,
+        again_in: timedelta | None,
+        /,
+        *,
+        trace: str = "",
+        attempt: int | None = None,
     ) -> None:
-        """Releases, then answers with the attempt one higher or the one given, or gives up. [DUR-FAIL]
+        """Releases, then answers with the attempt one higher or the one given, or gives up.
+
+        Clauses: [DUR-FAIL]
 
         The reason is kept only when the workflow has failed, and `trace` is not.
         """
@@ -215,7 +284,9 @@ class SplitDurable(Generic[E_contra]):
         if again_in is None:
             await self._scheduler.give_up(turn.delivery, reason)
         else:
-            await self._scheduler.wake_at(turn.delivery, _later(await self._scheduler.now(), again_in), attempt=attempt)
+            await self._scheduler.wake_at(
+                turn.delivery, _later(await self._scheduler.now(), again_in), attempt=attempt
+            )
 
     async def hand_back(self, turn: Turn, again_in: timedelta, /) -> None:
         """Releases, then answers with the counts unchanged. [DUR-HAND-BACK]"""
@@ -235,13 +306,21 @@ class SplitDurable(Generic[E_contra]):
         return None if reason is None else Failed(reason)
 
     async def watch(self, workflow: str, wait: timedelta, /) -> None:
-        """Returns once the workflow has a result or lost its records, or after `wait`. [DUR-RESULT]"""
+        """Returns once the workflow has a result or lost its records, or after `wait`.
+
+        Clauses: [DUR-RESULT]
+        """
         wait = keys.check_wait(wait)
         began, pause, seen = self.monotonic(), _FIRST_PAUSE, 0
         while True:
-            # Load from the last record seen (CKP-LOAD-PREFIX). If that record is gone, there was a discard or a restart.
+            # Load from the last record seen (CKP-LOAD-PREFIX). If that record is gone, there was a
+            # discard or a restart.
             latest = await load_readable(self._checkpointer, workflow, skip=max(seen - 1, 0))
-            if latest.has_outcome or (seen and latest.is_empty) or await self._scheduler.given_up(workflow) is not None:
+            if (
+                latest.has_outcome
+                or (seen and latest.is_empty)
+                or await self._scheduler.given_up(workflow) is not None
+            ):
                 return
             left = wait.total_seconds() - (self.monotonic() - began)
             if left <= 0:
@@ -250,7 +329,10 @@ class SplitDurable(Generic[E_contra]):
             pause, seen = min(pause * 2, _LONGEST_PAUSE), latest.skip + len(latest.records)
 
     async def describe(self, /) -> Description:
-        """Describes both stores as one. Where their promises differ, it reports the weaker one. [DUR-DESCRIBE]"""
+        """Describes both stores as one.
+
+        Where their promises differ, it reports the weaker one. [DUR-DESCRIBE]
+        """
         one, other = await self._checkpointer.describe(), await self._scheduler.describe()
         return Description(
             product=f"{one.product} + {other.product}",
@@ -268,7 +350,10 @@ class SplitDurable(Generic[E_contra]):
         )
 
     async def _turn(self, delivery: Delivery, budget: timedelta, worker: str) -> Turn | None:
-        """Claims and loads what was taken. A finished workflow is answered for, a contended one put back."""
+        """Claims and loads what was taken.
+
+        A finished workflow is answered for, a contended one put back.
+        """
         workflow, lease, holder = delivery.workflow, self._scheduler.lease, None
         try:
             holder = await self._checkpointer.claim(workflow, budget, lease, worker=worker)
@@ -285,36 +370,52 @@ class SplitDurable(Generic[E_contra]):
             release = [] if holder is None else [partial(self._checkpointer.release, holder)]
             await _tidied([*release, partial(self._put_back, delivery, lease / 2)])
             raise
-        # Without records the pass loads them itself, gets the same error, and fails with it as the reason.
+        # Without records the pass loads them itself, gets the same error, and fails with it as the
+        # reason.
         records = found.records if found.error is None else None
-        return _SplitTurn(replace(holder, at=max(holder.at, delivery.due)), delivery, records, claimed)
+        return _SplitTurn(
+            replace(holder, at=max(holder.at, delivery.due)), delivery, records, claimed
+        )
 
     async def _put_back(self, delivery: Delivery, again_in: timedelta) -> None:
         when = _later(await self._scheduler.now(), again_in)
-        await self._scheduler.wake_at(delivery, when, attempt=delivery.attempt, lapses=delivery.lapses)
+        await self._scheduler.wake_at(
+            delivery, when, attempt=delivery.attempt, lapses=delivery.lapses
+        )
 
     async def _check_finish(self, turn: Turn, value: object, seen: str | None) -> None:
-        """Refuses what cannot be encoded, unread messages, and a turn that ended otherwise than by this same `finish`.
+        """Refuses what cannot be encoded, unread messages, and a turn that ended otherwise than by
+        this same `finish`.
 
-        `extend` says whether the pass still has the claim, even a lapsed one. If not, `record` will say whether it is superseded.
+        `extend` says whether the pass still has the claim, even a lapsed one. If not, `record` will
+        say whether it is superseded.
         """
         holder, workflow = turn.holder, turn.holder.workflow
         try:
             self._checkpointer.roundtrip(value)
         except NotEncodable as refused:
             raise NotEncodable(refused.reason, workflow, keys.OUTCOME) from refused
-        if not await self._checkpointer.extend(holder, self._scheduler.lease, self._scheduler.lease):
+        if not await self._checkpointer.extend(
+            holder, self._scheduler.lease, self._scheduler.lease
+        ):
             if keys.OUTCOME not in await self._checkpointer.load(workflow):
                 raise Fenced(workflow, holder.token, keys.OUTCOME)
         elif seen is not None:
             known = turn.records or {}
             latest = await self._checkpointer.load(workflow, skip=len(known))
-            unread = any(key.startswith(keys.INBOX) and key > seen for records in (known, latest) for key in records)
+            unread = any(
+                key.startswith(keys.INBOX) and key > seen
+                for records in (known, latest)
+                for key in records
+            )
             if unread and keys.OUTCOME not in latest:
                 raise Unread(workflow)
 
     async def _check_asked(self, workflow: str, key: str | None = None) -> None:
-        """Refuses what a workflow that is unknown or has ended cannot read. [DUR-DELIVER-ASKED] [DUR-ARRIVE-ENGINE]"""
+        """Refuses what a workflow that is unknown or has ended cannot read.
+
+        Clauses: [DUR-DELIVER-ASKED] [DUR-ARRIVE-ENGINE]
+        """
         if key is None and await self._scheduler.given_up(workflow) is not None:
             raise NotAsked(workflow, None, "failed")
         records = await self._checkpointer.load(workflow)
@@ -322,7 +423,10 @@ class SplitDurable(Generic[E_contra]):
             raise NotAsked(workflow, key, "finished" if records else None)
 
     async def _over_there(self, turn: Turn, due: datetime) -> datetime:
-        """Converts a due time from the pass's clock to the scheduler's. For a turn that was made elsewhere it stays unchanged."""
+        """Converts a due time from the pass's clock to the scheduler's.
+
+        For a turn that was made elsewhere it stays unchanged.
+        """
         if not isinstance(turn, _SplitTurn):
             return due
         passed = timedelta(seconds=max(self.monotonic() - turn.claimed, 0.0))

@@ -7,4 +7,12 @@ from durable_sqlite.durable import SqliteDurable
 from durable_sqlite.effect import EffectCursor, SqliteEffect
 from durable_sqlite.scheduler import SqliteScheduler
 
-__all__ = ["EffectCursor", "SqliteCheckpointer", "SqliteConnection", "SqliteDurable", "SqliteEffect", "SqliteScheduler", "open"]
+__all__ = [
+    "EffectCursor",
+    "SqliteCheckpointer",
+    "SqliteConnection",
+    "SqliteDurable",
+    "SqliteEffect",
+    "SqliteScheduler",
+    "open",
+]

@@ -27,7 +27,9 @@ def main(arguments: list[str]) -> int:
             case ["migrate", path]:
                 _migrate(path)
             case _:
-                print("usage: python -m durable_sqlite schema [FILE] | migrate FILE", file=sys.stderr)
+                print(
+                    "usage: python -m durable_sqlite schema [FILE] | migrate FILE", file=sys.stderr
+                )
                 return 2
     except (DurableError, sqlite3.Error) as error:
         print(error, file=sys.stderr)

@@ -14,8 +14,9 @@ _AT_LEAST_EVERY = 5.0
 class Bell:
     """Watches the write-ahead log, and says when to query the database again.
 
-    The log changes before the commit can be seen (by as long as the sync takes), and two changes within one tick of the file
-    system's clock look like one: so after each change it asks for some more looks, at growing pauses.
+    The log changes before the commit can be seen (by as long as the sync takes), and two changes
+    within one tick of the file system's clock look like one: so after each change it asks for some
+    more looks, at growing pauses.
     """
 
     def __init__(self, path: str) -> None:
@@ -42,7 +43,10 @@ class Bell:
         return True
 
     def asks_for_the_dead(self) -> bool:
-        """Says whether it is time to look for dead processes. It needs a timer: a process that dies changes no file."""
+        """Says whether it is time to look for dead processes.
+
+        It needs a timer: a process that dies changes no file.
+        """
         now = time.monotonic()
         if now < self._next_dead:
             return False
@@ -52,7 +56,9 @@ class Bell:
     def _looked(self, *, changed: bool) -> None:
         if changed:
             self._pauses = list(_PAUSES)
-        self._next_look = time.monotonic() + (self._pauses.pop(0) if self._pauses else _AT_LEAST_EVERY)
+        self._next_look = time.monotonic() + (
+            self._pauses.pop(0) if self._pauses else _AT_LEAST_EVERY
+        )
 
     def _stat(self) -> tuple[int, int, int] | None:
         for path in (self._log, self._path):

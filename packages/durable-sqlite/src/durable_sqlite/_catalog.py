@@ -1,4 +1,6 @@
-"""What operators see, and the sweep, which is done in small parts, so that other calls go in between."""
+"""What operators see, and the sweep, which is done in small parts, so that other calls go in
+between.
+"""
 
 from __future__ import annotations
 
@@ -23,11 +25,28 @@ LATEST: Place = (2**63 - 1, "")
 
 
 def find(tx: Tx, workflow: str, own: str | None = None) -> Listed | None:
-    """Returns a workflow as operators see it, or `None` when there is none. `own` is the caller's queue. [CAT-LIST]"""
+    """Returns a workflow as operators see it, or `None` when there is none.
+
+    `own` is the caller's queue. [CAT-LIST]
+    """
     rows = tx.execute(sql.FIND, {"now": tx.now, "workflow": workflow}).fetchall()
     if not rows:
         return None
-    state, records, first, last, due, held_until, attempt, reason, failed, waiting, worker, moved, queue = rows[0]
+    (
+        state,
+        records,
+        first,
+        last,
+        due,
+        held_until,
+        attempt,
+        reason,
+        failed,
+        waiting,
+        worker,
+        moved,
+        queue,
+    ) = rows[0]
     return Listed(
         workflow=workflow,
         state=state,
@@ -48,7 +67,10 @@ def find(tx: Tx, workflow: str, own: str | None = None) -> Listed | None:
 
 def _waits(stored: str | None) -> tuple[Wait, ...]:
     waits = json.loads(stored) if stored else ()
-    return tuple(Wait(kind, key, None if due is None else datetime.fromisoformat(due), type_) for kind, key, due, type_ in waits)
+    return tuple(
+        Wait(kind, key, None if due is None else datetime.fromisoformat(due), type_)
+        for kind, key, due, type_ in waits
+    )
 
 
 @contextmanager
@@ -61,15 +83,20 @@ def _one_moment(tx: Tx) -> Generator[None]:
         tx.execute(sql.COMMIT)
 
 
-def workflows(tx: Tx, own: str, prefix: str, state: State | None, after: str | None, limit: int) -> list[Listed]:
+def workflows(
+    tx: Tx, own: str, prefix: str, state: State | None, after: str | None, limit: int
+) -> list[Listed]:
     """Returns a page as it is at one moment. [CAT-LIST]"""
     found: list[Listed] = []
-    low = prefix if after is None or after < prefix else after + "\0"  # no id has a NUL, so this comes next
+    # no id has a NUL, so this comes next
+    low = prefix if after is None or after < prefix else after + "\0"
     values = {"now": tx.now, "high": prefix + "\U0010ffff\U0010ffff", "limit": limit}
     statement = sql.IDS if state is None else sql.IDS_IN[state]
     with _one_moment(tx):
         while len(found) < limit:
-            ids: list[str] = [workflow for (workflow,) in tx.execute(statement, {**values, "low": low}).fetchall()]
+            ids: list[str] = [
+                workflow for (workflow,) in tx.execute(statement, {**values, "low": low}).fetchall()
+            ]
             listed = (find(tx, workflow, own) for workflow in ids)
             found += [one for one in listed if one is not None and state in (None, one.state)]
             if len(ids) < limit:
@@ -86,7 +113,8 @@ def recent(tx: Tx, own: str, before: Place, limit: int) -> list[Listed]:
             values = {"moved": before[0], "workflow": before[1], "limit": limit}
             rows: list[Place] = tx.execute(sql.RECENT, values).fetchall()
             listed = (find(tx, workflow, own) for _, workflow in rows)
-            found += [one for one in listed if one is not None]  # of an id without records only a claim may be left
+            # of an id without records only a claim may be left
+            found += [one for one in listed if one is not None]
             if len(rows) < limit:
                 break
             before = rows[-1]
@@ -101,7 +129,11 @@ def due(tx: Tx, own: str, before: int, limit: int) -> list[Listed]:
         while len(found) < limit == looked_at:  # among those that are due, some may be held
             values = {"before": min(before, tx.now), "limit": limit, "passed_over": passed_over}
             ids: list[str] = [workflow for (workflow,) in tx.execute(sql.DUE, values).fetchall()]
-            found += [one for workflow in ids if (one := find(tx, workflow, own)) is not None and one.state == "due"]
+            found += [
+                one
+                for workflow in ids
+                if (one := find(tx, workflow, own)) is not None and one.state == "due"
+            ]
             looked_at = len(ids)
             passed_over += looked_at
     return found[:limit]
@@ -113,7 +145,9 @@ def counts(tx: Tx) -> dict[State, int]:
     with _one_moment(tx):
         wakeups, one_queue, failed, due, running = tx.execute(sql.WAKEUPS, now).fetchone()
         retrying: int = tx.execute(sql.RETRYING, now).fetchone()[0]
-        several: dict[str, int] = {} if one_queue in (None, 1) else dict(tx.execute(sql.IN_QUEUES).fetchall())
+        several: dict[str, int] = (
+            {} if one_queue in (None, 1) else dict(tx.execute(sql.IN_QUEUES).fetchall())
+        )
         not_open: set[str] = {workflow for (workflow,) in tx.execute(sql.NOT_OPEN)}
         woken = wakeups - sum(several.values()) + len(several) - len(not_open)
         found: dict[State, int] = {
@@ -125,7 +159,9 @@ def counts(tx: Tx) -> dict[State, int]:
             "failed": failed,
             "finished": tx.execute(sql.FINISHED).fetchone()[0],
         }
-        for workflow in not_open | several.keys() | {workflow for (workflow,) in tx.execute(sql.HELD)}:
+        for workflow in (
+            not_open | several.keys() | {workflow for (workflow,) in tx.execute(sql.HELD)}
+        ):
             for (state,) in tx.execute(sql.COUNTED_AS, {**now, "workflow": workflow}).fetchall():
                 found[state] -= 1
             one = find(tx, workflow)
@@ -140,7 +176,10 @@ def ended(tx: Tx, since: int) -> list[Minute]:
         finished: dict[int, int] = dict(tx.execute(sql.ENDED, {"since": since}).fetchall())
         failed: dict[int, int] = dict(tx.execute(sql.GIVEN_UP_AT, {"since": since}).fetchall())
     minutes = sorted(finished.keys() | failed.keys())
-    return [Minute(moment(minute * _MINUTE), finished.get(minute, 0), failed.get(minute, 0)) for minute in minutes]
+    return [
+        Minute(moment(minute * _MINUTE), finished.get(minute, 0), failed.get(minute, 0))
+        for minute in minutes
+    ]
 
 
 def asked(tx: Tx, worker: str) -> None:
@@ -162,11 +201,18 @@ def failure(tx: Tx, workflow: str) -> Failure | None:
 
 
 def sweep(tx: Tx, before: int, place: Place) -> tuple[int, Place | None]:
-    """Discards some that finished before an instant, and returns the place to go on from, or `None` at the end. [CAT-SWEEP]"""
+    """Discards some that finished before an instant, and returns the place to go on from, or `None`
+    at the end.
+
+    Clauses: [CAT-SWEEP]
+    """
     rows: list[Place] = tx.execute(sql.SWEEP, (*place, before, _PART)).fetchall()
     count = 0
     for _, workflow in rows:
-        if tx.execute(sql.SWEEP_BUSY, (workflow,)).fetchone() is None and _claims.live_until(tx, workflow) is None:
+        if (
+            tx.execute(sql.SWEEP_BUSY, (workflow,)).fetchone() is None
+            and _claims.live_until(tx, workflow) is None
+        ):
             _records.discard(tx, workflow)
             count += 1
     if len(rows) == _PART:

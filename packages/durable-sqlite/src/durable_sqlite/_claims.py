@@ -1,4 +1,7 @@
-"""The claim of a workflow, inside an open transaction. A refusal comes before anything is written."""
+"""The claim of a workflow, inside an open transaction.
+
+A refusal comes before anything is written.
+"""
 
 from __future__ import annotations
 
@@ -11,8 +14,8 @@ from durable_sqlite._transaction import Tx
 class Claim(NamedTuple):
     """The claim of a workflow: its last token, and until when the pass with that token holds it.
 
-    It lapses `alive` after the last sign of life (`seen`), and at the end of its budget (`until`) at the latest. `wanted` says
-    that a worker met it and waits for its end.
+    It lapses `alive` after the last sign of life (`seen`), and at the end of its budget (`until`)
+    at the latest. `wanted` says that a worker met it and waits for its end.
     """
 
     token: int
@@ -31,9 +34,12 @@ class Claim(NamedTuple):
 
 
 class Said(NamedTuple):
-    """What a pass reports when it ends. If `waiting` is `None`, the earlier value stays. [DUR-PAUSE-SAID] [DUR-FAIL-SAID]
+    """What a pass reports when it ends.
 
-    `queue` is the queue where it paused. It is `None` after a failure, and then the stored queue stays.
+    If `waiting` is `None`, the earlier value stays. [DUR-PAUSE-SAID] [DUR-FAIL-SAID]
+
+    `queue` is the queue where it paused. It is `None` after a failure, and then the stored queue
+    stays.
     """
 
     waiting: str | None = ""
@@ -49,10 +55,11 @@ def find(tx: Tx, workflow: str) -> Claim | None:
 
 
 def unless_fenced(tx: Tx, workflow: str, token: int) -> Claim | None:
-    """Returns the claim, or `None` when a pass may not write any more: this is where a stale worker is found out.
+    """Returns the claim, or `None` when a pass may not write any more: this is where a stale worker
+    is found out.
 
-    Only the last token counts: with that a pass may write even when its claim has lapsed or was released. [CKP-RECORD-FENCED]
-    [CKP-RECORD-LAPSED]
+    Only the last token counts: with that a pass may write even when its claim has lapsed or was
+    released. [CKP-RECORD-FENCED] [CKP-RECORD-LAPSED]
     """
     claim = find(tx, workflow)
     return claim if claim is not None and claim.token == token else None
@@ -80,11 +87,16 @@ def end_of_dead(tx: Tx) -> None:
 
 def dead(tx: Tx) -> list[str]:
     """Returns the processes that hold claims and have died."""
-    return [process for (process,) in tx.execute(sql.PROCESSES).fetchall() if tx.alive.is_dead(process)]
+    return [
+        process for (process,) in tx.execute(sql.PROCESSES).fetchall() if tx.alive.is_dead(process)
+    ]
 
 
 def count_as_sign_of_life(tx: Tx, workflow: str, claim: Claim) -> None:
-    """Takes an accepted write as a sign of life, if the last one is a while ago. [CKP-RECORD-LIVE] [CKP-RELEASE-FINAL]"""
+    """Takes an accepted write as a sign of life, if the last one is a while ago.
+
+    Clauses: [CKP-RECORD-LIVE] [CKP-RELEASE-FINAL]
+    """
     if claim.held and tx.now - claim.seen >= claim.alive // 3:
         tx.execute(sql.SEEN, (tx.now, workflow))
 
@@ -101,7 +113,10 @@ def grant(tx: Tx, workflow: str, token: int, budget: int, alive: int, worker: st
 
 
 def claim(tx: Tx, workflow: str, budget: int, alive: int, worker: str) -> tuple[int, int] | None:
-    """Returns the token and the instant of a new pass, or `None` while another is live. [CKP-CLAIM-ONE]"""
+    """Returns the token and the instant of a new pass, or `None` while another is live.
+
+    Clauses: [CKP-CLAIM-ONE]
+    """
     if live_until(tx, workflow) is not None:
         return None
     (token,) = numbers(tx, 1)
@@ -128,7 +143,10 @@ def renew(tx: Tx, workflow: str, token: int, alive: int) -> bool:
 
 
 def _keep(tx: Tx, workflow: str, claim: Claim, until: int, alive: int) -> None:
-    """Notes a sign of life. If the claim lapses earlier than before, those who wait for it look again. [DUR-BEGIN]"""
+    """Notes a sign of life.
+
+    If the claim lapses earlier than before, those who wait for it look again. [DUR-BEGIN]
+    """
     seen = max(claim.seen, tx.now)
     tx.execute(sql.KEEP, (until, alive, seen, workflow))
     if claim.wanted and min(seen + alive, until) < claim.lapses():
@@ -143,11 +161,17 @@ def release(tx: Tx, workflow: str, token: int, said: Said | None = None) -> None
 
 
 def released(tx: Tx, workflow: str, claim: Claim, said: Said | None) -> None:
-    """Releases a held claim and stores what its pass reports. Without `said`, the earlier report stays."""
+    """Releases a held claim and stores what its pass reports.
+
+    Without `said`, the earlier report stays.
+    """
     if said is None:
         tx.execute(sql.RELEASE, (tx.now, workflow))
     else:
         failed = None if said.reason is None else tx.now
-        tx.execute(sql.RELEASE_SAID, (tx.now, said.waiting, said.reason, failed, said.trace, said.queue, workflow))
+        tx.execute(
+            sql.RELEASE_SAID,
+            (tx.now, said.waiting, said.reason, failed, said.trace, said.queue, workflow),
+        )
     if claim.wanted:
         _wakeups.look_again(tx, workflow)

@@ -31,9 +31,18 @@ class ClientHalf:
         raise NotImplementedError
 
     async def arrive(
-        self, workflow: str, key: str, value: object, /, *, asked: bool = False, ahead: timedelta = timedelta(0)
+        self,
+        workflow: str,
+        key: str,
+        value: object,
+        /,
+        *,
+        asked: bool = False,
+        ahead: timedelta = timedelta(0),
     ) -> Recorded:
-        """Records a value and lets the workflow run. [DUR-ARRIVE] [DUR-ARRIVE-ASKED] [DUR-ARRIVE-AHEAD]
+        """Records a value and lets the workflow run.
+
+        Clauses: [DUR-ARRIVE] [DUR-ARRIVE-ASKED] [DUR-ARRIVE-AHEAD]
 
         Raises: `ReservedKey`, `NotEncodable`, `NotAsked`.
         """
@@ -44,10 +53,14 @@ class ClientHalf:
                 raise
         check_ahead(ahead)
         stored, loaded = self._coding.encode(workflow, key, value)
-        other = await self._write(_turns.arrive, self._queue, workflow, key, stored, asked, micros(ahead))
+        other = await self._write(
+            _turns.arrive, self._queue, workflow, key, stored, asked, micros(ahead)
+        )
         return self._coding.recorded(workflow, key, loaded, other)
 
-    async def deliver(self, workflow: str, value: object, /, *, once: str | None = None, asked: bool = False) -> Entry[object]:
+    async def deliver(
+        self, workflow: str, value: object, /, *, once: str | None = None, asked: bool = False
+    ) -> Entry[object]:
         """Adds a message to the inbox and lets the workflow run. [DUR-DELIVER] [DUR-DELIVER-ASKED]
 
         Raises: `NotEncodable`, `NotAsked`.
@@ -55,29 +68,42 @@ class ClientHalf:
         check_workflow(workflow)
         check_once(once)
         stored, _ = self._coding.encode(workflow, INBOX, value)
-        return self._coding.entry(workflow, await self._write(_turns.deliver, self._queue, workflow, stored, once, asked))
+        return self._coding.entry(
+            workflow, await self._write(_turns.deliver, self._queue, workflow, stored, once, asked)
+        )
 
     async def delete(self, workflow: str, /) -> int:
-        """Forgets the workflow, whatever it is doing, and says how many records it had. [DUR-DELETE]"""
+        """Forgets the workflow, whatever it is doing, and says how many records it had.
+
+        Clauses: [DUR-DELETE]
+        """
         check_workflow(workflow)
         return await self._write(_turns.delete, self._queue, workflow)
 
     async def revive(self, workflow: str, /) -> bool:
-        """Makes a failed workflow due in its own queue, and returns whether it had failed. [DUR-REVIVE]"""
+        """Makes a failed workflow due in its own queue, and returns whether it had failed.
+
+        Clauses: [DUR-REVIVE]
+        """
         check_workflow(workflow)
         return await self._write(_turns.revive, workflow)
 
 
 class JoinedClient(ClientHalf):
-    """A `Client` bound to an open transaction. Each call is all or nothing within it; its commit decides about all of them."""
+    """A `Client` bound to an open transaction.
 
-    def __init__(self, connection: object, path: str, clock: Clock, queue: str, coding: SqliteCoding) -> None:
+    Each call is all or nothing within it; its commit decides about all of them.
+    """
+
+    def __init__(
+        self, connection: object, path: str, clock: Clock, queue: str, coding: SqliteCoding
+    ) -> None:
         super().__init__(queue, coding)
         if not isinstance(connection, sqlite3.Connection):
             name = f"{type(connection).__module__}.{type(connection).__qualname__}"
             raise Misconfigured(
-                f"joined() takes a sqlite3.Connection, not {name}: with SQLAlchemy, take a session that is not async, and its "
-                "`driver_connection`"
+                f"joined() takes a sqlite3.Connection, not {name}: with SQLAlchemy, take a "
+                "session that is not async, and its `driver_connection`"
             )
         self._connection, self._path = connection, path
         self._tx = Tx(connection, clock, Alive(path))
@@ -89,7 +115,9 @@ class JoinedClient(ClientHalf):
         return f"JoinedClient({self._path!r}, queue={self._queue!r})"
 
     async def _write(self, work: Callable[[Tx, *Ts], T], *args: *Ts) -> T:
-        """Writes all or nothing, under the write lock, and leaves the application's transaction open."""
+        """Writes all or nothing, under the write lock, and leaves the application's transaction
+        open.
+        """
         self._refuse_without_transaction()
         with _plain_text(self._connection):
             tx = self._tx
@@ -108,13 +136,22 @@ class JoinedClient(ClientHalf):
 
     def _refuse_without_transaction(self) -> None:
         if not self._connection.in_transaction:
-            raise Misconfigured("joined() takes a connection with a transaction open: execute BEGIN IMMEDIATE first")
+            raise Misconfigured(
+                "joined() takes a connection with a transaction open: execute BEGIN IMMEDIATE first"
+            )
 
     def _refuse_other_file(self) -> None:
         for _, name, path in self._tx.execute(sql.DATABASES).fetchall():
-            if name == "main" and path and os.path.exists(path) and os.path.samefile(path, self._path):
+            if (
+                name == "main"
+                and path
+                and os.path.exists(path)
+                and os.path.samefile(path, self._path)
+            ):
                 if not schema.verify(self._connection, self._path):
-                    raise Misconfigured(f"{self._path!r} has no schema yet: prepare the store first")
+                    raise Misconfigured(
+                        f"{self._path!r} has no schema yet: prepare the store first"
+                    )
                 return
         raise Misconfigured(f"joined() takes a connection whose main database is {self._path!r}")
 

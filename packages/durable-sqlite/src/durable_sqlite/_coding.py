@@ -15,7 +15,8 @@ class SqliteCoding(Coding[Stored]):
     """Encodes for the file, and decodes what is in it."""
 
     def __init__(self, codec: SqliteCodec | None) -> None:
-        # What is decoded was encoded by the same codec, or by another that the application replaced: then decoding refuses it.
+        # What is decoded was encoded by the same codec, or by another that the
+        # application replaced: then decoding refuses it.
         super().__init__(cast("CheckpointCodec[Stored] | None", codec), str, bytes)
 
     def entry(self, workflow: str, found: tuple[str, Stored]) -> Entry[object]:

@@ -1,4 +1,7 @@
-"""One connection to the file, for one thread. It is opened on first use, and again after an error that may have broken it."""
+"""One connection to the file, for one thread.
+
+It is opened on first use, and again after an error that may have broken it.
+"""
 
 from __future__ import annotations
 
@@ -18,12 +21,14 @@ from durable_sqlite.effect import codes
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
 
-_SUSPECT = codes("READONLY IOERR CORRUPT CANTOPEN PROTOCOL NOTADB NOMEM")  # after these the connection is opened again
+# after these the connection is opened again
+_SUSPECT = codes("READONLY IOERR CORRUPT CANTOPEN PROTOCOL NOTADB NOMEM")
 _LONG_LOG = 32 << 20  # bytes; from there on the log is emptied, which waits for readers
 _COMMITS = 32  # between two looks at the size of the log
 _FOR_READERS = 1.0  # seconds to wait for them at most, and a tenth of the time
 
-# A forked process must not close its parent's connections. This set keeps them from the garbage collector until `close`.
+# A forked process must not close its parent's connections. This set keeps them from the garbage
+# collector until `close`.
 _open: set[sqlite3.Connection] = set()
 
 
@@ -42,9 +47,13 @@ class StoreFile:
         self._file = self._found()
 
     def check(self) -> None:
-        """Raises if the file was removed or replaced since it was opened: writes to a removed file are lost."""
+        """Raises if the file was removed or replaced since it was opened: writes to a removed file
+        are lost.
+        """
         if self._file is not None and self._found() != self._file:
-            raise sqlite3.OperationalError(f"{self.path!r} was removed or replaced while it was open: open the store again")
+            raise sqlite3.OperationalError(
+                f"{self.path!r} was removed or replaced while it was open: open the store again"
+            )
 
     def _found(self) -> tuple[int, int] | None:
         try:
@@ -55,10 +64,20 @@ class StoreFile:
 
 
 class Database:
-    """Runs reads directly, and writes in transactions. `with database as tx:` is one transaction."""
+    """Runs reads directly, and writes in transactions.
+
+    `with database as tx:` is one transaction.
+    """
 
     def __init__(
-        self, store_file: StoreFile, synchronous: str, patience: float, create: bool, clock: Clock, *, writes: bool = False
+        self,
+        store_file: StoreFile,
+        synchronous: str,
+        patience: float,
+        create: bool,
+        clock: Clock,
+        *,
+        writes: bool = False,
     ) -> None:
         self.path, self._store_file = store_file.path, store_file
         self._synchronous, self._patience, self._create = synchronous, patience, create
@@ -66,7 +85,8 @@ class Database:
         self._tx: Tx | None = None
         self._commits = 0
         self._no_waiting_before = 0.0
-        self.asked: float | None = None  # when the next transaction was asked for, by the monotonic clock
+        # when the next transaction was asked for, by the monotonic clock
+        self.asked: float | None = None
 
     def __repr__(self) -> str:
         return f"<Database {self.path!r}{'' if self._tx is None else ', open'}>"
@@ -84,18 +104,26 @@ class Database:
         return self._tx
 
     def until(self, due: int) -> float:
-        """Says how many seconds there are until an instant of the store's clock; from any thread."""
+        """Says how many seconds there are until an instant of the store's clock; from any
+        thread.
+        """
         return (due - self._clock.read()) / 1e6
 
     def read(self, work: Callable[[Tx, *Ts], T], *args: *Ts) -> T:
-        """Runs a read and returns its result. A read of several statements has to take its own snapshot."""
+        """Runs a read and returns its result.
+
+        A read of several statements has to take its own snapshot.
+        """
         tx = self._opened()
         self._store_file.check()
         tx.tick()
         return unless_busy(self._patience, work, tx, *args)
 
     def __enter__(self) -> Tx:
-        """Begins a transaction. It is committed at the end of the block, or rolled back if the block raises."""
+        """Begins a transaction.
+
+        It is committed at the end of the block, or rolled back if the block raises.
+        """
         tx = self._opened()
         waited = 0.0 if self.asked is None else time.monotonic() - self.asked
         self.asked = None
@@ -103,7 +131,12 @@ class Database:
         tx.due = tx.ended = False
         return tx
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
+    ) -> None:
         tx = self._tx
         assert tx is not None  # only this thread closes the file, and between transactions
         try:
@@ -121,26 +154,40 @@ class Database:
             self._empty_long_log(tx)
 
     def _empty_long_log(self, tx: Tx) -> None:
-        """Empties the log when it is large. SQLite never does that by itself as long as there is always a reader."""
+        """Empties the log when it is large.
+
+        SQLite never does that by itself as long as there is always a reader.
+        """
         try:
             if os.path.getsize(self.path + "-wal") < _LONG_LOG:
                 return
             begun = time.monotonic()
             while tx.execute(sql.EMPTY_LOG).fetchall()[0][0]:  # somebody still reads in it
                 if begun < self._no_waiting_before or time.monotonic() > begun + _FOR_READERS:
-                    self._no_waiting_before = max(self._no_waiting_before, begun + 10 * _FOR_READERS)
+                    self._no_waiting_before = max(
+                        self._no_waiting_before, begun + 10 * _FOR_READERS
+                    )
                     return
                 time.sleep(0.001)
         except (OSError, sqlite3.Error):
             pass  # the commit has succeeded, and the next one will report what is wrong
 
     def doubt(self, error: BaseException) -> None:
-        """Closes the connection after an error that may have broken it. The next call opens a new one."""
-        if isinstance(error, sqlite3.Error) and getattr(error, "sqlite_errorcode", 0) & 0xFF in _SUSPECT:
+        """Closes the connection after an error that may have broken it.
+
+        The next call opens a new one.
+        """
+        if (
+            isinstance(error, sqlite3.Error)
+            and getattr(error, "sqlite_errorcode", 0) & 0xFF in _SUSPECT
+        ):
             self._close()
 
     def close(self) -> None:
-        """Closes the file for good. Claims that are still held are left to their lease: this process lives on."""
+        """Closes the file for good.
+
+        Claims that are still held are left to their lease: this process lives on.
+        """
         if self._tx is not None and self._alive.name:
             try:
                 if self._tx.execute(sql.HOLDS, (self._alive.name,)).fetchall():

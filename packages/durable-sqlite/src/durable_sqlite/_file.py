@@ -26,9 +26,15 @@ _NETWORK = frozenset(_NETWORK_NAMES.split())
 
 
 def open_file(path: str, synchronous: str, patience: float, create: bool) -> sqlite3.Connection:
-    """Opens the database in WAL mode, with its schema. Raises: `Misconfigured`, `SchemaMismatch`, `sqlite3.Error`."""
+    """Opens the database in WAL mode, with its schema.
+
+    Raises: `Misconfigured`, `SchemaMismatch`, `sqlite3.Error`.
+    """
     if sqlite3.sqlite_version_info < _OLDEST:
-        raise Misconfigured(f"durable-sqlite needs SQLite 3.37 or newer, and Python has {sqlite3.sqlite_version} here")
+        raise Misconfigured(
+            f"durable-sqlite needs SQLite 3.37 or newer, and Python has {sqlite3.sqlite_version} "
+            "here"
+        )
     refuse_network(path, _mounts())
     _refuse_no_file(path, create)
     _refuse_orphan(path)
@@ -44,9 +50,15 @@ def open_file(path: str, synchronous: str, patience: float, create: bool) -> sql
     return _connect(path, synchronous, patience, create, writable)
 
 
-def _connect(path: str, synchronous: str, patience: float, create: bool, writable: bool) -> sqlite3.Connection:
+def _connect(
+    path: str, synchronous: str, patience: float, create: bool, writable: bool
+) -> sqlite3.Connection:
     connection = GuardedConnection(
-        _uri(path, create, writable), timeout=0, isolation_level=None, uri=True, check_same_thread=False
+        _uri(path, create, writable),
+        timeout=0,
+        isolation_level=None,
+        uri=True,
+        check_same_thread=False,
     )
     try:
         connection.guarded()
@@ -60,7 +72,8 @@ def _connect(path: str, synchronous: str, patience: float, create: bool, writabl
 def unless_busy(patience: float, attempt: Callable[[*Ts], T], *args: *Ts) -> T:
     """Tries until SQLite gets its lock, for so many seconds at most.
 
-    SQLite could wait by itself, but it asks less and less often, and beside busy writers some processes would wait for seconds.
+    SQLite could wait by itself, but it asks less and less often, and beside busy writers some
+    processes would wait for seconds.
     """
     deadline = None
     while True:
@@ -77,16 +90,22 @@ def unless_busy(patience: float, attempt: Callable[[*Ts], T], *args: *Ts) -> T:
 
 
 def refuse_network(path: str, mounts: str) -> None:
-    """Refuses a file system whose locks and shared memory do not reach the other machine. `mounts` is /proc/self/mountinfo."""
+    """Refuses a file system whose locks and shared memory do not reach the other machine.
+
+    `mounts` is /proc/self/mountinfo.
+    """
     found = file_system(os.path.realpath(path), mounts)
     if found in _NETWORK:
         raise Misconfigured(
-            f"{path!r} is on a {found} file system, where SQLite's write-ahead log corrupts: use a local disk, or another store"
+            f"{path!r} is on a {found} file system, where SQLite's write-ahead log corrupts: use "
+            "a local disk, or another store"
         )
 
 
 def file_system(path: str, mounts: str) -> str | None:
-    """Returns the type of the file system that holds a path, or `None` where the mounts do not say."""
+    """Returns the type of the file system that holds a path, or `None` where the mounts do not
+    say.
+    """
     longest, found = -1, None
     for line in mounts.splitlines():
         left, _, right = line.partition(" - ")
@@ -120,17 +139,23 @@ def _refuse_no_file(path: str, create: bool) -> None:
     if os.path.isdir(path):
         raise Misconfigured(f"{path!r} is a folder, and the store needs a file")
     if not os.path.isdir(os.path.dirname(path)):
-        raise Misconfigured(f"{path!r} cannot be opened: the folder {os.path.dirname(path)!r} does not exist")
+        raise Misconfigured(
+            f"{path!r} cannot be opened: the folder {os.path.dirname(path)!r} does not exist"
+        )
     if not create and not os.path.exists(path):
         raise Misconfigured(f"{path!r} does not exist, and create=False does not make it")
 
 
 def _refuse_orphan(path: str) -> None:
-    """Refuses a log without its database: SQLite would delete it, and with it what was committed. The log is looked at first."""
+    """Refuses a log without its database: SQLite would delete it, and with it what was committed.
+
+    The log is looked at first.
+    """
     log = path + "-wal"
     if _size(log) and not _size(path):
         raise sqlite3.DatabaseError(
-            f"{log!r} holds a write-ahead log and {path!r} is missing or empty: restore both, or delete both"
+            f"{log!r} holds a write-ahead log and {path!r} is missing or empty: restore both, or "
+            "delete both"
         )
 
 
@@ -145,23 +170,35 @@ def _uri(path: str, create: bool, writable: bool) -> str:
     from urllib.parse import quote  # only whoever opens a file pays for its import
 
     mode = ("rwc" if create else "rw") if writable else "ro"
-    # On a disk that nobody can write to SQLite cannot make the files of its log, and needs none, unless the log holds something.
-    frozen = not writable and hasattr(os, "statvfs") and os.statvfs(path).f_flag & os.ST_RDONLY and not _size(path + "-wal")
+    # On a disk that nobody can write to SQLite cannot make the files of its log, and needs none,
+    # unless the log holds something.
+    frozen = (
+        not writable
+        and hasattr(os, "statvfs")
+        and os.statvfs(path).f_flag & os.ST_RDONLY
+        and not _size(path + "-wal")
+    )
     return f"file:{quote(path)}?mode={mode}{'&immutable=1' if frozen else ''}"
 
 
-def _set_up(connection: sqlite3.Connection, path: str, synchronous: str, create: bool, writable: bool) -> None:
+def _set_up(
+    connection: sqlite3.Connection, path: str, synchronous: str, create: bool, writable: bool
+) -> None:
     connection.execute(sql.SYNCHRONOUS[synchronous])
     connection.execute(sql.CACHE_SIZE)
-    if synchronous == "NORMAL":  # it waits for the disk only when the log is copied into the file, so do that less often
+    # it waits for the disk only when the log is copied into the file, so do that less often
+    if synchronous == "NORMAL":
         connection.execute(sql.LONGER_LOG)
     if writable:
         mode: str = connection.execute(sql.JOURNAL_MODE).fetchall()[0][0]
         if mode != "wal":
-            raise Misconfigured(f"{path!r} cannot use SQLite's write-ahead log: its journal mode stays {mode!r}")
+            raise Misconfigured(
+                f"{path!r} cannot use SQLite's write-ahead log: its journal mode stays {mode!r}"
+            )
     if create:
         schema.create(connection, path)
     elif not schema.verify(connection, path):
         raise SchemaMismatch(
-            f"{path!r} lacks tables that the store needs: apply `python -m durable_sqlite schema {path}`, or use create=True"
+            f"{path!r} lacks tables that the store needs: apply `python -m durable_sqlite schema "
+            f"{path}`, or use create=True"
         )

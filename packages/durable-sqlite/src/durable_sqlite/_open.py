@@ -21,14 +21,22 @@ def open(
     busy_timeout: timedelta = BUSY_TIMEOUT,
     create: bool = True,
 ) -> SqliteDurable:
-    """Returns the store at a URL: `async with durable_sqlite.open("sqlite:///shop.db") as durable: …`.
+    """Returns the store at a URL: `async with durable_sqlite.open("sqlite:///shop.db") as durable:
+    …`.
 
-    Three slashes begin a relative path, four an absolute one; what is special in a URL is percent-encoded. See `SqliteConnection`
-    for the options. Raises: `Misconfigured` for a URL that names no file.
+    Three slashes begin a relative path, four an absolute one; what is special in a URL is
+    percent-encoded. See `SqliteConnection` for the options. Raises: `Misconfigured` for a URL that
+    names no file.
     """
     path = _path_of(url)
     return SqliteDurable.at(
-        path, queue=queue, lease=lease, codec=codec, synchronous=synchronous, busy_timeout=busy_timeout, create=create
+        path,
+        queue=queue,
+        lease=lease,
+        codec=codec,
+        synchronous=synchronous,
+        busy_timeout=busy_timeout,
+        create=create,
     )
 
 
@@ -38,11 +46,20 @@ def _path_of(url: str) -> str:
     try:
         parts = urlsplit(url)
     except ValueError:  # its text may repeat a password
-        raise Misconfigured("this is not sqlite:///relative/path or sqlite:////absolute/path") from None
+        raise Misconfigured(
+            "this is not sqlite:///relative/path or sqlite:////absolute/path"
+        ) from None
     if parts.scheme != "sqlite" or parts.netloc or parts.query or parts.fragment:
-        found = f"{parts.scheme}://…" if parts.scheme else "this"  # and not all of it: a URL of another store has a password
-        raise Misconfigured(f"{found} is not sqlite:///relative/path or sqlite:////absolute/path, and options are keywords")
+        # and not all of it: a URL of another store has a password
+        found = f"{parts.scheme}://…" if parts.scheme else "this"
+        raise Misconfigured(
+            f"{found} is not sqlite:///relative/path or sqlite:////absolute/path, and options are "
+            "keywords"
+        )
     path = unquote(parts.path).removeprefix("/")
     if not path or path == ":memory:":
-        raise Misconfigured(f"{url!r} names no file: for a store in memory take durable_conformance.memory.MemoryDurable")
+        raise Misconfigured(
+            f"{url!r} names no file: for a store in memory take "
+            "durable_conformance.memory.MemoryDurable"
+        )
     return path

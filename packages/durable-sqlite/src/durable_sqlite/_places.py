@@ -7,8 +7,13 @@ from durable_sqlite import _claims, sql
 from durable_sqlite._transaction import Tx
 
 
-def enter(tx: Tx, workflow: str, token: int, name: str, step: str, most: int, keep: int | None) -> int | None:
-    """Takes a place, or says after how long one ends by itself. [PLC-MOST] [PLC-REPEAT] [PLC-FULL] [PLC-FENCED]"""
+def enter(
+    tx: Tx, workflow: str, token: int, name: str, step: str, most: int, keep: int | None
+) -> int | None:
+    """Takes a place, or says after how long one ends by itself.
+
+    Clauses: [PLC-MOST] [PLC-REPEAT] [PLC-FULL] [PLC-FENCED]
+    """
     if _lapses(tx, workflow, token) is None:
         raise Fenced(workflow, token, step)
     ends = _ends(tx, name)
@@ -26,7 +31,10 @@ def leave(tx: Tx, workflow: str, token: int, name: str, step: str) -> None:
 
 
 def _ends(tx: Tx, name: str) -> list[int]:
-    """Removes the places under a name that have ended, for good, and says when the others end. [PLC-END]"""
+    """Removes the places under a name that have ended, for good, and says when the others end.
+
+    Clauses: [PLC-END]
+    """
     tx.execute(sql.PLACES_OVER, (name, tx.now))
     count, first = tx.execute(sql.PLACES_KEPT, (name,)).fetchone()
     ends: list[int] = [first] * count

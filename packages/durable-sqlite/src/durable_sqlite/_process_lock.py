@@ -1,4 +1,6 @@
-"""Proof that a process has died: the operating system has taken back a lock that only this process held."""
+"""Proof that a process has died: the operating system has taken back a lock that only this process
+held.
+"""
 
 from __future__ import annotations
 
@@ -18,9 +20,15 @@ if sys.platform == "linux":
         return bool(found[0] != fcntl.F_UNLCK)
 
     def _hold(descriptor: int, place: int) -> None:
-        fcntl.fcntl(descriptor, fcntl.F_OFD_SETLK, struct.pack(_LOCK, fcntl.F_WRLCK, os.SEEK_SET, place, 1, 0))
+        fcntl.fcntl(
+            descriptor,
+            fcntl.F_OFD_SETLK,
+            struct.pack(_LOCK, fcntl.F_WRLCK, os.SEEK_SET, place, 1, 0),
+        )
 
-else:  # other systems have no locks that belong to an open file, and the usual ones get lost when any copy of it is closed
+else:
+    # other systems have no locks that belong to an open file, and the usual ones get lost when any
+    # copy of it is closed
 
     def _held(descriptor: int, place: int) -> bool:
         return True
@@ -30,10 +38,12 @@ else:  # other systems have no locks that belong to an open file, and the usual 
 
 
 class Alive:
-    """Shows other processes that this one lives, by a lock on one byte of a file beside the database.
+    """Shows other processes that this one lives, by a lock on one byte of a file beside the
+    database.
 
-    It holds for containers too, which may not see each other's processes, and no process can be taken for an earlier one with the
-    same number. `name` says which byte of which file, and is empty where nothing can be proven: then a claim ends with its lease.
+    It holds for containers too, which may not see each other's processes, and no process can be
+    taken for an earlier one with the same number. `name` says which byte of which file, and is
+    empty where nothing can be proven: then a claim ends with its lease.
     """
 
     def __init__(self, path: str) -> None:
@@ -58,7 +68,8 @@ class Alive:
         except OSError:
             os.close(descriptor)
             return
-        # The name includes the inode: if the file is replaced, the new one says nothing about locks on the old one.
+        # The name includes the inode: if the file is replaced, the new one says nothing about locks
+        # on the old one.
         self._file = str(os.fstat(descriptor).st_ino)
         self._descriptor, self.name = descriptor, f"{self._file}:{place}"
 

@@ -1,4 +1,7 @@
-"""The records of a workflow, inside an open transaction. A refusal comes before anything is written."""
+"""The records of a workflow, inside an open transaction.
+
+A refusal comes before anything is written.
+"""
 
 from __future__ import annotations
 
@@ -10,16 +13,24 @@ from durable_sqlite._claims import Claim, Said
 from durable_sqlite._coding import Stored
 from durable_sqlite._transaction import Tx
 
-_REMEMBERED = 86_400_000_000  # microseconds for which a sender's id is kept after a restart removed its message
+# microseconds for which a sender's id is kept after a restart removed its message
+_REMEMBERED = 86_400_000_000
 
 
 def load(tx: Tx, workflow: str, skip: int) -> dict[str, Stored]:
-    """Returns the records in order, except for the first `skip`. [CKP-LOAD-ORDER] [CKP-LOAD-PREFIX] [CKP-LOAD-SKIP]"""
+    """Returns the records in order, except for the first `skip`.
+
+    Clauses: [CKP-LOAD-ORDER] [CKP-LOAD-PREFIX] [CKP-LOAD-SKIP]
+    """
     return dict(tx.execute(sql.LOAD, (workflow, skip)))
 
 
 def load_some(tx: Tx, workflow: str, records: int, size: int) -> dict[str, Stored] | None:
-    """Returns the records in order, or `None` for more than `records` of them or `size` characters or bytes. [DUR-BEGIN-FRESH]"""
+    """Returns the records in order, or `None` for more than `records` of them or `size` characters
+    or bytes.
+
+    Clauses: [DUR-BEGIN-FRESH]
+    """
     found: dict[str, Stored] = {}
     for key, value in tx.execute(sql.LOAD_SOME, (workflow, records + 1)):
         found[key] = value
@@ -29,15 +40,28 @@ def load_some(tx: Tx, workflow: str, records: int, size: int) -> dict[str, Store
     return found if len(found) <= records else None
 
 
-def history(tx: Tx, workflow: str) -> list[tuple[str, Stored, int, int | None, int | None, str | None]]:
-    """Returns the records in order, each with its time and its maker. [CKP-HISTORY-SAME] [CKP-HISTORY-MAKER]"""
+def history(
+    tx: Tx, workflow: str
+) -> list[tuple[str, Stored, int, int | None, int | None, str | None]]:
+    """Returns the records in order, each with its time and its maker.
+
+    Clauses: [CKP-HISTORY-SAME] [CKP-HISTORY-MAKER]
+    """
     return tx.execute(sql.HISTORY, (workflow,)).fetchall()
 
 
 def record(tx: Tx, holder: Pass, key: str, value: Stored, took: int | None) -> Stored | None:
-    """Writes as the holder. Returns `None`, or the stored value if that differs. [CKP-RECORD-ONCE] [CKP-RECORD-FENCED]"""
+    """Writes as the holder.
+
+    Returns `None`, or the stored value if that differs. [CKP-RECORD-ONCE] [CKP-RECORD-FENCED]
+    """
     workflow, token = holder.workflow, holder.token
-    if key != OUTCOME and tx.execute(sql.RECORD_USUAL, (workflow, key, value, tx.now, took, token, holder.worker)).rowcount:
+    if (
+        key != OUTCOME
+        and tx.execute(
+            sql.RECORD_USUAL, (workflow, key, value, tx.now, took, token, holder.worker)
+        ).rowcount
+    ):
         return None
     claim = _claims.unless_fenced(tx, workflow, token)
     if claim is None:
@@ -46,18 +70,33 @@ def record(tx: Tx, holder: Pass, key: str, value: Stored, took: int | None) -> S
     return supply(tx, workflow, key, value, claim, took)
 
 
-def supply(tx: Tx, workflow: str, key: str, value: Stored, claim: Claim | None = None, took: int | None = None) -> Stored | None:
-    """Writes without checking the claim. Returns `None`, or the stored value if that differs. [CKP-SUPPLY-ONCE]"""
+def supply(
+    tx: Tx,
+    workflow: str,
+    key: str,
+    value: Stored,
+    claim: Claim | None = None,
+    took: int | None = None,
+) -> Stored | None:
+    """Writes without checking the claim.
+
+    Returns `None`, or the stored value if that differs. [CKP-SUPPLY-ONCE]
+    """
     if key == OUTCOME:  # whoever waits for the workflow, or for its claim, need wait no longer
         tx.ended = True
         _wakeups.look_again(tx, workflow)
     return write(tx, workflow, key, value, claim, took)
 
 
-def write(tx: Tx, workflow: str, key: str, value: Stored, claim: Claim | None, took: int | None = None) -> Stored | None:
+def write(
+    tx: Tx, workflow: str, key: str, value: Stored, claim: Claim | None, took: int | None = None
+) -> Stored | None:
     """Writes a record without waking anybody. [CKP-RECORD-STILL]"""
     token, worker = (None, None) if claim is None else (claim.token, claim.worker)
-    if tx.execute(sql.RECORD, (workflow, key, value, tx.now, took, token, worker, None)).rowcount == 1:
+    if (
+        tx.execute(sql.RECORD, (workflow, key, value, tx.now, took, token, worker, None)).rowcount
+        == 1
+    ):
         if key == OUTCOME:
             tx.execute(sql.CLOSED, (workflow,))
         elif claim is None or not claim.listed:
@@ -77,20 +116,29 @@ def recorded(tx: Tx, workflow: str, key: str) -> Stored | None:
 
 
 def sent(tx: Tx, workflow: str, once: str) -> tuple[str, Stored | None] | None:
-    """Returns the key that a sender's id already has, and its value unless a restart removed it. [DUR-RESTART-ONCE]"""
+    """Returns the key that a sender's id already has, and its value unless a restart removed it.
+
+    Clauses: [DUR-RESTART-ONCE]
+    """
     first: tuple[str, Stored | None] | None = tx.execute(sql.APPENDED, (workflow, once)).fetchone()
     return first or tx.execute(sql.SENT_BEFORE, (workflow, once)).fetchone()
 
 
 def append(tx: Tx, workflow: str, value: Stored, once: str | None) -> tuple[str, Stored]:
-    """Adds an entry above every other, or returns the one that `once` made. [CKP-APPEND-ABOVE] [CKP-APPEND-ONCE]"""
+    """Adds an entry above every other, or returns the one that `once` made.
+
+    Clauses: [CKP-APPEND-ABOVE] [CKP-APPEND-ONCE]
+    """
     if once is not None and (first := sent(tx, workflow, once)) is not None:
         key, other = first
         return key, value if other is None else other
     last: str | None = tx.execute(sql.LAST_NUMBERED, (workflow,)).fetchone()[0]
     number = inbox_number(last) + 1 if last else 1
     if number >= MAX_INBOX:
-        raise ValueError(f"the inbox of workflow {workflow!r} is full: its last entry is {last!r}, and the limit is 2^53")
+        raise ValueError(
+            f"the inbox of workflow {workflow!r} is full: its last entry is {last!r}, and the "
+            "limit is 2^53"
+        )
     key = inbox_key(number)
     tx.execute(sql.RECORD, (workflow, key, value, tx.now, None, None, None, once))
     tx.execute(sql.OPENED, (workflow,))
@@ -104,7 +152,9 @@ def last_message(tx: Tx, workflow: str) -> str:
 
 
 def restart(tx: Tx, workflow: str, token: int, value: Stored, life: Stored, after: str) -> None:
-    """Removes the old records, records a new input, and releases the claim. [CKP-RESTART] [DUR-RESTART-FENCED]
+    """Removes the old records, records a new input, and releases the claim.
+
+    Clauses: [CKP-RESTART] [DUR-RESTART-FENCED]
 
     Unread messages, the parent and a pending cancellation stay.
     """
@@ -126,7 +176,10 @@ def restart(tx: Tx, workflow: str, token: int, value: Stored, life: Stored, afte
 
 
 def discard(tx: Tx, workflow: str) -> int:
-    """Forgets records and claim, and says how many records there were. [CKP-DISCARD-ALL] [CKP-DISCARD-FENCE]"""
+    """Forgets records and claim, and says how many records there were.
+
+    Clauses: [CKP-DISCARD-ALL] [CKP-DISCARD-FENCE]
+    """
     count = tx.execute(sql.DISCARD, (workflow,)).rowcount
     tx.execute(sql.CLOSED, (workflow,))
     tx.execute(sql.DISCARD_SENT, (workflow,))

@@ -12,8 +12,13 @@ from durable_sqlite._transaction import Tx
 Row = tuple[int, int, str, int, Stored]  # number, time, step, token, value
 
 
-def publish(tx: Tx, workflow: str, token: int, step: str, values: Sequence[Stored], keep: int) -> int:
-    """Adds entries, and returns the number of the last. [STR-PUBLISH-FENCED] [STR-PUBLISH-RISING] [STR-PUBLISH-KEEP]"""
+def publish(
+    tx: Tx, workflow: str, token: int, step: str, values: Sequence[Stored], keep: int
+) -> int:
+    """Adds entries, and returns the number of the last.
+
+    Clauses: [STR-PUBLISH-FENCED] [STR-PUBLISH-RISING] [STR-PUBLISH-KEEP]
+    """
     claim = _claims.unless_fenced(tx, workflow, token)
     if claim is None:
         raise Fenced(workflow, token, step)

@@ -13,7 +13,10 @@ from durable_sqlite._database import Database
 
 
 class FileThread:
-    """Makes calls one after the other. It starts with the first of them, and closes the file when it ends."""
+    """Makes calls one after the other.
+
+    It starts with the first of them, and closes the file when it ends.
+    """
 
     def __init__(self, database: Database, name: str) -> None:
         self._database, self._name = database, name
@@ -26,7 +29,9 @@ class FileThread:
     def call(self, call: Callable[[], object]) -> None:
         """Queues a call for the thread."""
         if self._thread is None:
-            self._thread = threading.Thread(target=_run, args=(self._calls, self._database), name=self._name, daemon=True)
+            self._thread = threading.Thread(
+                target=_run, args=(self._calls, self._database), name=self._name, daemon=True
+            )
             self._thread.start()
         self._calls.put(call)
 
@@ -55,15 +60,17 @@ class FileThread:
 class Handover:
     """Brings one answer from the thread to the event loop.
 
-    To wake the event loop takes about as long as a commit that does not wait for the disk. So with `is_awaited` the loop waits
-    for a moment, and is woken only if the answer takes longer.
+    To wake the event loop takes about as long as a commit that does not wait for the disk. So with
+    `is_awaited` the loop waits for a moment, and is woken only if the answer takes longer.
     """
 
     def __init__(self, loop: asyncio.AbstractEventLoop, *, is_awaited: bool) -> None:
         self._loop, self._is_awaited = loop, is_awaited
-        self._coming = threading.Lock()  # not a queue: after a signal `SimpleQueue.get` may ignore its timeout
+        # not a queue: after a signal `SimpleQueue.get` may ignore its timeout
+        self._coming = threading.Lock()
         self._coming.acquire()
-        self._first = threading.Lock()  # the thread takes it when it is in time, and the loop when it stops waiting
+        # the thread takes it when it is in time, and the loop when it stops waiting
+        self._first = threading.Lock()
 
     def give(self, answer: Callable[[], None]) -> None:
         """Lets the event loop call `answer`. The thread calls this."""
@@ -73,10 +80,14 @@ class Handover:
         try:
             self._loop.call_soon_threadsafe(answer)
         except RuntimeError:
-            pass  # the loop is closed; the workflows that its callers took come back when their lease ends
+            # the loop is closed; the workflows that its callers took come back when their lease
+            # ends
+            pass
 
     def wait(self, seconds: float) -> None:
-        """Blocks the event loop for so many seconds at most, and calls the answer if it comes by then."""
+        """Blocks the event loop for so many seconds at most, and calls the answer if it comes by
+        then.
+        """
         if self._is_awaited:
             try:
                 self._coming.acquire(True, seconds)
@@ -93,7 +104,9 @@ def _run(calls: queue.SimpleQueue[Callable[[], object] | None], database: Databa
 
 
 def another(error: BaseException, path: str) -> BaseException:
-    """Returns a copy of a SQLite error, with the path in its message. Other errors are returned unchanged.
+    """Returns a copy of a SQLite error, with the path in its message.
+
+    Other errors are returned unchanged.
 
     An exception that is raised in two places gathers the traces of both.
     """

@@ -1,4 +1,6 @@
-"""What every operation of the store is given: an open transaction, and the store's clock as it was read inside it."""
+"""What every operation of the store is given: an open transaction, and the store's clock as it was
+read inside it.
+"""
 
 from __future__ import annotations
 
@@ -16,10 +18,14 @@ _DAY = 86_400_000_000
 
 
 class Clock:
-    """The store's clock in microseconds: the machine's, which here never stands still and never goes back. [ANY-CLOCK]
+    """The store's clock in microseconds: the machine's, which here never stands still and never
+    goes back.
 
-    When the machine's clock is set back, this one goes on from where it was, a tenth slower than real time, until the machine's
-    has caught up. So nothing that is due waits for that, and no two times are in the wrong order.
+    Clauses: [ANY-CLOCK]
+
+    When the machine's clock is set back, this one goes on from where it was, a tenth slower than
+    real time, until the machine's has caught up. So nothing that is due waits for that, and no two
+    times are in the wrong order.
     """
 
     def __init__(self) -> None:
@@ -37,7 +43,9 @@ class Clock:
         return now
 
     def go_on_from(self, last: int) -> None:
-        """Continues from the last time stored in the file, unless that is more than a day ahead of the machine's clock."""
+        """Continues from the last time stored in the file, unless that is more than a day ahead of
+        the machine's clock.
+        """
         if last < clock() + _DAY:
             self._last = (max(self._last[0], last), time.monotonic_ns())
 
@@ -45,8 +53,9 @@ class Clock:
 class Tx:
     """A transaction on one connection, with one cursor that all its statements share.
 
-    `now` is the store's clock in microseconds. An operation that may have made a wakeup due sets `due`; one that may have
-    changed how a workflow ended sets `ended`. `alive` says which processes have died.
+    `now` is the store's clock in microseconds. An operation that may have made a wakeup due sets
+    `due`; one that may have changed how a workflow ended sets `ended`. `alive` says which processes
+    have died.
     """
 
     def __init__(self, connection: sqlite3.Connection, clock: Clock, alive: Alive) -> None:

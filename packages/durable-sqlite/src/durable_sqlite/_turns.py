@@ -1,4 +1,7 @@
-"""The transitions across records and wakeups, inside one open transaction: each is one commit. [DUR-CO-COMMIT]"""
+"""The transitions across records and wakeups, inside one open transaction: each is one commit.
+
+Clauses: [DUR-CO-COMMIT]
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,9 @@ from durable_sqlite._coding import SqliteCoding, Stored
 from durable_sqlite._transaction import Tx, moment
 from durable_sqlite._wakeups import Due
 
-_ROUNDS = 20  # how often one transaction looks for more when due workflows are finished or held; the next one continues
+# how often one transaction looks for more when due workflows are finished or held; the next one
+# continues
+_ROUNDS = 20
 _ROWS = 50  # wakeups that each round but the first looks at, at least
 _RECORDS = 1_000  # a turn brings so many records at most,
 _SIZE = 1_000_000  # and so many characters or bytes of values
@@ -32,7 +37,9 @@ class Taking:
     coding: SqliteCoding
 
 
-def arrive(tx: Tx, queue: str, workflow: str, key: str, stored: Stored, asked: bool = False, ahead: int = 0) -> Stored | None:
+def arrive(
+    tx: Tx, queue: str, workflow: str, key: str, stored: Stored, asked: bool = False, ahead: int = 0
+) -> Stored | None:
     """`supply` and `make_due`. [DUR-ARRIVE] [DUR-ARRIVE-AHEAD]"""
     if asked and _records.recorded(tx, workflow, key) is None:
         _check_asked(tx, workflow, key)
@@ -42,13 +49,20 @@ def arrive(tx: Tx, queue: str, workflow: str, key: str, stored: Stored, asked: b
 
 
 def _home(tx: Tx, workflow: str, queue: str) -> str:
-    """Returns the queue where the workflow paused last, or has a wakeup, or else this one. [DUR-ARRIVE-QUEUE]"""
+    """Returns the queue where the workflow paused last, or has a wakeup, or else this one.
+
+    Clauses: [DUR-ARRIVE-QUEUE]
+    """
     rows: list[tuple[str]] = tx.execute(sql.PAUSED_IN, (workflow,)).fetchall()
     return rows[0][0] if rows else queue
 
 
 def _check_asked(tx: Tx, workflow: str, key: str | None) -> None:
-    """Refuses a value that the workflow does not wait for, or a message (`None`) that it cannot read. [DUR-ARRIVE-ASKED]"""
+    """Refuses a value that the workflow does not wait for, or a message (`None`) that it cannot
+    read.
+
+    Clauses: [DUR-ARRIVE-ASKED]
+    """
     one = _catalog.find(tx, workflow)
     if one is None:
         raise NotAsked(workflow, key)
@@ -59,7 +73,9 @@ def _check_asked(tx: Tx, workflow: str, key: str | None) -> None:
         raise NotAsked(workflow, key, one.state, tuple(waiting))
 
 
-def deliver(tx: Tx, queue: str, workflow: str, stored: Stored, once: str | None, asked: bool = False) -> tuple[str, Stored]:
+def deliver(
+    tx: Tx, queue: str, workflow: str, stored: Stored, once: str | None, asked: bool = False
+) -> tuple[str, Stored]:
     """`append` and `make_due`. [DUR-DELIVER] [DUR-DELIVER-ASKED]"""
     if asked and not (once and _records.sent(tx, workflow, once)):
         _check_asked(tx, workflow, None)
@@ -76,7 +92,10 @@ def delete(tx: Tx, queue: str, workflow: str) -> int:
 
 
 def revive(tx: Tx, workflow: str) -> bool:
-    """Makes a failed workflow due in its own queue, and returns whether it had failed. [DUR-REVIVE]"""
+    """Makes a failed workflow due in its own queue, and returns whether it had failed.
+
+    Clauses: [DUR-REVIVE]
+    """
     queues: list[tuple[str]] = tx.execute(sql.FAILED_IN, (workflow,)).fetchall()
     for (queue,) in queues:
         _wakeups.make_due(tx, workflow, queue, revive=True)
@@ -84,13 +103,19 @@ def revive(tx: Tx, workflow: str) -> bool:
 
 
 def begin(tx: Tx, taking: Taking) -> list[Turn] | None:
-    """Takes, claims and loads; `None` when it found nothing yet. [DUR-BEGIN] [DUR-BEGIN-ALL] [DUR-BEGIN-FRESH]"""
+    """Takes, claims and loads; `None` when it found nothing yet.
+
+    Clauses: [DUR-BEGIN] [DUR-BEGIN-ALL] [DUR-BEGIN-FRESH]
+    """
     turns: list[Turn] = []
     rows = taking.limit
     for _ in range(_ROUNDS):
         free = _free(tx, taking.queue, taking.limit - len(turns), rows)
         if free:
-            turns += [_turn(tx, taking, row, number) for row, number in zip(free, _claims.numbers(tx, len(free)), strict=True)]
+            turns += [
+                _turn(tx, taking, row, number)
+                for row, number in zip(free, _claims.numbers(tx, len(free)), strict=True)
+            ]
         if free is None or len(turns) == taking.limit:
             break
         rows = max(taking.limit, _ROWS)
@@ -98,14 +123,21 @@ def begin(tx: Tx, taking: Taking) -> list[Turn] | None:
 
 
 def _free(tx: Tx, queue: str, limit: int, look_at: int) -> list[Due] | None:
-    """Returns wakeups whose workflows can run, or `None` when nothing is due. Others that it finds are removed or put off."""
+    """Returns wakeups whose workflows can run, or `None` when nothing is due.
+
+    Others that it finds are removed or put off.
+    """
     rows = tx.execute(sql.NEXT_TURNS, (queue, tx.now, look_at)).fetchall()
     free: list[Due] = []
     for *due, finished, lapses in rows:
         row = Due._make(due)
         if finished:
             _wakeups.cancel(tx, row.workflow, queue)
-        elif lapses is not None and tx.now < lapses and (held := _claims.live_until(tx, row.workflow)) is not None:
+        elif (
+            lapses is not None
+            and tx.now < lapses
+            and (held := _claims.live_until(tx, row.workflow)) is not None
+        ):
             _wakeups.put_off(tx, row.workflow, queue, held)
         else:
             free.append(row)
@@ -125,8 +157,13 @@ def _turn(tx: Tx, taking: Taking, row: Due, number: int) -> Turn:
     )
 
 
-def renew(tx: Tx, queue: str, holder: Pass, workflow: str, receipt: int, lease: int, waiting: str | None) -> bool:
-    """Renews the claim, then the delivery, and keeps what the turn waits for. [DUR-KEEP] [DUR-KEEP-SAID]"""
+def renew(
+    tx: Tx, queue: str, holder: Pass, workflow: str, receipt: int, lease: int, waiting: str | None
+) -> bool:
+    """Renews the claim, then the delivery, and keeps what the turn waits for.
+
+    Clauses: [DUR-KEEP] [DUR-KEEP-SAID]
+    """
     if not _claims.renew(tx, holder.workflow, holder.token, lease):
         return False
     if waiting is not None:
@@ -135,12 +172,26 @@ def renew(tx: Tx, queue: str, holder: Pass, workflow: str, receipt: int, lease: 
     return True
 
 
-def finish(tx: Tx, queue: str, holder: Pass, workflow: str, receipt: int, stored: Stored, last_seen: str | None) -> Stored | None:
+def finish(
+    tx: Tx,
+    queue: str,
+    holder: Pass,
+    workflow: str,
+    receipt: int,
+    stored: Stored,
+    last_seen: str | None,
+) -> Stored | None:
     """Records the outcome, releases, answers. [DUR-FINISH] [DUR-FINISH-UNREAD] [DUR-TURN-FENCED]"""
     claim = _claims.unless_fenced(tx, holder.workflow, holder.token)
-    if claim is None or not (claim.held or _records.recorded(tx, holder.workflow, OUTCOME) is not None):
+    if claim is None or not (
+        claim.held or _records.recorded(tx, holder.workflow, OUTCOME) is not None
+    ):
         raise Fenced(holder.workflow, holder.token, OUTCOME)
-    if claim.held and last_seen is not None and _records.last_message(tx, holder.workflow) > last_seen:
+    if (
+        claim.held
+        and last_seen is not None
+        and _records.last_message(tx, holder.workflow) > last_seen
+    ):
         raise Unread(holder.workflow)
     other = _records.write(tx, holder.workflow, OUTCOME, stored, claim)
     if claim.held:
@@ -150,15 +201,31 @@ def finish(tx: Tx, queue: str, holder: Pass, workflow: str, receipt: int, stored
     return other
 
 
-def restart(tx: Tx, queue: str, holder: Pass, workflow: str, receipt: int, stored: Stored, life: Stored, after: str) -> None:
+def restart(
+    tx: Tx,
+    queue: str,
+    holder: Pass,
+    workflow: str,
+    receipt: int,
+    stored: Stored,
+    life: Stored,
+    after: str,
+) -> None:
     """Begins again, and answers: due at once, with attempt one. [DUR-RESTART]"""
     _records.restart(tx, holder.workflow, holder.token, stored, life, after)
     _wakeups.wake_at(tx, workflow, queue, receipt, tx.now, 1, 0)
 
 
-def pause(tx: Tx, queue: str, holder: Pass, workflow: str, receipt: int, due: int | None, said: Said) -> None:
+def pause(
+    tx: Tx, queue: str, holder: Pass, workflow: str, receipt: int, due: int | None, said: Said
+) -> None:
     """Releases and answers, with the next wakeup when there is a due time. [DUR-PAUSE]"""
-    _claims.release(tx, holder.workflow, holder.token, said._replace(queue=queue) if said.reason is None else said)
+    _claims.release(
+        tx,
+        holder.workflow,
+        holder.token,
+        said._replace(queue=queue) if said.reason is None else said,
+    )
     if due is None:
         _wakeups.done(tx, workflow, queue, receipt)
     else:
@@ -166,14 +233,27 @@ def pause(tx: Tx, queue: str, holder: Pass, workflow: str, receipt: int, due: in
 
 
 def again(
-    tx: Tx, queue: str, holder: Pass, workflow: str, receipt: int, delay: int, attempt: int, lapses: int, said: Said | None = None
+    tx: Tx,
+    queue: str,
+    holder: Pass,
+    workflow: str,
+    receipt: int,
+    delay: int,
+    attempt: int,
+    lapses: int,
+    said: Said | None = None,
 ) -> None:
-    """Releases and answers, with a wakeup after `delay` that has these counts. [DUR-FAIL] [DUR-HAND-BACK]"""
+    """Releases and answers, with a wakeup after `delay` that has these counts.
+
+    Clauses: [DUR-FAIL] [DUR-HAND-BACK]
+    """
     _claims.release(tx, holder.workflow, holder.token, said)
     _wakeups.wake_at(tx, workflow, queue, receipt, tx.now + delay, attempt, lapses)
 
 
-def give_up(tx: Tx, queue: str, holder: Pass, workflow: str, receipt: int, reason: str, said: Said) -> None:
+def give_up(
+    tx: Tx, queue: str, holder: Pass, workflow: str, receipt: int, reason: str, said: Said
+) -> None:
     """Releases, and gives the workflow up. [DUR-FAIL]"""
     _claims.release(tx, holder.workflow, holder.token, said)
     _wakeups.give_up(tx, workflow, queue, receipt, reason)
@@ -181,5 +261,7 @@ def give_up(tx: Tx, queue: str, holder: Pass, workflow: str, receipt: int, reaso
 
 def result(tx: Tx, workflow: str) -> tuple[Stored | None, str | None]:
     """Returns the outcome, and the reason why the workflow has failed. [DUR-RESULT]"""
-    row: tuple[Stored | None, str | None] = tx.execute(sql.RESULT, (workflow, workflow)).fetchall()[0]
+    row: tuple[Stored | None, str | None] = tx.execute(sql.RESULT, (workflow, workflow)).fetchall()[
+        0
+    ]
     return row

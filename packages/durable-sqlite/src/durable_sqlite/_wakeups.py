@@ -10,7 +10,9 @@ from durable_sqlite._transaction import Tx, moment
 
 
 class Due(NamedTuple):
-    """A wakeup that may be given out now; with a receipt it was given out before, and went unanswered."""
+    """A wakeup that may be given out now; with a receipt it was given out before, and went
+    unanswered.
+    """
 
     workflow: str
     due: int
@@ -20,7 +22,10 @@ class Due(NamedTuple):
 
 
 def make_due(tx: Tx, workflow: str, queue: str, revive: bool = False, ahead: int = 0) -> None:
-    """Lets the workflow run, as if it had been due `ahead` earlier. [SCH-READY-COALESCE] [DUR-ARRIVE-AHEAD]"""
+    """Lets the workflow run, as if it had been due `ahead` earlier.
+
+    Clauses: [SCH-READY-COALESCE] [DUR-ARRIVE-AHEAD]
+    """
     if revive:
         tx.execute(sql.REVIVE, (workflow, queue))
         tx.ended = True
@@ -56,8 +61,13 @@ def renew(tx: Tx, workflow: str, queue: str, receipt: int, lease: int) -> None:
     tx.execute(sql.RENEW_DELIVERY, (until, until, workflow, queue, receipt))
 
 
-def wake_at(tx: Tx, workflow: str, queue: str, receipt: int, when: int, attempt: int, lapses: int) -> None:
-    """Answers, and sets the next wakeup. [SCH-WAKE-ANSWERS] [SCH-WAKE-NEWER] [SCH-WAKE-STALE] [SCH-WAKE-CANCELLED]"""
+def wake_at(
+    tx: Tx, workflow: str, queue: str, receipt: int, when: int, attempt: int, lapses: int
+) -> None:
+    """Answers, and sets the next wakeup.
+
+    Clauses: [SCH-WAKE-ANSWERS] [SCH-WAKE-NEWER] [SCH-WAKE-STALE] [SCH-WAKE-CANCELLED]
+    """
     newer = _newer(tx, workflow, queue, receipt)
     if newer is not None:
         when = min(when, tx.now) if newer else when
@@ -99,18 +109,27 @@ def cancel(tx: Tx, workflow: str, queue: str) -> None:
 
 
 def put_off(tx: Tx, workflow: str, queue: str, lapses: int) -> None:
-    """Puts a wakeup off, because another pass holds the workflow, until that claim is released or lapses. [DUR-BEGIN]"""
+    """Puts a wakeup off, because another pass holds the workflow, until that claim is released or
+    lapses.
+
+    Clauses: [DUR-BEGIN]
+    """
     tx.execute(sql.PUT_OFF, (lapses, workflow, queue))
     tx.execute(sql.WANTED, (workflow,))
 
 
 def look_again(tx: Tx, workflow: str) -> None:
-    """Lets takers look again now at the wakeups that were put off because of a claim. [DUR-BEGIN]"""
+    """Lets takers look again now at the wakeups that were put off because of a claim.
+
+    Clauses: [DUR-BEGIN]
+    """
     tx.execute(sql.LOOK_AGAIN, (workflow,))
     tx.due = True
 
 
 def _newer(tx: Tx, workflow: str, queue: str, receipt: int) -> bool | None:
-    """Says whether it was made due since it was taken, or `None` when the receipt is not current."""
+    """Says whether it was made due since it was taken, or `None` when the receipt is not
+    current.
+    """
     row: tuple[int] | None = tx.execute(sql.DELIVERY_ROW, (workflow, queue, receipt)).fetchone()
     return None if row is None else bool(row[0])

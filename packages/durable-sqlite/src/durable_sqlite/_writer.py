@@ -1,4 +1,7 @@
-"""Everything that is written goes through here, and what waits together is committed together. [CKP-RECORD-CONCURRENT]"""
+"""Everything that is written goes through here, and what waits together is committed together.
+
+Clauses: [CKP-RECORD-CONCURRENT]
+"""
 
 from __future__ import annotations
 
@@ -21,17 +24,20 @@ T_co = TypeVar("T_co", covariant=True)
 
 _ASKED = attrgetter("asked")
 _GROUP = 256  # calls in one transaction at most
-_CHAIN = 3  # after so many transactions of one call each, the next call does not wait for others to join it
+# after so many transactions of one call each, the next call does not wait for others to join it
+_CHAIN = 3
 _MOMENT = 0.0003  # seconds that the event loop waits for such a call, where commits are quick
 _IN_A_ROW = 5  # one of so many calls is not waited for
 _TURNS = 3  # of the event loop, from the answer to a step until the body has asked for the next one
 
 
 class Job(Generic[T_co]):
-    """A call that writes, and its answer. `work` refuses before it writes, so other calls in the transaction are not affected.
+    """A call that writes, and its answer.
 
-    With a `context` it has a transaction of its own, which is rolled back if it raises. `take_back` undoes the call if its caller
-    was cancelled before it got the answer.
+    `work` refuses before it writes, so other calls in the transaction are not affected.
+
+    With a `context` it has a transaction of its own, which is rolled back if it raises. `take_back`
+    undoes the call if its caller was cancelled before it got the answer.
     """
 
     value: T_co | None = None
@@ -80,10 +86,11 @@ class Job(Generic[T_co]):
 
 
 class Wait(Job[T_co]):
-    """A call that waits while `work` has nothing for it (`None`), until `deadline`, a reading of the monotonic clock.
+    """A call that waits while `work` has nothing for it (`None`), until `deadline`, a reading of
+    the monotonic clock.
 
-    `look` is a read that says when there may be something: an instant of the store's clock, or `None` if only a change can tell.
-    `nothing` is the answer at the deadline.
+    `look` is a read that says when there may be something: an instant of the store's clock, or
+    `None` if only a change can tell. `nothing` is the answer at the deadline.
     """
 
     def __init__(
@@ -101,10 +108,12 @@ class Wait(Job[T_co]):
 
 
 class Writer:
-    """Hands calls to the file's thread, one transaction at a time; what comes meanwhile gathers for the next one.
+    """Hands calls to the file's thread, one transaction at a time; what comes meanwhile gathers for
+    the next one.
 
-    Nothing is answered before its commit. When a call fails in the database its transaction is undone, and each call of it is
-    made again alone. All state belongs to the event loop; only what is handed over runs in the thread.
+    Nothing is answered before its commit. When a call fails in the database its transaction is
+    undone, and each call of it is made again alone. All state belongs to the event loop; only what
+    is handed over runs in the thread.
     """
 
     def __init__(self, database: Database, thread: FileThread, *, is_quick: bool) -> None:
@@ -122,7 +131,7 @@ class Writer:
     def __repr__(self) -> str:
         return f"<Writer {self._database.path!r}: {len(self._jobs)} calls, {len(self._waits)} wait>"
 
-    # ------------------------------------------------------------------------------------------------ in the event loop
+    # ---------------------------------------------------------------------------- in the event loop
 
     def submit(self, job: Job[object]) -> None:
         """Queues a call. Its future is set after the commit."""
@@ -151,7 +160,8 @@ class Writer:
             self.look()
             if not self._working:
                 return
-            # It asks the thread, and does not wait for `_answer`: that call may be lost when the handler of a signal raises.
+            # It asks the thread, and does not wait for `_answer`: that call may be lost when the
+            # handler of a signal raises.
             sent = self._sent
             await self._thread.caught_up()
             if self._sent == sent:
@@ -160,19 +170,41 @@ class Writer:
     def moved(self, loop: asyncio.AbstractEventLoop) -> None:
         """Moves to a new event loop, and forgets the callers of the old, closed one."""
         self._loop = loop
-        self._jobs, self._waits, self._timer, self._working, self._gathering = [], [], None, False, False
+        self._jobs, self._waits, self._timer, self._working, self._gathering = (
+            [],
+            [],
+            None,
+            False,
+            False,
+        )
 
     def _send(self) -> None:
         if self._working or self._gathering or not (self._jobs or (self._look and self._waits)):
             return
         count = 1
         if len(self._jobs) > 1:  # up to the first that wants a transaction of its own, or that one
-            count = next((number for number, job in enumerate(self._jobs[:_GROUP]) if job.context is not None), _GROUP) or 1
+            count = (
+                next(
+                    (
+                        number
+                        for number, job in enumerate(self._jobs[:_GROUP])
+                        if job.context is not None
+                    ),
+                    _GROUP,
+                )
+                or 1
+            )
         jobs, self._jobs = self._jobs[:count], self._jobs[count:]
         look, self._look, self._working = self._look, False, True
         self._sent += 1
-        # A call that is awaited here returns without a turn of the event loop. Other tasks need turns, so not every call is.
-        is_awaited = self._is_quick and self._lone >= _CHAIN and len(jobs) == 1 and self._lone % _IN_A_ROW > 0
+        # A call that is awaited here returns without a turn of the event loop. Other tasks need
+        # turns, so not every call is.
+        is_awaited = (
+            self._is_quick
+            and self._lone >= _CHAIN
+            and len(jobs) == 1
+            and self._lone % _IN_A_ROW > 0
+        )
         handover = Handover(self._loop, is_awaited=is_awaited)
         self._thread.call(partial(self._work, handover, jobs, tuple(self._waits), look))
         handover.wait(_MOMENT)
@@ -180,7 +212,8 @@ class Writer:
     def _answer(self, jobs: Sequence[Job[object]], looked: bool) -> None:
         """Wakes the callers, and goes on with what has come meanwhile."""
         self._working = False
-        over = self._over() if self._waits else ()  # one of these may have been given many workflows
+        # one of these may have been given many workflows
+        over = self._over() if self._waits else ()
         self._lone = 0 if over or len(jobs) > 1 else self._lone + len(jobs)
         for job in (*jobs, *over):
             if job.future.cancelled():
@@ -192,9 +225,11 @@ class Writer:
             self._wake_later()
 
     def _send_after(self, turns: int) -> None:
-        """Sends pending calls after `turns` turns of the event loop, so that callers that were answered together stay together.
+        """Sends pending calls after `turns` turns of the event loop, so that callers that were
+        answered together stay together.
 
-        Otherwise they would soon split into two groups, and the thread and the event loop would keep slowing each other down.
+        Otherwise they would soon split into two groups, and the thread and the event loop would
+        keep slowing each other down.
         """
         self._gathering = turns > 0
         if self._gathering:
@@ -203,19 +238,28 @@ class Writer:
             self._send()
 
     def _over(self) -> list[Wait[object]]:
-        """Removes and returns the waits that are over. A wait continues past its deadline while something is due for it."""
+        """Removes and returns the waits that are over.
+
+        A wait continues past its deadline while something is due for it.
+        """
         now = time.monotonic()
         over: list[Wait[object]] = []
         left: list[Wait[object]] = []
         for wait in self._waits:
-            if not wait.done and wait.deadline <= now and (wait.due is None or self._database.until(wait.due) > 0):
+            if (
+                not wait.done
+                and wait.deadline <= now
+                and (wait.due is None or self._database.until(wait.due) > 0)
+            ):
                 wait.value, wait.done = wait.nothing, True
             (over if wait.done or wait.future.cancelled() else left).append(wait)
         self._waits = left
         return over
 
     def _wake_later(self) -> None:
-        """Looks again when something is due, when a wait is over, and when another process may have written."""
+        """Looks again when something is due, when a wait is over, and when another process may have
+        written.
+        """
         if self._timer is not None:
             self._timer.cancel()
         pause = min(wait.deadline for wait in self._waits) - time.monotonic()
@@ -241,9 +285,15 @@ class Writer:
             self._jobs.insert(0, Job(self._loop, lambda tx: take_back(tx, value)))
             self._send()
 
-    # --------------------------------------------------------------------------------------------------- in the thread
+    # -------------------------------------------------------------------------------- in the thread
 
-    def _work(self, handover: Handover, jobs: Sequence[Job[object]], waits: Sequence[Wait[object]], look: bool) -> None:
+    def _work(
+        self,
+        handover: Handover,
+        jobs: Sequence[Job[object]],
+        waits: Sequence[Wait[object]],
+        look: bool,
+    ) -> None:
         changed = False
         try:
             due = self._due(waits) if look else []
@@ -269,12 +319,18 @@ class Writer:
                 tx.tick()
                 _claims.end_of_dead(tx)
         self._database.read(_note_due, waits)
-        return [wait for wait in waits if wait.due is not None and self._database.until(wait.due) <= 0]
+        return [
+            wait for wait in waits if wait.due is not None and self._database.until(wait.due) <= 0
+        ]
 
     def _together(self, jobs: Sequence[Job[object]], waits: Sequence[Wait[object]]) -> bool:
-        """Runs calls in one transaction, with the waits that they may satisfy. Says whether other waits should look again."""
+        """Runs calls in one transaction, with the waits that they may satisfy.
+
+        Says whether other waits should look again.
+        """
         begun = False
-        self._database.asked = max(map(_ASKED, jobs))  # so nobody waits longer than twice the busy timeout [ANY-ENDS]
+        # so nobody waits longer than twice the busy timeout [ANY-ENDS]
+        self._database.asked = max(map(_ASKED, jobs))
         try:
             with self._database as tx:
                 begun = True
@@ -298,7 +354,9 @@ class Writer:
             return again
 
     def _alone(self, job: Job[object], context: contextvars.Context) -> bool:
-        """Makes a call in a transaction of its own; whatever it raises undoes it, and is its answer."""
+        """Makes a call in a transaction of its own; whatever it raises undoes it, and is its
+        answer.
+        """
         self._database.asked = job.asked
         try:
             with self._database as tx:

@@ -6,7 +6,17 @@ import time
 from collections.abc import Sequence
 from datetime import timedelta
 
-from durable_core.contract import Checkpointer, Description, Entry, Pass, Places, Published, Recorded, Streams, Written
+from durable_core.contract import (
+    Checkpointer,
+    Description,
+    Entry,
+    Pass,
+    Places,
+    Published,
+    Recorded,
+    Streams,
+    Written,
+)
 from durable_core.errors import Fenced, Misconfigured
 from durable_core.keys import (
     INBOX,
@@ -32,17 +42,21 @@ from durable_sqlite.effect import SqliteEffect
 
 
 class SqliteCheckpointer:
-    """A `Checkpointer[SqliteEffect]`: the clauses of `durable_core.contract.Checkpointer` hold, each write in one commit.
+    """A `Checkpointer[SqliteEffect]`: the clauses of `durable_core.contract.Checkpointer` hold,
+    each write in one commit.
 
-    A codec may give `str` or `bytes`. Its `encode` is also called in the store's thread, for the result of an effect. SQLite has
-    one writer: while an open transaction of the application, or an effect, holds the file, every write waits, at most for the
-    connection's `busy_timeout`. Every method may raise `sqlite3.Error` for what is wrong with the file, and `Misconfigured` once
-    the store is closed.
+    A codec may give `str` or `bytes`. Its `encode` is also called in the store's thread, for the
+    result of an effect. SQLite has one writer: while an open transaction of the application, or an
+    effect, holds the file, every write waits, at most for the connection's `busy_timeout`. Every
+    method may raise `sqlite3.Error` for what is wrong with the file, and `Misconfigured` once the
+    store is closed.
     """
 
     def __init__(self, connection: SqliteConnection, *, codec: SqliteCodec | None = None) -> None:
         if not isinstance(connection, SqliteConnection):  # pyright: ignore[reportUnnecessaryIsInstance]
-            raise Misconfigured(f"SqliteCheckpointer takes a SqliteConnection, and not {type(connection).__name__}")
+            raise Misconfigured(
+                f"SqliteCheckpointer takes a SqliteConnection, and not {type(connection).__name__}"
+            )
         self.connection: SqliteConnection = connection
         self.coding: SqliteCoding = SqliteCoding(codec)
 
@@ -54,13 +68,23 @@ class SqliteCheckpointer:
         return self.coding.roundtrip(value)
 
     async def load(self, workflow: str, /, *, skip: int = 0) -> dict[str, object]:
-        """Returns every record but the first `skip`, which cost nothing. Raises: `NotParsed`. [CKP-LOAD-ORDER] [CKP-LOAD-SKIP]"""
+        """Returns every record but the first `skip`, which cost nothing.
+
+        Raises: `NotParsed`. [CKP-LOAD-ORDER] [CKP-LOAD-SKIP]
+        """
         check_workflow(workflow)
         check_skip(skip)
-        return self.coding.decode_all(workflow, await self.connection.read(_records.load, workflow, skip, is_short=True))
+        return self.coding.decode_all(
+            workflow, await self.connection.read(_records.load, workflow, skip, is_short=True)
+        )
 
-    async def record(self, holder: Pass, key: str, value: object, /, *, took: timedelta | None = None) -> Recorded:
-        """Records as the holder. Raises: `Fenced`, `NotEncodable`. [CKP-RECORD-ONCE] [CKP-RECORD-FENCED] [CKP-RECORD-DURABLE]"""
+    async def record(
+        self, holder: Pass, key: str, value: object, /, *, took: timedelta | None = None
+    ) -> Recorded:
+        """Records as the holder.
+
+        Raises: `Fenced`, `NotEncodable`. [CKP-RECORD-ONCE] [CKP-RECORD-FENCED] [CKP-RECORD-DURABLE]
+        """
         workflow = holder.workflow
         check_key(workflow, key)
         stored, loaded = self.coding.encode(workflow, key, value)
@@ -69,12 +93,16 @@ class SqliteCheckpointer:
         return self.coding.recorded(workflow, key, loaded, other)
 
     async def transact(self, holder: Pass, key: str, effect_: SqliteEffect, /) -> object:
-        """Applies an effect and records its result in one commit, or does neither. [CKP-TRANSACT-ATOMIC] [CKP-TRANSACT-OWN]
+        """Applies an effect and records its result in one commit, or does neither.
 
-        The effect runs in the store's thread, in a copy of the caller's context, and holds SQLite's only writer meanwhile: keep
-        it well below a third of the liveness window. It must not call the store, nor wait for a task that does.
+        Clauses: [CKP-TRANSACT-ATOMIC] [CKP-TRANSACT-OWN]
 
-        Raises: `Fenced`, `NotEncodable`, `Misconfigured`, and whatever the effect raises, unchanged.
+        The effect runs in the store's thread, in a copy of the caller's context, and holds SQLite's
+        only writer meanwhile: keep it well below a third of the liveness window. It must not call
+        the store, nor wait for a task that does.
+
+        Raises: `Fenced`, `NotEncodable`, `Misconfigured`, and whatever the effect raises,
+        unchanged.
         """
         workflow = holder.workflow
         check_key(workflow, key)
@@ -82,7 +110,9 @@ class SqliteCheckpointer:
         stored = await self.connection.alone(self._transact, workflow, holder.token, key, effect_)
         return self.coding.decode(workflow, key, stored)
 
-    def _transact(self, tx: Tx, workflow: str, token: int, key: str, effect_: SqliteEffect) -> Stored:
+    def _transact(
+        self, tx: Tx, workflow: str, token: int, key: str, effect_: SqliteEffect
+    ) -> Stored:
         claim = _claims.unless_fenced(tx, workflow, token)
         if claim is None:
             raise Fenced(workflow, token, key)
@@ -91,25 +121,47 @@ class SqliteCheckpointer:
             begun = time.monotonic_ns()
             recorded, _ = self.coding.encode(workflow, key, effect.apply(tx.connection, effect_))
             tx.tick()
-            _records.supply(tx, workflow, key, recorded, claim, (time.monotonic_ns() - begun) // 1_000)
+            _records.supply(
+                tx, workflow, key, recorded, claim, (time.monotonic_ns() - begun) // 1_000
+            )
         _claims.count_as_sign_of_life(tx, workflow, claim)
         return recorded
 
     async def supply(self, workflow: str, key: str, value: object, /) -> Recorded:
-        """Records from outside any pass. Raises: `NotEncodable`. [CKP-SUPPLY-FREE] [CKP-SUPPLY-ONCE]"""
+        """Records from outside any pass.
+
+        Raises: `NotEncodable`. [CKP-SUPPLY-FREE] [CKP-SUPPLY-ONCE]
+        """
         check_key(workflow, key)
         stored, loaded = self.coding.encode(workflow, key, value)
-        return self.coding.recorded(workflow, key, loaded, await self.connection.write(_records.supply, workflow, key, stored))
+        return self.coding.recorded(
+            workflow,
+            key,
+            loaded,
+            await self.connection.write(_records.supply, workflow, key, stored),
+        )
 
-    async def append(self, workflow: str, value: object, /, *, once: str | None = None) -> Entry[object]:
-        """Adds a message to the inbox. Raises: `NotEncodable`, `ValueError` when full. [CKP-APPEND-ABOVE] [CKP-APPEND-ONCE]"""
+    async def append(
+        self, workflow: str, value: object, /, *, once: str | None = None
+    ) -> Entry[object]:
+        """Adds a message to the inbox.
+
+        Raises: `NotEncodable`, `ValueError` when full. [CKP-APPEND-ABOVE] [CKP-APPEND-ONCE]
+        """
         check_workflow(workflow)
         check_once(once)
         stored, _ = self.coding.encode(workflow, INBOX, value)
-        return self.coding.entry(workflow, await self.connection.write(_records.append, workflow, stored, once))
+        return self.coding.entry(
+            workflow, await self.connection.write(_records.append, workflow, stored, once)
+        )
 
-    async def claim(self, workflow: str, budget: timedelta, alive: timedelta, /, *, worker: str = "") -> Pass | None:
-        """Takes the workflow for one pass, or returns `None`. [CKP-CLAIM-ONE] [CKP-CLAIM-RISING] [CKP-CLAIM-LAPSE]"""
+    async def claim(
+        self, workflow: str, budget: timedelta, alive: timedelta, /, *, worker: str = ""
+    ) -> Pass | None:
+        """Takes the workflow for one pass, or returns `None`.
+
+        Clauses: [CKP-CLAIM-ONE] [CKP-CLAIM-RISING] [CKP-CLAIM-LAPSE]
+        """
         check_workflow(workflow)
         check_duration(budget, "budget")
         check_duration(alive, "alive")
@@ -119,7 +171,9 @@ class SqliteCheckpointer:
                 _claims.release(tx, workflow, granted[0])
 
         worker = storable(worker)
-        granted = await self.connection.write(_claims.claim, workflow, micros(budget), micros(alive), worker, take_back=take_back)
+        granted = await self.connection.write(
+            _claims.claim, workflow, micros(budget), micros(alive), worker, take_back=take_back
+        )
         return None if granted is None else Pass(workflow, granted[0], moment(granted[1]), worker)
 
     async def extend(self, holder: Pass, budget: timedelta, alive: timedelta, /) -> bool:
@@ -127,13 +181,17 @@ class SqliteCheckpointer:
         check_workflow(holder.workflow)
         check_duration(budget, "budget")
         check_duration(alive, "alive")
-        return await self.connection.write(_claims.extend, holder.workflow, holder.token, micros(budget), micros(alive))
+        return await self.connection.write(
+            _claims.extend, holder.workflow, holder.token, micros(budget), micros(alive)
+        )
 
     async def renew(self, holder: Pass, alive: timedelta, /) -> bool:
         """Gives a sign of life. [CKP-RENEW-LIVE] [CKP-RENEW-BUDGET] [CKP-HOLD-LOST]"""
         check_workflow(holder.workflow)
         check_duration(alive, "alive")
-        return await self.connection.write(_claims.renew, holder.workflow, holder.token, micros(alive))
+        return await self.connection.write(
+            _claims.renew, holder.workflow, holder.token, micros(alive)
+        )
 
     async def release(self, holder: Pass, /) -> None:
         """Gives the claim back. [CKP-RELEASE-FREE] [CKP-RELEASE-FINAL]"""
@@ -141,43 +199,71 @@ class SqliteCheckpointer:
         await self.connection.write(_claims.release, holder.workflow, holder.token)
 
     async def restart(self, holder: Pass, value: object, /, *, after: str | None = None) -> None:
-        """Begins again with another input, and gives the claim back. Raises: `Fenced`, `NotEncodable`. [CKP-RESTART]"""
+        """Begins again with another input, and gives the claim back.
+
+        Raises: `Fenced`, `NotEncodable`. [CKP-RESTART]
+        """
         check_workflow(holder.workflow)
         last = check_after(after)
         stored, _ = self.coding.encode(holder.workflow, INPUT, value)
         life, _ = self.coding.encode(holder.workflow, LIFE, holder.token)
-        await self.connection.write(_records.restart, holder.workflow, holder.token, stored, life, last)
+        await self.connection.write(
+            _records.restart, holder.workflow, holder.token, stored, life, last
+        )
 
     async def history(self, workflow: str, /) -> dict[str, Written]:
-        """Returns every record, with its time and its maker. Raises: `NotParsed`. [CKP-HISTORY-SAME] [CKP-HISTORY-MAKER]"""
+        """Returns every record, with its time and its maker.
+
+        Raises: `NotParsed`. [CKP-HISTORY-SAME] [CKP-HISTORY-MAKER]
+        """
         check_workflow(workflow)
         rows = await self.connection.read(_records.history, workflow)
         decode = self.coding.decode
         return {
-            key: Written(decode(workflow, key, stored), moment(at), duration(took), token, worker or "")
+            key: Written(
+                decode(workflow, key, stored), moment(at), duration(took), token, worker or ""
+            )
             for key, stored, at, took, token, worker in rows
         }
 
     async def discard(self, workflow: str, /) -> int:
-        """Forgets every record, and returns how many there were. [CKP-DISCARD-ALL] [CKP-DISCARD-FENCE] [CKP-DISCARD-FREE]"""
+        """Forgets every record, and returns how many there were.
+
+        Clauses: [CKP-DISCARD-ALL] [CKP-DISCARD-FENCE] [CKP-DISCARD-FREE]
+        """
         check_workflow(workflow)
         return await self.connection.write(_records.discard, workflow)
 
-    # ---------------------------------------------------------------------------------------------- streams and places
+    # --------------------------------------------------------------------------- streams and places
 
-    async def publish(self, holder: Pass, step: str, values: Sequence[object], /, *, keep: int = 10_000) -> int:
-        """Adds entries to the stream, and returns the last one's number. [STR-PUBLISH-FENCED] [STR-PUBLISH-RISING]
+    async def publish(
+        self, holder: Pass, step: str, values: Sequence[object], /, *, keep: int = 10_000
+    ) -> int:
+        """Adds entries to the stream, and returns the last one's number.
+
+        Clauses: [STR-PUBLISH-FENCED] [STR-PUBLISH-RISING]
 
         Raises: `Fenced`, `NotEncodable`.
         """
         check_publish(holder.workflow, step, values, keep)
         stored = [self.coding.encode(holder.workflow, step, value)[0] for value in values]
-        return await self.connection.write(_streams.publish, holder.workflow, holder.token, step, stored, keep)
+        return await self.connection.write(
+            _streams.publish, holder.workflow, holder.token, step, stored, keep
+        )
 
     async def published(
-        self, workflow: str, /, *, after: int = 0, wait: timedelta = timedelta(0), limit: int = 1_000
+        self,
+        workflow: str,
+        /,
+        *,
+        after: int = 0,
+        wait: timedelta = timedelta(0),
+        limit: int = 1_000,
     ) -> Sequence[Published[object]]:
-        """Returns the entries after a number, and waits for the first. Raises: `NotParsed`. [STR-READ]"""
+        """Returns the entries after a number, and waits for the first.
+
+        Raises: `NotParsed`. [STR-READ]
+        """
         check_workflow(workflow)
         check_limit(limit)
         wait = check_wait(wait)
@@ -194,14 +280,21 @@ class SqliteCheckpointer:
             for number, at, step, token, value in found
         ]
 
-    async def enter(self, holder: Pass, name: str, step: str, /, *, most: int, keep: timedelta | None = None) -> timedelta | None:
-        """Takes a place, or says after how long one ends by itself. Raises: `Fenced`. [PLC-MOST] [PLC-END] [PLC-FULL]"""
+    async def enter(
+        self, holder: Pass, name: str, step: str, /, *, most: int, keep: timedelta | None = None
+    ) -> timedelta | None:
+        """Takes a place, or says after how long one ends by itself.
+
+        Raises: `Fenced`. [PLC-MOST] [PLC-END] [PLC-FULL]
+        """
         check_place(holder.workflow, name, step)
         check_limit(most, "most")
         if keep is not None:
             check_duration(keep, "keep")
         kept = None if keep is None else micros(keep)
-        left = await self.connection.write(_places.enter, holder.workflow, holder.token, name, step, most, kept)
+        left = await self.connection.write(
+            _places.enter, holder.workflow, holder.token, name, step, most, kept
+        )
         return None if left is None else timedelta(microseconds=left)
 
     async def leave(self, holder: Pass, name: str, step: str, /) -> None:

@@ -65,11 +65,12 @@ _MINUTE = 60.0
 
 @reveals
 class SqliteDurable(ClientHalf, Opened):
-    """A `Durable[SqliteEffect]` and a `Catalog`: the clauses of `durable_core.contract` hold, and each transition is one commit.
+    """A `Durable[SqliteEffect]` and a `Catalog`: the clauses of `durable_core.contract` hold, and
+    each transition is one commit.
 
-    `async with` prepares the file and closes it. Both halves must have been given one and the same `SqliteConnection`, since two
-    on one file would be two transactions. Every method may raise `sqlite3.Error` for what is wrong with the file, and
-    `Misconfigured` once it is closed.
+    `async with` prepares the file and closes it. Both halves must have been given one and the same
+    `SqliteConnection`, since two on one file would be two transactions. Every method may raise
+    `sqlite3.Error` for what is wrong with the file, and `Misconfigured` once it is closed.
 
     Raises: `Misconfigured` for halves that do not share their connection. [DUR-CO-COMMIT]
     """
@@ -77,11 +78,16 @@ class SqliteDurable(ClientHalf, Opened):
     def __init__(self, checkpointer: SqliteCheckpointer, scheduler: SqliteScheduler) -> None:
         if checkpointer.connection is not scheduler.connection:
             raise Misconfigured(
-                f"{checkpointer!r} and {scheduler!r} do not share one SqliteConnection, so no commit can hold both: "
-                "give both the same object, or compose them with durable_split.SplitDurable"
+                f"{checkpointer!r} and {scheduler!r} do not share one SqliteConnection, so no "
+                "commit can hold both: give both the same object, or compose them with "
+                "durable_split.SplitDurable"
             )
         super().__init__(scheduler.queue, checkpointer.coding)
-        self._checkpointer, self._scheduler, self._connection = checkpointer, scheduler, checkpointer.connection
+        self._checkpointer, self._scheduler, self._connection = (
+            checkpointer,
+            scheduler,
+            checkpointer.connection,
+        )
         self._say_again: dict[str, float] = {}
 
     @classmethod
@@ -96,9 +102,16 @@ class SqliteDurable(ClientHalf, Opened):
         busy_timeout: timedelta = BUSY_TIMEOUT,
         create: bool = True,
     ) -> Self:
-        """Returns a store on the file at a path; its options are those of connection, checkpointer and scheduler."""
-        connection = SqliteConnection(path, synchronous=synchronous, busy_timeout=busy_timeout, create=create)
-        return cls(SqliteCheckpointer(connection, codec=codec), SqliteScheduler(connection, queue=queue, lease=lease))
+        """Returns a store on the file at a path; its options are those of connection, checkpointer
+        and scheduler.
+        """
+        connection = SqliteConnection(
+            path, synchronous=synchronous, busy_timeout=busy_timeout, create=create
+        )
+        return cls(
+            SqliteCheckpointer(connection, codec=codec),
+            SqliteScheduler(connection, queue=queue, lease=lease),
+        )
 
     def __repr__(self) -> str:
         return f"SqliteDurable({self._connection.path!r}, queue={self._queue!r})"
@@ -121,7 +134,7 @@ class SqliteDurable(ClientHalf, Opened):
         """The half that keeps wakeups."""
         return self._scheduler
 
-    # ---------------------------------------------------------------------------------------------------------- client
+    # --------------------------------------------------------------------------------------- client
 
     async def _write(self, work: Callable[[Tx, *Ts], T], *args: *Ts) -> T:
         return await self._connection.write(work, *args)
@@ -129,30 +142,43 @@ class SqliteDurable(ClientHalf, Opened):
     def joined(self, connection: sqlite3.Connection) -> Client:
         """Returns a client that writes in the application's own open transaction. [DUR-JOINED]
 
-        `connection` is the application's, on the same file, with a transaction open. From the first call to its commit it holds
-        SQLite's only writer, as its own writes do: put these calls last, and begin the transaction with `BEGIN IMMEDIATE`. The
-        calls run in the thread that awaits them. Nobody is told of the commit: `nudge()` afterwards wakes the takers of this
+        `connection` is the application's, on the same file, with a transaction open. From the first
+        call to its commit it holds SQLite's only writer, as its own writes do: put these calls
+        last, and begin the transaction with `BEGIN IMMEDIATE`. The calls run in the thread that
+        awaits them. Nobody is told of the commit: `nudge()` afterwards wakes the takers of this
         process.
 
-        Raises: `Misconfigured` for a connection to another file, without the schema, or without an open transaction. The client's
-        methods raise it too when no transaction is open.
+        Raises: `Misconfigured` for a connection to another file, without the schema, or without an
+        open transaction. The client's methods raise it too when no transaction is open.
         """
-        return JoinedClient(connection, self._connection.path, self._connection.clock, self._queue, self._coding)
+        return JoinedClient(
+            connection, self._connection.path, self._connection.clock, self._queue, self._coding
+        )
 
     def nudge(self) -> None:
-        """Wakes the calls that wait in this process. Call it after the commit of a `joined` transaction."""
+        """Wakes the calls that wait in this process.
+
+        Call it after the commit of a `joined` transaction.
+        """
         self._connection.nudge()
 
-    # ---------------------------------------------------------------------------------------------------------- worker
+    # --------------------------------------------------------------------------------------- worker
 
-    async def begin(self, wait: timedelta, budget: timedelta, /, *, limit: int = 1, worker: str = "") -> Sequence[Turn]:
-        """Takes up to `limit` deliveries, claims their workflows and loads them. [DUR-BEGIN] [DUR-BEGIN-FRESH]"""
+    async def begin(
+        self, wait: timedelta, budget: timedelta, /, *, limit: int = 1, worker: str = ""
+    ) -> Sequence[Turn]:
+        """Takes up to `limit` deliveries, claims their workflows and loads them.
+
+        Clauses: [DUR-BEGIN] [DUR-BEGIN-FRESH]
+        """
         wait = check_wait(wait)
         check_duration(budget, "budget")
         check_limit(limit)
         worker = storable(worker)
         await self._say_who_asks(worker)
-        taking = _turns.Taking(self._queue, micros(self._scheduler.lease), micros(budget), limit, worker, self._coding)
+        taking = _turns.Taking(
+            self._queue, micros(self._scheduler.lease), micros(budget), limit, worker, self._coding
+        )
 
         def work(tx: Tx) -> list[Turn] | None:
             return _turns.begin(tx, taking)
@@ -176,13 +202,21 @@ class SqliteDurable(ClientHalf, Opened):
             _turns.again(tx, *self._answer(turn), 0, delivery.attempt, delivery.lapses)
 
     async def renew(self, turn: Turn, /, *, waiting: Sequence[Wait] | None = None) -> Turn | None:
-        """Gives a sign of life for the turn; `None` when its claim is lost. [DUR-KEEP] [DUR-KEEP-SAID]"""
+        """Gives a sign of life for the turn; `None` when its claim is lost.
+
+        Clauses: [DUR-KEEP] [DUR-KEEP-SAID]
+        """
         waits = None if waiting is None else _waits(waiting)
-        kept = await self._connection.write(_turns.renew, *self._answer(turn), micros(self._scheduler.lease), waits)
+        kept = await self._connection.write(
+            _turns.renew, *self._answer(turn), micros(self._scheduler.lease), waits
+        )
         return turn if kept else None
 
     async def finish(self, turn: Turn, value: object, /, *, seen: str | None = None) -> Recorded:
-        """Ends the workflow with its outcome. Raises: `Fenced`, `NotEncodable`, `Unread`. [DUR-FINISH] [DUR-FINISH-UNREAD]"""
+        """Ends the workflow with its outcome.
+
+        Raises: `Fenced`, `NotEncodable`, `Unread`. [DUR-FINISH] [DUR-FINISH-UNREAD]
+        """
         if seen:
             inbox_number(seen)  # raises if this is not an inbox key
         workflow = turn.holder.workflow
@@ -192,23 +226,45 @@ class SqliteDurable(ClientHalf, Opened):
         return self._coding.recorded(workflow, OUTCOME, loaded, other)
 
     async def restart(self, turn: Turn, value: object, /, *, after: str | None = None) -> None:
-        """Begins the workflow again with another input. Raises: `Fenced`, `NotEncodable`. [DUR-RESTART] [DUR-RESTART-ONCE]"""
+        """Begins the workflow again with another input.
+
+        Raises: `Fenced`, `NotEncodable`. [DUR-RESTART] [DUR-RESTART-ONCE]
+        """
         last, answer = check_after(after), self._answer(turn)
         stored, _ = self._coding.encode(turn.holder.workflow, INPUT, value)
         life, _ = self._coding.encode(turn.holder.workflow, LIFE, turn.holder.token)
         await self._connection.write(_turns.restart, *answer, stored, life, last)
 
     async def pause(
-        self, turn: Turn, due: datetime | None, /, *, waiting: Sequence[Wait] = (), reason: str | None = None, trace: str = ""
+        self,
+        turn: Turn,
+        due: datetime | None,
+        /,
+        *,
+        waiting: Sequence[Wait] = (),
+        reason: str | None = None,
+        trace: str = "",
     ) -> None:
         """Ends the pass while the workflow waits. [DUR-PAUSE] [DUR-PAUSE-SAID] [DUR-TURN-FENCED]"""
         at = None if due is None else micros_at(check_moment(due, "due"))
-        await self._connection.write(_turns.pause, *self._answer(turn), at, _said(reason, trace, waiting))
+        await self._connection.write(
+            _turns.pause, *self._answer(turn), at, _said(reason, trace, waiting)
+        )
 
     async def fail(
-        self, turn: Turn, reason: str, again_in: timedelta | None, /, *, trace: str = "", attempt: int | None = None
+        self,
+        turn: Turn,
+        reason: str,
+        again_in: timedelta | None,
+        /,
+        *,
+        trace: str = "",
+        attempt: int | None = None,
     ) -> None:
-        """Ends the pass as a failed attempt, to be tried again or given up. [DUR-FAIL] [DUR-FAIL-SAID] [DUR-TURN-FENCED]"""
+        """Ends the pass as a failed attempt, to be tried again or given up.
+
+        Clauses: [DUR-FAIL] [DUR-FAIL-SAID] [DUR-TURN-FENCED]
+        """
         answer, said = self._answer(turn), _said(reason, trace)._replace(waiting=None)
         if again_in is None:
             await self._connection.write(_turns.give_up, *answer, storable(reason), said)
@@ -219,16 +275,21 @@ class SqliteDurable(ClientHalf, Opened):
             await self._connection.write(_turns.again, *answer, micros(again_in), attempt, 0, said)
 
     async def hand_back(self, turn: Turn, again_in: timedelta, /) -> None:
-        """Ends the pass without counting an attempt; an `again_in` of zero means at once. [DUR-HAND-BACK] [DUR-TURN-FENCED]"""
+        """Ends the pass without counting an attempt; an `again_in` of zero means at once.
+
+        Clauses: [DUR-HAND-BACK] [DUR-TURN-FENCED]
+        """
         delay, delivery = micros(check_wait(again_in, "again_in")), turn.delivery
-        await self._connection.write(_turns.again, *self._answer(turn), delay, delivery.attempt, delivery.lapses)
+        await self._connection.write(
+            _turns.again, *self._answer(turn), delay, delivery.attempt, delivery.lapses
+        )
 
     def _answer(self, turn: Turn) -> tuple[str, Pass, str, int]:
         check_workflow(turn.holder.workflow)
         check_workflow(turn.delivery.workflow)
         return self._queue, turn.holder, turn.delivery.workflow, receipt_number(turn.delivery)
 
-    # --------------------------------------------------------------------------------------------------------- results
+    # -------------------------------------------------------------------------------------- results
 
     async def result(self, workflow: str, /) -> Finished[object] | Failed | None:
         """Returns how the workflow ended, or `None`. Raises: `NotParsed`. [DUR-RESULT]"""
@@ -252,48 +313,83 @@ class SqliteDurable(ClientHalf, Opened):
         """Says what the store is and promises now. [DUR-DESCRIBE]"""
         return await self._connection.describe()
 
-    # --------------------------------------------------------------------------------------------------------- catalog
+    # -------------------------------------------------------------------------------------- catalog
 
     async def workflows(
-        self, /, *, prefix: str = "", state: State | None = None, after: str | None = None, limit: int = 100
+        self,
+        /,
+        *,
+        prefix: str = "",
+        state: State | None = None,
+        after: str | None = None,
+        limit: int = 100,
     ) -> Sequence[Listed]:
-        """Returns a page of workflows in the order of their ids, by code point; of every queue. [CAT-LIST]"""
+        """Returns a page of workflows in the order of their ids, by code point; of every queue.
+
+        Clauses: [CAT-LIST]
+        """
         check_limit(limit)
         state = current_state(state)
         if state is not None and state not in _catalog.STATES:
             raise ValueError(f"state must be one of {', '.join(_catalog.STATES)}, and is {state!r}")
-        return await self._connection.read(_catalog.workflows, self._queue, prefix, state, after, limit)
+        return await self._connection.read(
+            _catalog.workflows, self._queue, prefix, state, after, limit
+        )
 
     async def counts(self, /) -> Mapping[State, int]:
         """Returns how many workflows are in each state, in every queue. [CAT-COUNTS]"""
         return await self._connection.read(_catalog.counts)
 
-    async def recent(self, /, *, before: tuple[datetime, str] | None = None, limit: int = 100) -> Sequence[Listed]:
-        """Returns the workflows whose last pass began or ended latest, newest first. [CAT-RECENT]"""
+    async def recent(
+        self, /, *, before: tuple[datetime, str] | None = None, limit: int = 100
+    ) -> Sequence[Listed]:
+        """Returns the workflows whose last pass began or ended latest, newest first.
+
+        Clauses: [CAT-RECENT]
+        """
         check_limit(limit)
-        place = _catalog.LATEST if before is None else (micros_at(check_moment(before[0], "before")), before[1])
+        place = (
+            _catalog.LATEST
+            if before is None
+            else (micros_at(check_moment(before[0], "before")), before[1])
+        )
         return await self._connection.read(_catalog.recent, self._queue, place, limit)
 
     async def due(self, before: datetime, /, *, limit: int = 100) -> Sequence[Listed]:
-        """Returns the workflows that have been due since an instant or longer, in every queue. [CAT-DUE]"""
+        """Returns the workflows that have been due since an instant or longer, in every queue.
+
+        Clauses: [CAT-DUE]
+        """
         check_limit(limit)
-        return await self._connection.read(_catalog.due, self._queue, micros_at(check_moment(before, "before")), limit)
+        return await self._connection.read(
+            _catalog.due, self._queue, micros_at(check_moment(before, "before")), limit
+        )
 
     async def ended(self, since: datetime, /) -> Sequence[Minute]:
         """Returns how many workflows ended, minute by minute. [CAT-ENDED]"""
         return await self._connection.read(_catalog.ended, micros_at(check_moment(since, "since")))
 
     async def workers(self, /) -> Sequence[WorkerSeen]:
-        """Returns the workers that hold a workflow or asked for one lately, whatever their queue. [CAT-WORKERS]"""
+        """Returns the workers that hold a workflow or asked for one lately, whatever their queue.
+
+        Clauses: [CAT-WORKERS]
+        """
         return await self._connection.read(_catalog.workers)
 
     async def failure(self, workflow: str, /) -> Failure | None:
-        """Returns the last failure of a workflow that is retrying or failed, or `None`. [DUR-PAUSE-SAID] [DUR-FAIL-SAID]"""
+        """Returns the last failure of a workflow that is retrying or failed, or `None`.
+
+        Clauses: [DUR-PAUSE-SAID] [DUR-FAIL-SAID]
+        """
         check_workflow(workflow)
         return await self._connection.read(_catalog.failure, workflow)
 
     async def sweep(self, finished_before: datetime, /) -> int:
-        """Discards workflows that finished before an instant of the store's clock, a few hundred in a commit. [CAT-SWEEP]"""
+        """Discards workflows that finished before an instant of the store's clock, a few hundred in
+        a commit.
+
+        Clauses: [CAT-SWEEP]
+        """
         before = micros_at(check_moment(finished_before, "finished_before"))
         count, place = 0, _catalog.START
         while place is not None:
@@ -308,9 +404,14 @@ _catalog_too: type[Catalog] = SqliteDurable
 
 def _said(reason: str | None, trace: str, waiting: Sequence[Wait] = ()) -> Said:
     """Returns what a pass says when it ends, as the file keeps it."""
-    return Said(_waits(waiting), None if reason is None else storable(reason), storable(trace) or None)
+    return Said(
+        _waits(waiting), None if reason is None else storable(reason), storable(trace) or None
+    )
 
 
 def _waits(waiting: Sequence[Wait]) -> str:
-    waits = [(wait.kind, wait.key, None if wait.due is None else wait.due.isoformat(), wait.type) for wait in waiting]
+    waits = [
+        (wait.kind, wait.key, None if wait.due is None else wait.due.isoformat(), wait.type)
+        for wait in waiting
+    ]
     return json.dumps(waits) if waits else ""

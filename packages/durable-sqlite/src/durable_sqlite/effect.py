@@ -1,4 +1,6 @@
-"""What `transact` commits beside a record: an ordinary function, handed a cursor in the open transaction."""
+"""What `transact` commits beside a record: an ordinary function, handed a cursor in the open
+transaction.
+"""
 
 from __future__ import annotations
 
@@ -20,18 +22,31 @@ def codes(names: str) -> frozenset[int]:
 
 
 _DENIED = codes("TRANSACTION SAVEPOINT ATTACH DETACH PRAGMA")
-_WRITES = codes("INSERT UPDATE DELETE DROP_TABLE DROP_INDEX ALTER_TABLE CREATE_TRIGGER CREATE_INDEX")
-_TABLES = ("checkpoint", "claim", "counter", "open", "place", "queue", "schema", "sent", "stream", "worker")
+_WRITES = codes(
+    "INSERT UPDATE DELETE DROP_TABLE DROP_INDEX ALTER_TABLE CREATE_TRIGGER CREATE_INDEX"
+)
+_TABLES = (
+    "checkpoint",
+    "claim",
+    "counter",
+    "open",
+    "place",
+    "queue",
+    "schema",
+    "sent",
+    "stream",
+    "worker",
+)
 _OURS = frozenset(f"workflow_{name}" for name in _TABLES)
 
 
 class EffectCursor(sqlite3.Cursor):
     """A cursor in the transaction that will also hold the record. It ends with the effect.
 
-    It is a `sqlite3.Cursor` that cannot end the transaction: statements that begin, commit, roll back, savepoint, attach or
-    detach, a PRAGMA, and what writes to the store's own tables raise `sqlite3.DatabaseError`; `connection` and `executescript`
-    are refused. Once a statement has raised, the effect fails with that error (`failed`) even if it catches it.
-    [CKP-TRANSACT-OWN]
+    It is a `sqlite3.Cursor` that cannot end the transaction: statements that begin, commit, roll
+    back, savepoint, attach or detach, a PRAGMA, and what writes to the store's own tables raise
+    `sqlite3.DatabaseError`; `connection` and `executescript` are refused. Once a statement has
+    raised, the effect fails with that error (`failed`) even if it catches it. [CKP-TRANSACT-OWN]
     """
 
     def __init__(self, connection: sqlite3.Connection) -> None:
@@ -45,7 +60,9 @@ class EffectCursor(sqlite3.Cursor):
     @property
     def connection(self) -> Never:
         """Refuses: the connection is the store's."""
-        raise Misconfigured("an effect has a cursor and no connection: the transaction is the store's")
+        raise Misconfigured(
+            "an effect has a cursor and no connection: the transaction is the store's"
+        )
 
     def execute(self, sql: str, parameters: _Parameters = (), /) -> EffectCursor:
         """Runs one statement."""
@@ -69,7 +86,9 @@ class EffectCursor(sqlite3.Cursor):
 
     def executescript(self, sql_script: str, /) -> Never:
         """Refuses: it would commit first."""
-        raise Misconfigured("an effect cannot use executescript, which commits: execute one statement at a time")
+        raise Misconfigured(
+            "an effect cannot use executescript, which commits: execute one statement at a time"
+        )
 
     if not TYPE_CHECKING:  # so that rows keep the type which sqlite3 gives them
 
@@ -97,7 +116,9 @@ class EffectCursor(sqlite3.Cursor):
 
     def __open(self) -> None:
         if not self.__connection.in_transaction:
-            raise sqlite3.ProgrammingError("the transaction of this effect is over: a statement rolled it back")
+            raise sqlite3.ProgrammingError(
+                "the transaction of this effect is over: a statement rolled it back"
+            )
 
     def __note(self, error: sqlite3.Error) -> None:
         if self.failed is None:
@@ -105,7 +126,9 @@ class EffectCursor(sqlite3.Cursor):
 
 
 SqliteEffect: TypeAlias = Callable[[EffectCursor], object]
-"""`def effect(cursor): …`: runs in the store's thread, in the open transaction; what it returns is recorded with it."""
+"""`def effect(cursor): …`: runs in the store's thread, in the open transaction; what it returns is
+recorded with it.
+"""
 
 
 def check(effect: SqliteEffect) -> None:
@@ -113,15 +136,22 @@ def check(effect: SqliteEffect) -> None:
     if type(effect) is FunctionType and not effect.__code__.co_flags & inspect.CO_COROUTINE:
         return  # as nearly every effect is
     if not callable(effect):
-        raise Misconfigured(f"on SQLite an effect is a function that takes a cursor, and this is {type(effect).__name__}")
+        raise Misconfigured(
+            "on SQLite an effect is a function that takes a cursor, and this is "
+            f"{type(effect).__name__}"
+        )
     if inspect.iscoroutinefunction(effect):
         raise Misconfigured(
-            "on SQLite an effect is an ordinary function and not `async def`: it runs while the transaction is open"
+            "on SQLite an effect is an ordinary function and not `async def`: it runs while the "
+            "transaction is open"
         )
 
 
 class Guard:
-    """The authorizer that SQLite asks about each statement it prepares. It restricts only the statements of effects."""
+    """The authorizer that SQLite asks about each statement it prepares.
+
+    It restricts only the statements of effects.
+    """
 
     __slots__ = ("effect",)
 
@@ -131,15 +161,27 @@ class Guard:
     def __repr__(self) -> str:
         return f"<Guard{' of an effect' if self.effect else ''}>"
 
-    def __call__(self, action: int, first: str | None, second: str | None, _database: str | None, _trigger: str | None) -> int:
+    def __call__(
+        self,
+        action: int,
+        first: str | None,
+        second: str | None,
+        _database: str | None,
+        _trigger: str | None,
+    ) -> int:
         """Says whether SQLite may prepare it."""
-        if self.effect and (action in _DENIED or (action in _WRITES and (first in _OURS or second in _OURS))):
+        if self.effect and (
+            action in _DENIED or (action in _WRITES and (first in _OURS or second in _OURS))
+        ):
             return sqlite3.SQLITE_DENY
         return sqlite3.SQLITE_OK
 
 
 class GuardedConnection(sqlite3.Connection):
-    """The store's connection. Its guard is there from the start, so that turning it on for an effect costs nothing."""
+    """The store's connection.
+
+    Its guard is there from the start, so that turning it on for an effect costs nothing.
+    """
 
     def guarded(self) -> None:
         """Sets the guard up."""
@@ -148,7 +190,10 @@ class GuardedConnection(sqlite3.Connection):
 
 
 def apply(connection: sqlite3.Connection, effect: SqliteEffect) -> object:
-    """Runs the effect and returns its result. Raises: what it raises, or the database error that it swallowed."""
+    """Runs the effect and returns its result.
+
+    Raises: what it raises, or the database error that it swallowed.
+    """
     assert isinstance(connection, GuardedConnection)
     cursor = EffectCursor(connection)
     connection.guard.effect = True

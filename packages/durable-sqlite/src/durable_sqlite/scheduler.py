@@ -28,14 +28,18 @@ LEASE = timedelta(seconds=60)
 class SqliteScheduler(FormerSchedulerMethods):
     """A `Scheduler`: the clauses of `durable_core.contract.Scheduler` hold.
 
-    A wakeup made in this process is seen at once, one made in another process after some tens of milliseconds. `queue` divides
-    wakeups only. Every method may raise `sqlite3.Error` for what is wrong with the file, and `Misconfigured` once the store is
-    closed.
+    A wakeup made in this process is seen at once, one made in another process after some tens of
+    milliseconds. `queue` divides wakeups only. Every method may raise `sqlite3.Error` for what is
+    wrong with the file, and `Misconfigured` once the store is closed.
     """
 
-    def __init__(self, connection: SqliteConnection, *, queue: str = "default", lease: timedelta = LEASE) -> None:
+    def __init__(
+        self, connection: SqliteConnection, *, queue: str = "default", lease: timedelta = LEASE
+    ) -> None:
         if not isinstance(connection, SqliteConnection):  # pyright: ignore[reportUnnecessaryIsInstance]
-            raise Misconfigured(f"SqliteScheduler takes a SqliteConnection, and not {type(connection).__name__}")
+            raise Misconfigured(
+                f"SqliteScheduler takes a SqliteConnection, and not {type(connection).__name__}"
+            )
         check_queue(queue)
         check_duration(lease, "lease")
         self.connection: SqliteConnection = connection
@@ -54,14 +58,22 @@ class SqliteScheduler(FormerSchedulerMethods):
         """Returns the store's clock, UTC: the machine's. [ANY-CLOCK]"""
         return self.connection.now()
 
-    async def make_due(self, workflow: str, /, *, revive: bool = False, ahead: timedelta = timedelta(0)) -> None:
-        """Lets the workflow run as soon as it can. [SCH-READY-EVENTUALLY] [SCH-READY-COALESCE] [DUR-ARRIVE-AHEAD]"""
+    async def make_due(
+        self, workflow: str, /, *, revive: bool = False, ahead: timedelta = timedelta(0)
+    ) -> None:
+        """Lets the workflow run as soon as it can.
+
+        Clauses: [SCH-READY-EVENTUALLY] [SCH-READY-COALESCE] [DUR-ARRIVE-AHEAD]
+        """
         check_workflow(workflow)
         check_ahead(ahead)
         await self.connection.write(_wakeups.make_due, workflow, self.queue, revive, micros(ahead))
 
     async def next_delivery(self, wait: timedelta, /) -> Delivery | None:
-        """Takes the next wakeup. [SCH-NEXT-WAIT] [SCH-NEXT-OLDEST] [SCH-NEXT-ONE] [SCH-NEXT-LAPSED] [SCH-NEXT-DEEP]"""
+        """Takes the next wakeup.
+
+        Clauses: [SCH-NEXT-WAIT] [SCH-NEXT-OLDEST] [SCH-NEXT-ONE] [SCH-NEXT-LAPSED] [SCH-NEXT-DEEP]
+        """
         wait = check_wait(wait)
         return await self.connection.wait(self._take, self._next_due, None, wait, self._take_back)
 
@@ -80,33 +92,69 @@ class SqliteScheduler(FormerSchedulerMethods):
         """Puts back what was taken for a caller who was cancelled meanwhile."""
         if delivery is not None:
             receipt = receipt_number(delivery)
-            _wakeups.wake_at(tx, delivery.workflow, self.queue, receipt, tx.now, delivery.attempt, delivery.lapses)
+            _wakeups.wake_at(
+                tx,
+                delivery.workflow,
+                self.queue,
+                receipt,
+                tx.now,
+                delivery.attempt,
+                delivery.lapses,
+            )
 
     async def renew(self, delivery: Delivery, /) -> Delivery:
-        """Keeps the delivery for another lease; its receipt stays. [SCH-RENEW-NAME] [SCH-RENEW-SILENT]"""
+        """Keeps the delivery for another lease; its receipt stays.
+
+        Clauses: [SCH-RENEW-NAME] [SCH-RENEW-SILENT]
+        """
         check_workflow(delivery.workflow)
         receipt, lease = receipt_number(delivery), micros(self._lease)
         await self.connection.write(_wakeups.renew, delivery.workflow, self.queue, receipt, lease)
         return delivery
 
-    async def wake_at(self, delivery: Delivery, when: datetime, /, *, attempt: int = 1, lapses: int = 0) -> None:
-        """Answers, and sets the next wakeup. [SCH-WAKE-ANSWERS] [SCH-WAKE-COUNT] [SCH-WAKE-NOT-BEFORE] [SCH-WAKE-NEWER]"""
+    async def wake_at(
+        self, delivery: Delivery, when: datetime, /, *, attempt: int = 1, lapses: int = 0
+    ) -> None:
+        """Answers, and sets the next wakeup.
+
+        Clauses: [SCH-WAKE-ANSWERS] [SCH-WAKE-COUNT] [SCH-WAKE-NOT-BEFORE] [SCH-WAKE-NEWER]
+        """
         check_workflow(delivery.workflow)
         at = micros_at(check_moment(when, "when"))
         check_count(attempt, lapses)
         await self.connection.write(
-            _wakeups.wake_at, delivery.workflow, self.queue, receipt_number(delivery), at, attempt, lapses
+            _wakeups.wake_at,
+            delivery.workflow,
+            self.queue,
+            receipt_number(delivery),
+            at,
+            attempt,
+            lapses,
         )
 
     async def done(self, delivery: Delivery, /) -> None:
-        """Answers, with nothing further to do. [SCH-DONE-ANSWERS] [SCH-DONE-NEWER] [SCH-DONE-STALE] [SCH-DONE-CANCELLED]"""
+        """Answers, with nothing further to do.
+
+        Clauses: [SCH-DONE-ANSWERS] [SCH-DONE-NEWER] [SCH-DONE-STALE] [SCH-DONE-CANCELLED]
+        """
         check_workflow(delivery.workflow)
-        await self.connection.write(_wakeups.done, delivery.workflow, self.queue, receipt_number(delivery))
+        await self.connection.write(
+            _wakeups.done, delivery.workflow, self.queue, receipt_number(delivery)
+        )
 
     async def give_up(self, delivery: Delivery, reason: str, /) -> None:
-        """Answers, and gives the workflow up. [SCH-BURY-KEEPS] [SCH-BURY-CANCELLED] [SCH-BURY-STALE]"""
+        """Answers, and gives the workflow up.
+
+        Clauses: [SCH-BURY-KEEPS] [SCH-BURY-CANCELLED] [SCH-BURY-STALE]
+        """
         check_workflow(delivery.workflow)
-        await self.connection.write(_wakeups.give_up, delivery.workflow, self.queue, receipt_number(delivery), storable(reason))
+        await self.connection.write(
+            _wakeups.give_up,
+            delivery.workflow,
+            self.queue,
+            receipt_number(delivery),
+            storable(reason),
+        )
 
     async def given_up(self, workflow: str, /) -> str | None:
         """Returns the reason why the workflow has failed, or `None`."""

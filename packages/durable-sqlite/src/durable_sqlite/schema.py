@@ -1,4 +1,6 @@
-"""The numbered schema files, and how they are applied: in one immediate transaction, once, by whoever comes first."""
+"""The numbered schema files, and how they are applied: in one immediate transaction, once, by
+whoever comes first.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +22,9 @@ class Unmigrated(SchemaMismatch):
 
 
 def unmigrated(path: str, obstacle: str, remedy: str) -> Unmigrated:
-    """Returns the error that says what prevents the migration from format 1, what to do about it, and the command to run."""
+    """Returns the error that says what prevents the migration from format 1, what to do about it,
+    and the command to run.
+    """
     command = f"python -m durable_sqlite migrate {shlex.quote(path)}"
     return Unmigrated(f"{path!r} has data format 1, and {obstacle}: {remedy}, then run `{command}`")
 
@@ -36,12 +40,18 @@ def migrations() -> tuple[str, ...]:
 
 
 def verify(connection: sqlite3.Connection, path: str) -> bool:
-    """Says whether this code can work with the schema; `False` where it is missing or older. Raises: `SchemaMismatch`."""
+    """Says whether this code can work with the schema; `False` where it is missing or older.
+
+    Raises: `SchemaMismatch`.
+    """
     return _version(connection, path) >= VERSION
 
 
 def create(connection: sqlite3.Connection, path: str) -> None:
-    """Applies what is missing. Safe when several processes do it at once. Raises: `SchemaMismatch`."""
+    """Applies what is missing.
+
+    Safe when several processes do it at once. Raises: `SchemaMismatch`.
+    """
     if verify(connection, path):
         return
     connection.execute(sql.BEGIN)
@@ -64,7 +74,10 @@ def apply(connection: sqlite3.Connection, path: str, scripts: Sequence[str]) -> 
 
 
 def missing(path: str | None) -> str:
-    """Returns the SQL that a file lacks, to be applied by hand: the whole schema without a file. Raises: `SchemaMismatch`."""
+    """Returns the SQL that a file lacks, to be applied by hand: the whole schema without a file.
+
+    Raises: `SchemaMismatch`.
+    """
     version = 0
     if path is not None and os.path.exists(path):  # to connect would make the file
         with closing(sqlite3.connect(path)) as connection:
@@ -74,17 +87,24 @@ def missing(path: str | None) -> str:
 
 
 def has_format1(connection: sqlite3.Connection) -> bool:
-    """Returns whether the tables are those of the first release. Their version number does not tell."""
+    """Returns whether the tables are those of the first release.
+
+    Their version number does not tell.
+    """
     return bool(connection.execute(sql.HAS_FORMAT1).fetchall())
 
 
 def _version(connection: sqlite3.Connection, path: str) -> int:
-    """Returns the last version that was applied. A newer one is fine while it says so: then two releases can work at once.
+    """Returns the last version that was applied.
+
+    A newer one is fine while it says so: then two releases can work at once.
 
     Raises: `Unmigrated`, and `SchemaMismatch` for a version that this code cannot work with.
     """
     if has_format1(connection):
-        raise unmigrated(path, "this program may not change it", "stop the workers of the first release")
+        raise unmigrated(
+            path, "this program may not change it", "stop the workers of the first release"
+        )
     if not connection.execute(sql.SCHEMA_EXISTS).fetchall():
         return 0
     try:
@@ -94,18 +114,21 @@ def _version(connection: sqlite3.Connection, path: str) -> int:
     version, oldest = rows[0] if rows else (0, 0)
     if oldest > VERSION:
         raise SchemaMismatch(
-            f"{path!r} has schema version {version}, which needs a durable-sqlite that knows version {oldest}, and this one "
-            f"knows {VERSION}: upgrade it"
+            f"{path!r} has schema version {version}, which needs a durable-sqlite that knows "
+            f"version {oldest}, and this one knows {VERSION}: upgrade it"
         )
     return version
 
 
 def _foreign(path: str, error: sqlite3.OperationalError) -> Exception:
-    """Returns the error to raise: `SchemaMismatch` if another application uses one of our table names."""
+    """Returns the error to raise: `SchemaMismatch` if another application uses one of our table
+    names.
+    """
     if error.sqlite_errorcode != sqlite3.SQLITE_ERROR:
         return error
     return SchemaMismatch(
-        f"{path!r} has a table of another application where the store needs its own ({error}): use another file"
+        f"{path!r} has a table of another application where the store needs its own ({error}): "
+        "use another file"
     )
 
 

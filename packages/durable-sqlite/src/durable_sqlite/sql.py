@@ -1,57 +1,72 @@
-"""Every statement of the store, named after its method, in contract order. Instants and durations are microseconds."""
+"""Every statement of the store, named after its method, in contract order.
+
+Instants and durations are microseconds.
+"""
 
 import os
 
-# ------------------------------------------------------------------------------------------------- opening and closing
+# ------------------------------------------------------------------------------ opening and closing
 
-# SQLite asks the authorizer only when it prepares a statement, and `sqlite3` caches prepared statements by their text. This
-# random comment keeps an effect that runs COMMIT from getting the store's cached statement. [CKP-TRANSACT-OWN]
+# SQLite asks the authorizer only when it prepares a statement, and `sqlite3` caches prepared
+# statements by their text. This random comment keeps an effect that runs COMMIT from getting the
+# store's cached statement. [CKP-TRANSACT-OWN]
 _OURS = f" -- {os.urandom(8).hex()}"
 BEGIN = "BEGIN IMMEDIATE" + _OURS
 COMMIT = "COMMIT" + _OURS
 ROLLBACK = "ROLLBACK" + _OURS
 JOURNAL_MODE = "PRAGMA journal_mode = WAL"
-CACHE_SIZE = "PRAGMA cache_size = -32000"  # KiB at most: ids are random, so a deep queue is read all over
+# KiB at most: ids are random, so a deep queue is read all over
+CACHE_SIZE = "PRAGMA cache_size = -32000"
 SYNCHRONOUS = {level: f"PRAGMA synchronous = {level}" for level in ("NORMAL", "FULL", "EXTRA")}
 LONGER_LOG = "PRAGMA wal_autocheckpoint = 4000"  # pages
 EMPTY_LOG = "PRAGMA wal_checkpoint(TRUNCATE)"
 
-# ------------------------------------------------------------------------------------------------------------- schema
+# ------------------------------------------------------------------------------------------- schema
 
 SCHEMA_EXISTS = "SELECT 1 FROM sqlite_schema WHERE type = 'table' AND name = 'workflow_schema'"
 HAS_FORMAT1 = """
 SELECT 1 FROM pragma_table_info('workflow_checkpoint') WHERE name = 'seq' AND pk
     AND (SELECT group_concat(name) FROM pragma_table_info('workflow_schema')) = 'version'
 """
-# A file that was migrated from format 1 also has the version 1000000, which keeps the first release out. The second release reads
-# `oldest` from that row, so a migration that raises `oldest` must raise it in every row.
-SCHEMA_VERSION = "SELECT version, oldest FROM workflow_schema WHERE version < 1000000 ORDER BY version DESC LIMIT 1"
+# A file that was migrated from format 1 also has the version 1000000, which keeps the first release
+# out. The second release reads `oldest` from that row, so a migration that raises `oldest` must
+# raise it in every row.
+SCHEMA_VERSION = (
+    "SELECT version, oldest FROM workflow_schema WHERE version < 1000000 ORDER BY version DESC "
+    "LIMIT 1"
+)
 
-# ------------------------------------------------------------------------------------------------------- Checkpointer
+# ------------------------------------------------------------------------------------- Checkpointer
 
-# The lowest and the highest id that a record of the workflow can have, computed from any of its records: see the schema.
+# The lowest and the highest id that a record of the workflow can have, computed from any of
+# its records: see the schema.
 _LOWEST = "(SELECT id & ~0xFFFFFFF FROM workflow_checkpoint WHERE workflow = ?1)"
 _HIGHEST = "(SELECT id | 0xFFFFFFF FROM workflow_checkpoint WHERE workflow = ?1)"
 _LAST = f"(SELECT max(id) FROM workflow_checkpoint WHERE id <= {_HIGHEST})"
 _NEW = "(SELECT ifnull(max(id), 0) | 0xFFFFFFF FROM workflow_checkpoint)"
 _IN_ORDER = f"FROM workflow_checkpoint WHERE id BETWEEN {_LOWEST} AND {_HIGHEST} ORDER BY id"
 
-LOAD = f"SELECT key, value FROM workflow_checkpoint WHERE id BETWEEN {_LOWEST} + ?2 AND {_HIGHEST} ORDER BY id"
+LOAD = (
+    f"SELECT key, value FROM workflow_checkpoint WHERE id BETWEEN {_LOWEST} + ?2 AND {_HIGHEST} "
+    "ORDER BY id"
+)
 
 RECORD = f"""
 INSERT INTO workflow_checkpoint (id, workflow, key, value, at, took, token, worker, once)
 VALUES (ifnull({_LAST}, {_NEW}) + 1, ?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)
 ON CONFLICT (workflow, key) DO NOTHING
 """
-# The usual record of a pass in one statement: its token is the last one, its workflow is listed, and no sign of life is due.
-# Otherwise `at` is NULL, so that the row is left out, as it is when the key is there already. [CKP-RECORD-FENCED]
+# The usual record of a pass in one statement: its token is the last one, its workflow is listed,
+# and no sign of life is due. Otherwise `at` is NULL, so that the row is left out, as it is when the
+# key is there already. [CKP-RECORD-FENCED]
 RECORD_USUAL = f"""
 INSERT OR IGNORE INTO workflow_checkpoint (id, workflow, key, value, took, token, worker, at)
 VALUES (ifnull({_LAST}, {_NEW}) + 1, ?1, ?2, ?3, ?5, ?6, ?7, (
     SELECT ?4 FROM workflow_claim WHERE workflow = ?1 AND token = ?6 AND worker = ?7 AND listed AND ?4 - seen < alive / 3
 ))
 """
-# Runs for a record from outside, and for the first record of a pass that found no records. [CAT-COUNTS]
+# Runs for a record from outside, and for the first record of a pass that found no
+# records. [CAT-COUNTS]
 OPENED = """
 INSERT OR IGNORE INTO workflow_open (workflow) SELECT ?1
 WHERE NOT EXISTS (SELECT 1 FROM workflow_checkpoint WHERE workflow = ?1 AND key = 'outcome:')
@@ -62,7 +77,10 @@ RECORDED = "SELECT value FROM workflow_checkpoint WHERE workflow = ? AND key = ?
 
 APPENDED = "SELECT key, value FROM workflow_checkpoint WHERE workflow = ? AND once = ?"
 # The semicolon follows the colon: the range holds the inbox and nothing else. [CKP-APPEND-ABOVE]
-LAST_MESSAGE = "SELECT max(key) FROM workflow_checkpoint WHERE workflow = ? AND key > 'inbox:' AND key < 'inbox;'"
+LAST_MESSAGE = (
+    "SELECT max(key) FROM workflow_checkpoint WHERE workflow = ? AND key > 'inbox:' AND key < "
+    "'inbox;'"
+)
 LAST_NUMBERED = """
 SELECT max(key) FROM (
     SELECT max(key) AS key FROM workflow_checkpoint WHERE workflow = ?1 AND key > 'inbox:' AND key < 'inbox;'
@@ -77,7 +95,10 @@ ON CONFLICT (workflow) DO UPDATE
 SET token = excluded.token, held = 1, until = excluded.until, alive = excluded.alive, seen = excluded.seen, wanted = 0,
     worker = excluded.worker, process = excluded.process, began = excluded.began, listed = excluded.listed
 """
-CLAIM_ROW = "SELECT token, held, until, alive, seen, wanted, worker, process, listed FROM workflow_claim WHERE workflow = ?"
+CLAIM_ROW = (
+    "SELECT token, held, until, alive, seen, wanted, worker, process, listed FROM workflow_claim "
+    "WHERE workflow = ?"
+)
 NUMBERS = "UPDATE workflow_counter SET last = last + ?, at = max(at, ?) RETURNING last"
 LAST_NUMBER_AT = "SELECT at FROM workflow_counter"
 
@@ -96,7 +117,8 @@ UNION ALL SELECT queue FROM workflow_queue WHERE workflow = ?1 LIMIT 1
 """
 
 PROCESSES = "SELECT DISTINCT process FROM workflow_claim WHERE held = 1"
-# The deliveries of a dead process are due now. Wakeups that were put off because of its claims need not wait for the lapse.
+# The deliveries of a dead process are due now. Wakeups that were put off because of its claims need
+# not wait for the lapse.
 DEAD_DELIVERIES = """
 UPDATE workflow_queue
 SET due = iif(receipt IS NULL, due, min(due, ?1)), look = iif(receipt IS NULL, due, min(due, ?1))
@@ -134,10 +156,13 @@ WHERE workflow = ? AND key > 'inbox:' AND key < 'inbox;' GROUP BY workflow
 """
 SENT_BEFORE = "SELECT key, NULL FROM workflow_sent WHERE workflow = ? AND once = ?"
 
-# -------------------------------------------------------------------------------------------------- Streams and Places
+# ------------------------------------------------------------------------------- Streams and Places
 
 LAST_PUBLISHED = "SELECT max(number) FROM workflow_stream WHERE workflow = ?"
-PUBLISH = "INSERT INTO workflow_stream (workflow, number, at, step, token, value) VALUES (?, ?, ?, ?, ?, ?)"
+PUBLISH = (
+    "INSERT INTO workflow_stream (workflow, number, at, step, token, value) VALUES (?, ?, ?, ?, "
+    "?, ?)"
+)
 FORGET_PUBLISHED = "DELETE FROM workflow_stream WHERE workflow = ? AND number <= ?"
 PUBLISHED = """
 SELECT number, at, step, token, value FROM workflow_stream WHERE workflow = ? AND number > ? ORDER BY number LIMIT ?
@@ -148,7 +173,10 @@ PLACE = "SELECT 1 FROM workflow_place WHERE name = ? AND workflow = ? AND token 
 PLACES_KEPT = "SELECT count(*), min(until) FROM workflow_place WHERE name = ? AND until > 0"
 PLACES_HELD = "SELECT workflow, token FROM workflow_place WHERE name = ? AND until = 0"
 ENTER = "INSERT INTO workflow_place (name, until, workflow, token, step) VALUES (?, ?, ?, ?, ?)"
-LEAVE = "DELETE FROM workflow_place WHERE name = ? AND until = 0 AND workflow = ? AND token = ? AND step = ?"
+LEAVE = (
+    "DELETE FROM workflow_place WHERE name = ? AND until = 0 AND workflow = ? AND token = ? AND "
+    "step = ?"
+)
 LEAVE_ALL = "DELETE FROM workflow_place WHERE name = ? AND until = 0 AND workflow = ? AND token = ?"
 # Removes places that have ended, also under names that nobody uses any more. [CAT-SWEEP]
 SWEEP_PLACES = """
@@ -157,7 +185,7 @@ DELETE FROM workflow_place WHERE iif(until > 0, until <= ?, NOT EXISTS (
         AND held = 1))
 """
 
-# ---------------------------------------------------------------------------------------------------------- Scheduler
+# ---------------------------------------------------------------------------------------- Scheduler
 
 MAKE_DUE = """
 INSERT INTO workflow_queue (workflow, queue, due, look, attempt, lapses, newer) VALUES (?, ?, ?, ?, 1, 0, 0)
@@ -188,10 +216,13 @@ WHERE workflow = ? AND queue = ?
 """
 DONE = "DELETE FROM workflow_queue WHERE workflow = ? AND queue = ?"
 ANSWERED = DONE + " AND receipt = ?"
-GIVE_UP = "UPDATE workflow_queue SET reason = ?, look = due, receipt = NULL WHERE workflow = ? AND queue = ? AND receipt = ?"
+GIVE_UP = (
+    "UPDATE workflow_queue SET reason = ?, look = due, receipt = NULL WHERE workflow = ? AND "
+    "queue = ? AND receipt = ?"
+)
 GIVEN_UP = "SELECT reason FROM workflow_queue WHERE workflow = ? AND queue = ?"
 
-# ------------------------------------------------------------------------------------------------------------ Durable
+# ------------------------------------------------------------------------------------------ Durable
 
 # With each wakeup: whether its workflow has ended, and when the claim on it lapses, if one is held.
 NEXT_TURNS = """
@@ -211,7 +242,7 @@ SELECT (SELECT value FROM workflow_checkpoint WHERE workflow = ? AND key = 'outc
 """
 FAILED_IN = "SELECT queue FROM workflow_queue WHERE workflow = ? AND reason IS NOT NULL"
 
-# ------------------------------------------------------------------------------------------------------------- joined
+# ------------------------------------------------------------------------------------------- joined
 
 JOINED = "SAVEPOINT durable_joined"
 JOINED_KEPT = "RELEASE durable_joined"
@@ -220,11 +251,12 @@ JOINED_UNDONE = "ROLLBACK TO durable_joined"
 LOCK = "UPDATE workflow_counter SET last = last WHERE one = 0"
 DATABASES = "PRAGMA database_list"
 
-# ------------------------------------------------------------------------------------------------------------ Catalog
+# ------------------------------------------------------------------------------------------ Catalog
 
 SNAPSHOT = "BEGIN" + _OURS  # so that several statements read the same state
 
-# One workflow as operators see it. If it has wakeups in several queues, the first state that applies is shown. [CAT-LIST]
+# One workflow as operators see it. If it has wakeups in several queues, the first state that
+# applies is shown. [CAT-LIST]
 FIND = f"""
 SELECT state, records, first, last, due, held_until, attempt, reason, failed, waiting, worker, moved, home
 FROM (
@@ -253,17 +285,28 @@ FROM (
 WHERE state IS NOT NULL
 """
 
-# These list the ids from `:low` up to, but not including, `:high`, in order. `IDS` finds all ids, each by index lookups. `IDS_IN`
-# finds the ids that may be in a state, so that few are checked in vain.
+# These list the ids from `:low` up to, but not including, `:high`, in order. `IDS` finds all ids,
+# each by index lookups. `IDS_IN` finds the ids that may be in a state, so that few are checked in
+# vain.
 _RANGE = "workflow >= :low AND workflow < :high"
-_UNFINISHED = "NOT EXISTS (SELECT 1 FROM workflow_checkpoint WHERE workflow = one.workflow AND key = 'outcome:')"
-_FAILED = "EXISTS (SELECT 1 FROM workflow_claim AS claim WHERE claim.workflow = one.workflow AND failed IS NOT NULL)"
-_HELD = "workflow_claim AS one INDEXED BY workflow_claim_held WHERE held = 1"  # by itself SQLite would look through all claims
+_UNFINISHED = (
+    "NOT EXISTS (SELECT 1 FROM workflow_checkpoint WHERE workflow = one.workflow AND key = "
+    "'outcome:')"
+)
+_FAILED = (
+    "EXISTS (SELECT 1 FROM workflow_claim AS claim WHERE claim.workflow = one.workflow AND failed "
+    "IS NOT NULL)"
+)
+# by itself SQLite would look through all claims
+_HELD = "workflow_claim AS one INDEXED BY workflow_claim_held WHERE held = 1"
 
 
 def _next(*places: str) -> str:
     """An empty blob stands for "no more": it sorts after every text."""
-    looks = [f"ifnull((SELECT workflow FROM {place} AND workflow {{0}} ORDER BY workflow LIMIT 1), x'')" for place in places]
+    looks = [
+        f"ifnull((SELECT workflow FROM {place} AND workflow {{0}} ORDER BY workflow LIMIT 1), x'')"
+        for place in places
+    ]
     return f"""
 WITH RECURSIVE found (workflow) AS (
     SELECT min(x'', {", ".join(looks).format(">= :low")})
@@ -280,26 +323,39 @@ def _in_order(rows: str) -> str:
 IDS = _next("workflow_checkpoint WHERE 1", "workflow_queue WHERE 1", _HELD)
 IDS_IN = {
     "finished": _in_order("workflow_checkpoint AS one WHERE key = 'outcome:'"),
-    "failed": _in_order(f"workflow_queue AS one INDEXED BY workflow_queue_failed WHERE reason IS NOT NULL AND {_UNFINISHED}"),
+    "failed": _in_order(
+        "workflow_queue AS one INDEXED BY workflow_queue_failed WHERE reason IS NOT NULL AND "
+        f"{_UNFINISHED}"
+    ),
     "running": f"""
 SELECT workflow FROM workflow_queue AS one NOT INDEXED WHERE receipt IS NOT NULL AND {_RANGE}
 UNION SELECT workflow FROM {_HELD} AND {_RANGE} ORDER BY workflow LIMIT :limit
 """,
-    "due": _in_order(f"workflow_queue AS one WHERE reason IS NULL AND due <= :now AND {_UNFINISHED}"),
-    "retrying": _in_order(
-        "workflow_claim AS one INDEXED BY workflow_claim_failed WHERE failed IS NOT NULL AND EXISTS ("
-        "SELECT 1 FROM workflow_queue AS queue WHERE queue.workflow = one.workflow AND queue.reason IS NULL AND due > :now)"
+    "due": _in_order(
+        f"workflow_queue AS one WHERE reason IS NULL AND due <= :now AND {_UNFINISHED}"
     ),
-    "sleeping": _in_order(f"workflow_queue AS one WHERE reason IS NULL AND due > :now AND receipt IS NULL AND NOT {_FAILED}"),
+    "retrying": _in_order(
+        "workflow_claim AS one INDEXED BY workflow_claim_failed WHERE failed IS NOT NULL AND "
+        "EXISTS (SELECT 1 FROM workflow_queue AS queue WHERE queue.workflow = one.workflow AND "
+        "queue.reason IS NULL AND due > :now)"
+    ),
+    "sleeping": _in_order(
+        "workflow_queue AS one WHERE reason IS NULL AND due > :now AND receipt IS NULL AND NOT "
+        f"{_FAILED}"
+    ),
     "waiting": f"""
 SELECT workflow FROM workflow_open WHERE {_RANGE} EXCEPT SELECT workflow FROM workflow_queue WHERE {_RANGE}
 ORDER BY workflow LIMIT :limit
 """,
 }
 
-FINISHED = "SELECT count(*) FROM workflow_checkpoint INDEXED BY workflow_checkpoint_outcome WHERE key = 'outcome:'"
+FINISHED = (
+    "SELECT count(*) FROM workflow_checkpoint INDEXED BY workflow_checkpoint_outcome WHERE key = "
+    "'outcome:'"
+)
 
-# Nearly every workflow that has not finished has one wakeup, which tells its state, or none. The others are looked at one by one.
+# Nearly every workflow that has not finished has one wakeup, which tells its state, or none. The
+# others are looked at one by one.
 WAKEUPS = """
 SELECT count(*), min(queue) = max(queue), ifnull(sum(reason IS NOT NULL), 0), ifnull(sum(reason IS NULL AND due <= :now), 0),
        ifnull(sum(reason IS NULL AND due > :now AND receipt IS NOT NULL), 0)
@@ -311,7 +367,10 @@ JOIN workflow_queue AS queue ON queue.workflow = claim.workflow
 WHERE failed IS NOT NULL AND queue.reason IS NULL AND due > :now AND receipt IS NULL
 """
 OPEN = "SELECT count(*) FROM workflow_open"
-NOT_OPEN = "SELECT workflow FROM workflow_queue EXCEPT SELECT workflow FROM workflow_open ORDER BY workflow"
+NOT_OPEN = (
+    "SELECT workflow FROM workflow_queue EXCEPT SELECT workflow FROM workflow_open ORDER BY "
+    "workflow"
+)
 IN_QUEUES = "SELECT workflow, count(*) FROM workflow_queue GROUP BY workflow HAVING count(*) > 1"
 HELD = "SELECT workflow FROM workflow_claim INDEXED BY workflow_claim_held WHERE held = 1"
 COUNTED_AS = """
@@ -373,7 +432,9 @@ SELECT worker, max(at), sum(holds) FROM (
 WHERE worker <> '' GROUP BY worker ORDER BY worker
 """
 
-FAILURE = "SELECT reason, failed, trace FROM workflow_claim WHERE workflow = ? AND reason IS NOT NULL"
+FAILURE = (
+    "SELECT reason, failed, trace FROM workflow_claim WHERE workflow = ? AND reason IS NOT NULL"
+)
 
 SWEEP = """
 SELECT at, workflow FROM workflow_checkpoint AS outcome

@@ -1,7 +1,8 @@
 """How the results of tools and guardrails are recorded.
 
-A record is the plain form that every release reads. Where that is not the whole truth, it carries a note under `NOTE`, in a place
-where the SDK ignores it: with the exact form of the result, and with what the step has changed in the context.
+A record is the plain form that every release reads. Where that is not the whole truth, it carries a
+note under `NOTE`, in a place where the SDK ignores it: with the exact form of the result, and with
+what the step has changed in the context.
 """
 
 from __future__ import annotations
@@ -28,7 +29,10 @@ from durable_core.events import log
 
 @dataclass(frozen=True, slots=True)
 class ToolResult:
-    """What a tool gave. `is_error` says that it is the SDK's text for a failure, to which no output schema applies."""
+    """What a tool gave.
+
+    `is_error` says that it is the SDK's text for a failure, to which no output schema applies.
+    """
 
     output: object
     is_error: bool = False
@@ -68,7 +72,9 @@ def read_tool_result(record: Any) -> ToolResult:
 
 def write_verdict(verdict: GuardrailFunctionOutput, changes: AllChanges) -> object:
     """Returns the record of a guardrail's step."""
-    info = json.loads(to_json(verdict.output_info, fallback=str, bytes_mode="base64", inf_nan_mode="strings"))
+    info = json.loads(
+        to_json(verdict.output_info, fallback=str, bytes_mode="base64", inf_nan_mode="strings")
+    )
     if is_plain(verdict.output_info) and not changes and not _note_in([info]):
         return [info, verdict.tripwire_triggered]
     note = _note(verdict.output_info, changes) | {"plain": info}
@@ -103,13 +109,18 @@ def _note(value: object, changes: AllChanges) -> dict[str, object]:
     try:
         note["value"] = form_of(value)
     except NoExactForm as reason:
-        log.warning("the result of a tool or guardrail is recorded as text or plain JSON, because it holds %s", reason)
+        log.warning(
+            "the result of a tool or guardrail is recorded as text or plain JSON, because it "
+            "holds %s",
+            reason,
+        )
     return note
 
 
 def _note_in(record: Any) -> dict[str, Any]:
     match record:
-        case [{"durable:exact": note}, *_] | {"durable:exact": note}:  # a pattern cannot name `NOTE`
+        case [{"durable:exact": note}, *_] | {"durable:exact": note}:
+            # a pattern cannot name `NOTE`
             return cast("dict[str, Any]", note or {"changes": {}})
         case _:
             return {}
@@ -140,6 +151,8 @@ def _plain(output: Any) -> Any:
     if isinstance(output, content):
         return output.model_dump()
     plain = output
-    if isinstance(output, list | tuple) and any(isinstance(one, content) for one in cast("list[object]", output)):
+    if isinstance(output, list | tuple) and any(
+        isinstance(one, content) for one in cast("list[object]", output)
+    ):
         plain = [_plain(one) for one in cast("list[object]", output)]
     return plain if is_plain(plain) else str(cast("object", output))

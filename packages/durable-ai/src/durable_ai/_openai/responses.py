@@ -35,12 +35,20 @@ from durable_ai._answers import CutOff
 from durable_ai._exact import NOTE, NoExactForm, form_of, value_of
 from durable_core import tell
 
-_USAGE = ("input_tokens", "input_tokens_details", "output_tokens", "output_tokens_details", "total_tokens")
+_USAGE = (
+    "input_tokens",
+    "input_tokens_details",
+    "output_tokens",
+    "output_tokens_details",
+    "total_tokens",
+)
 _responses = TypeAdapter(ModelResponse)
 
 
 class _Lenient(openai.BaseModel):
-    """Reads items as OpenAI's client does, without validation: providers leave fields out, and add types."""
+    """Reads items as OpenAI's client does, without validation: providers leave fields out, and add
+    types.
+    """
 
     output: list[ResponseOutputItem]
     events: list[ResponseStreamEvent]
@@ -66,7 +74,9 @@ def _dump(model: BaseModel) -> dict[str, Any]:
 # Streams
 
 
-async def stream(model: Model, request: dict[str, Any], *, requires_finish_reason: bool) -> list[TResponseStreamEvent]:
+async def stream(
+    model: Model, request: dict[str, Any], *, requires_finish_reason: bool
+) -> list[TResponseStreamEvent]:
     """Tells the text of a model that writes word by word, and returns all events of its answer."""
     if requires_finish_reason and isinstance(model, OpenAIChatCompletionsModel):
         model = _requiring_finish_reason(model)
@@ -74,14 +84,20 @@ async def stream(model: Model, request: dict[str, Any], *, requires_finish_reaso
     async for event in model.stream_response(**request):
         if isinstance(event, ResponseTextDeltaEvent):
             tell({"text": event.delta})
-        events.append(event.model_copy(deep=True))  # the SDK's adapters go on changing items that they have sent
-    if not any(isinstance(event, ResponseCompletedEvent | ResponseIncompleteEvent) for event in events):
+        # the SDK's adapters go on changing items that they have sent
+        events.append(event.model_copy(deep=True))
+    if not any(
+        isinstance(event, ResponseCompletedEvent | ResponseIncompleteEvent) for event in events
+    ):
         raise ConnectionError("the model's answer broke off")
     return events
 
 
 def _requiring_finish_reason(model: OpenAIChatCompletionsModel) -> Model:
-    """Returns a copy that raises `CutOff`. The SDK checks that only for OpenAI's own servers, and its events do not show it."""
+    """Returns a copy that raises `CutOff`.
+
+    The SDK checks that only for OpenAI's own servers, and its events do not show it.
+    """
     checking = copy.copy(model)
 
     async def fetch_response(*args: Any, **options: Any) -> object:
@@ -110,7 +126,9 @@ class _CheckedChunks:
         chunk = await anext(self._iterator, None)
         if chunk is None:
             raise StopAsyncIteration if self._has_ended else CutOff
-        if getattr(chunk, "usage", None) or any(choice.finish_reason for choice in chunk.choices or ()):
+        if getattr(chunk, "usage", None) or any(
+            choice.finish_reason for choice in chunk.choices or ()
+        ):
             self._has_ended = True
         return chunk
 
@@ -118,26 +136,42 @@ class _CheckedChunks:
 def response_of(events: list[TResponseStreamEvent]) -> ModelResponse:
     """Returns the answer that the events add up to."""
     done = [event.item for event in events if isinstance(event, ResponseOutputItemDoneEvent)]
-    whole = [event.response for event in events if isinstance(event, ResponseCompletedEvent | ResponseIncompleteEvent)][-1]
+    whole = [
+        event.response
+        for event in events
+        if isinstance(event, ResponseCompletedEvent | ResponseIncompleteEvent)
+    ][-1]
     counts = {name: getattr(whole.usage, name) for name in _USAGE} if whole.usage else {}
     output = whole.output or done  # some providers leave the last event empty
     response_id = None if whole.id == FAKE_RESPONSES_ID else whole.id
-    return ModelResponse(output, Usage(requests=1, **counts), response_id, getattr(whole, "_request_id", None))
+    return ModelResponse(
+        output, Usage(requests=1, **counts), response_id, getattr(whole, "_request_id", None)
+    )
 
 
 def write_events(events: list[TResponseStreamEvent]) -> dict[str, object]:
-    """Returns the record of a streamed answer. Of an event that is like the one before, only what differs is recorded."""
+    """Returns the record of a streamed answer.
+
+    Of an event that is like the one before, only what differs is recorded.
+    """
     entries: list[dict[str, object]] = []
     previous: dict[str, Any] = {}
     for event in events:
         fields = _dump(event)
         if fields.keys() == previous.keys() and fields["type"] == previous["type"]:
-            entries.append({"differs": {name: value for name, value in fields.items() if value != previous[name]}})
+            entries.append(
+                {
+                    "differs": {
+                        name: value for name, value in fields.items() if value != previous[name]
+                    }
+                }
+            )
         else:
             entries.append({"event": fields})
         previous = fields
     note: dict[str, object] = {"events": entries}
-    if isinstance(events[-1], ResponseCompletedEvent):  # the SDK counts usage by its private attributes
+    # the SDK counts usage by its private attributes
+    if isinstance(events[-1], ResponseCompletedEvent):
         with suppress(NoExactForm):
             note["last"] = form_of(events[-1])
             entries.pop()

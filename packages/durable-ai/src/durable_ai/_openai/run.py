@@ -1,4 +1,6 @@
-"""One run of an agent: copies of its models, tools, hand-offs, guardrails and session that are steps."""
+"""One run of an agent: copies of its models, tools, hand-offs, guardrails and session that are
+steps.
+"""
 
 from __future__ import annotations
 
@@ -46,7 +48,13 @@ from agents.tool import (
     get_function_tool_origin,
 )
 from agents.tool_context import ToolContext
-from agents.tracing import Trace, function_span, get_current_trace, get_trace_provider, guardrail_span
+from agents.tracing import (
+    Trace,
+    function_span,
+    get_current_trace,
+    get_trace_provider,
+    guardrail_span,
+)
 from agents.tracing.scope import Scope
 from mcp import Tool as MCPTool
 from pydantic import TypeAdapter
@@ -77,7 +85,9 @@ def begin(run: Run[Never], agent: Agent[Any], input: Any, options: dict[str, Any
     config = given if isinstance(given, Durability) else Durability(**given)
     config = original_of(config)  # an agent that runs as a tool is given that of the outer run
     if config.sandbox is not None:
-        raise Misconfigured("an agent with a sandbox cannot run in the body of a workflow: run it in a step")
+        raise Misconfigured(
+            "an agent with a sandbox cannot run in the body of a workflow: run it in a step"
+        )
 
     outer = _current.get()
     if outer is not None and outer.run is not run:
@@ -85,9 +95,15 @@ def begin(run: Run[Never], agent: Agent[Any], input: Any, options: dict[str, Any
     if config.name is not None and outer is None:
         name = names_of(run).of_branch(config.name)
     else:
-        what = [one.call_id for one in input.get_interruptions()] if isinstance(input, RunState) else input
+        what = (
+            [one.call_id for one in input.get_interruptions()]
+            if isinstance(input, RunState)
+            else input
+        )
         asked = to_json([outer and outer.place, what], fallback=lambda value: type(value).__name__)
-        name = names_of(run).of_run(agent.name, asked, "Runner.run(..., run_config=Durability(name=...))")
+        name = names_of(run).of_run(
+            agent.name, asked, "Runner.run(..., run_config=Durability(name=...))"
+        )
     begun = AgentRun(run, name, config, outer)
     if isinstance(input, RunState):
         begun.resume(cast("RunState[Any]", input))
@@ -98,7 +114,9 @@ def begin(run: Run[Never], agent: Agent[Any], input: Any, options: dict[str, Any
 
 
 def keep_outer_answer() -> None:
-    """Notes that an agent runs inside a step of another: if its answer is malformed, that of the other agent is not."""
+    """Notes that an agent runs inside a step of another: if its answer is malformed, that of the
+    other agent is not.
+    """
     if (outer := _current.get()) is not None:
         outer.answers.acts_on("another agent")
 
@@ -106,10 +124,13 @@ def keep_outer_answer() -> None:
 class AgentRun:
     """One run of an agent in one pass.
 
-    It hands the SDK copies of agents whose models, tools, hand-offs and guardrails are steps, and knows their names.
+    It hands the SDK copies of agents whose models, tools, hand-offs and guardrails are steps, and
+    knows their names.
     """
 
-    def __init__(self, run: Run[Never], name: str, config: Durability, outer: AgentRun | None) -> None:
+    def __init__(
+        self, run: Run[Never], name: str, config: Durability, outer: AgentRun | None
+    ) -> None:
         self.run, self.name, self.config = run, name, config
         self.place = name  # and the turn or the call of a tool, in which another agent may run
         self.answers = Answers(run)
@@ -128,7 +149,10 @@ class AgentRun:
         )
 
     def resume(self, state: RunState[Any]) -> None:
-        """Goes on from a state. It has the copies of an earlier run, or the application's agents if it was read from JSON."""
+        """Goes on from a state.
+
+        It has the copies of an earlier run, or the application's agents if it was read from JSON.
+        """
         earlier: Answers | None = getattr(vars(state)["_current_agent"], "_answers", None)
         if earlier is None:
             replace_agents_in(state, self.agent)
@@ -172,7 +196,9 @@ class AgentRun:
         with names_of(self.run).step(f"{self.name}/{name}") as key:
             traced = partial(self._traced, key, effect, call)
             watches = {"context": self._context}
-            return await watched_step(self.run, key, traced, watches, write=write, read=records.changes_in, **options)
+            return await watched_step(
+                self.run, key, traced, watches, write=write, read=records.changes_in, **options
+            )
 
     async def _model_step(self, effect: Callable[[], Awaitable[object]]) -> Any:
         """Asks the model for the answer of the next turn, and returns its record."""
@@ -186,14 +212,19 @@ class AgentRun:
         else:
             with names_of(self.run).step(f"{self.name}/{self._turn + 1}/model") as name:
                 key = await self.answers.key_for(name)
-                record = await self.run.step(key, partial(self._traced, key, ask_model), returns=object)
+                record = await self.run.step(
+                    key, partial(self._traced, key, ask_model), returns=object
+                )
             self.answers.received(key)
         self._turn += 1
         self.place = f"{self.name}/{self._turn}"
         return record
 
     async def _traced(self, key: str, effect: Callable[[], Awaitable[T]], call: object = None) -> T:
-        """Runs the effect of a step. Only that leaves spans: the SDK would make its own again on each pass."""
+        """Runs the effect of a step.
+
+        Only that leaves spans: the SDK would make its own again on each pass.
+        """
         calls_tool(call, self.run.idempotency_key(key))
         self.trace.start()
         trace, span = Scope.set_current_trace(self.trace), Scope.set_current_span(None)
@@ -222,8 +253,10 @@ class AgentRun:
             config,
             model=self._model(config.model) if isinstance(config.model, Model) else config.model,
             model_provider=like(models, get_model=get_model),
-            input_guardrails=config.input_guardrails and [self._guardrail(one) for one in config.input_guardrails],
-            output_guardrails=config.output_guardrails and [self._guardrail(one) for one in config.output_guardrails],
+            input_guardrails=config.input_guardrails
+            and [self._guardrail(one) for one in config.input_guardrails],
+            output_guardrails=config.output_guardrails
+            and [self._guardrail(one) for one in config.output_guardrails],
             tracing_disabled=True,
         )
         made.__dict__["_original"] = config
@@ -238,29 +271,48 @@ class AgentRun:
             async def get_all_tools(context: Any) -> list[Tool]:
                 return [self._tool(tool) for tool in await type(agent).get_all_tools(made, context)]
 
-            # The SDK files approvals under the public agent, so they hold for the original and for each copy.
-            made.__dict__.update(_original=agent, _agents_public_agent=agent, _answers=self.answers, get_all_tools=get_all_tools)
+            # The SDK files approvals under the public agent, so they hold for the original and for
+            # each copy.
+            made.__dict__.update(
+                _original=agent,
+                _agents_public_agent=agent,
+                _answers=self.answers,
+                get_all_tools=get_all_tools,
+            )
             if isinstance(agent.model, Model):
                 made.model = self._model(agent.model)
-            made.handoffs = [self._handoff(one) if isinstance(one, Handoff) else self.agent(one) for one in agent.handoffs]
+            made.handoffs = [
+                self._handoff(one) if isinstance(one, Handoff) else self.agent(one)
+                for one in agent.handoffs
+            ]
             made.input_guardrails = [self._guardrail(one) for one in agent.input_guardrails]
             made.output_guardrails = [self._guardrail(one) for one in agent.output_guardrails]
             made.mcp_servers = [self._mcp_server(one) for one in agent.mcp_servers]
         return made
 
     def _model(self, model: Model) -> Model:
-        tracing = ModelTracing.ENABLED if self.config.trace_include_sensitive_data else ModelTracing.ENABLED_WITHOUT_DATA
+        tracing = (
+            ModelTracing.ENABLED
+            if self.config.trace_include_sensitive_data
+            else ModelTracing.ENABLED_WITHOUT_DATA
+        )
 
         def request_of(args: tuple[Any, ...], named: dict[str, Any]) -> dict[str, Any]:
             request = named | dict(zip(_REQUEST, args, strict=False))
-            return request | {"tracing": ModelTracing.DISABLED if self.config.tracing_disabled else tracing}
+            return request | {
+                "tracing": ModelTracing.DISABLED if self.config.tracing_disabled else tracing
+            }
 
-        stream = partial(responses.stream, model, requires_finish_reason=self.config.requires_finish_reason)
+        stream = partial(
+            responses.stream, model, requires_finish_reason=self.config.requires_finish_reason
+        )
 
         async def get_response(*args: Any, **named: Any) -> ModelResponse:
             async def effect() -> object:
                 if self.config.tells:
-                    return responses.write_response(responses.response_of(await stream(request_of(args, named))))
+                    return responses.write_response(
+                        responses.response_of(await stream(request_of(args, named)))
+                    )
                 return responses.write_response(await model.get_response(**request_of(args, named)))
 
             return responses.read_response(await self._model_step(effect))
@@ -278,7 +330,8 @@ class AgentRun:
     def _tool(self, tool: Tool) -> Tool:
         if isinstance(tool, _LOCAL):
             raise Misconfigured(
-                f"{type(tool).__name__} acts on this machine, and would do so again after a crash: make a function tool of it"
+                f"{type(tool).__name__} acts on this machine, and would do so again after a "
+                "crash: make a function tool of it"
             )
         if not isinstance(tool, FunctionTool):
             return tool  # the provider runs it
@@ -292,16 +345,24 @@ class AgentRun:
     def _name_of_call(self, tool: str | None, call_id: str | None) -> str:
         return f"{self._turn}/{tool}/{call_id}{self.answers.suffix}"
 
-    async def _needs_approval(self, tool: FunctionTool, context: Any, arguments: dict[str, Any], call_id: str) -> bool:
-        """Asks the tool's policy, unless validation changes the arguments: then the SDK wants a person to approve.
+    async def _needs_approval(
+        self, tool: FunctionTool, context: Any, arguments: dict[str, Any], call_id: str
+    ) -> bool:
+        """Asks the tool's policy, unless validation changes the arguments: then the SDK wants a
+        person to approve.
 
-        The SDK makes that check only for its own `on_invoke_tool`. A call that has run without a question gets none on replay.
+        The SDK makes that check only for its own `on_invoke_tool`. A call that has run without a
+        question gets none on replay.
         """
         key = f"{self.name}/{self._name_of_call(tool.name, call_id)}"
         recorded = self.run._records  # pyright: ignore[reportPrivateUsage]
         has_run_unasked = key in recorded and f"{key}/approval/asked" not in recorded
         prepare = getattr(tool.on_invoke_tool, "prepare_arguments", None)
-        prepared = None if prepare is None or has_run_unasked else prepare(json.dumps(arguments), tool.name)
+        prepared = (
+            None
+            if prepare is None or has_run_unasked
+            else prepare(json.dumps(arguments), tool.name)
+        )
         if prepared is not None and not prepared.unchanged:
             return True
         verdict = cast(Any, tool.needs_approval)(context, arguments, call_id)
@@ -312,8 +373,12 @@ class AgentRun:
         shown = self.config.trace_include_sensitive_data
 
         async def invoke() -> records.ToolResult:
-            given = await _invoke_function_tool_with_metadata(function_tool=tool, context=context, arguments=arguments)
-            return records.ToolResult(given.output, given.is_sdk_generated_error and tool.output_json_schema is not None)
+            given = await _invoke_function_tool_with_metadata(
+                function_tool=tool, context=context, arguments=arguments
+            )
+            return records.ToolResult(
+                given.output, given.is_sdk_generated_error and tool.output_json_schema is not None
+            )
 
         async def effect() -> records.ToolResult:
             if self.config.tells:
@@ -325,7 +390,8 @@ class AgentRun:
 
         origin = get_function_tool_origin(tool)
         if origin is not None and origin.type is ToolOriginType.AGENT_AS_TOOL:
-            # Its agent has steps of its own. What it said is recorded as well: it may have been that something failed.
+            # Its agent has steps of its own. What it said is recorded as well: it may have been
+            # that something failed.
             inner = copy.copy(self)
             inner.place = f"{self.name}/{name}"
             self.answers.acts_on(name)
@@ -335,7 +401,9 @@ class AgentRun:
         else:
             options = self.config.steps.get(tool.name, {})
             with self.answers.calling(name, ModelBehaviorError):
-                record = await self._step_in_context(name, effect, context, records.write_tool_result, **options)
+                record = await self._step_in_context(
+                    name, effect, context, records.write_tool_result, **options
+                )
         result = records.read_tool_result(record)
         setattr(context, _DEFAULT_FAILURE_HANDLED_ATTR, result.is_error)
         return result.output
@@ -372,28 +440,41 @@ class AgentRun:
             self._guardrails[name] += 1
             count = self._guardrails[name]
             numbered = name if count == 1 else f"{name} {count}"
-            return records.read_verdict(await self._step_in_context(numbered, effect, context, records.write_verdict))
+            return records.read_verdict(
+                await self._step_in_context(numbered, effect, context, records.write_verdict)
+            )
 
         return replace(guardrail, name=guardrail.get_name(), guardrail_function=function)
 
     def _mcp_server(self, server: MCPServer) -> MCPServer:
         async def list_tools(*args: Any) -> list[MCPTool]:
             async def effect() -> object:
-                return _mcp_tools.dump_python(await server.list_tools(*args), mode="json", exclude_unset=True)
+                return _mcp_tools.dump_python(
+                    await server.list_tools(*args), mode="json", exclude_unset=True
+                )
 
-            return _mcp_tools.validate_python(await self._step(f"{self._turn + 1}/tools of {server.name}", effect))
+            return _mcp_tools.validate_python(
+                await self._step(f"{self._turn + 1}/tools of {server.name}", effect)
+            )
 
         return like(server, list_tools=list_tools)
 
     def recording_session(self, session: Session) -> Session:
-        """Returns a session whose reads and writes are steps. A write that is repeated after a crash finds out what is there."""
+        """Returns a session whose reads and writes are steps.
+
+        A write that is repeated after a crash finds out what is there.
+        """
         if is_openai_responses_compaction_aware_session(session):
-            raise Misconfigured("a session that compacts itself cannot be used in the body of a workflow")
+            raise Misconfigured(
+                "a session that compacts itself cannot be used in the body of a workflow"
+            )
         known: list[Any] = []
 
         async def get_items(limit: int | None = None) -> list[Any]:
             async def effect() -> object:
-                return to_jsonable_python(await (session.get_items() if limit is None else session.get_items(limit)))
+                return to_jsonable_python(
+                    await (session.get_items() if limit is None else session.get_items(limit))
+                )
 
             known[:] = await self._step("history", effect)
             return list(known)
@@ -413,7 +494,9 @@ class AgentRun:
     # Approvals
 
     async def answered(self, result: RunResult) -> RunState[Any]:
-        """Returns the state with which the run goes on, once somebody has answered for each tool that needs approval."""
+        """Returns the state with which the run goes on, once somebody has answered for each tool
+        that needs approval.
+        """
         state, items = result.to_state(), result.interruptions
         waits = [
             ask(
@@ -442,7 +525,15 @@ def call_of(context: ToolContext[Any]) -> object:
 
 _current: ContextVar[AgentRun | None] = ContextVar("durable_agents_run", default=None)
 _LOCAL = (ApplyPatchTool, ComputerTool, CustomTool, LocalShellTool, ShellTool)
-_REQUEST = ("system_instructions", "input", "model_settings", "tools", "output_schema", "handoffs", "tracing")
+_REQUEST = (
+    "system_instructions",
+    "input",
+    "model_settings",
+    "tools",
+    "output_schema",
+    "handoffs",
+    "tracing",
+)
 _mcp_tools = TypeAdapter(list[MCPTool])
 
 

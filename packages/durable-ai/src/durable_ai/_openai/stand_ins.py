@@ -19,7 +19,10 @@ T = TypeVar("T")
 
 
 class _Like:
-    """Stands in for an object, and does some things differently. It passes for one of the same class."""
+    """Stands in for an object, and does some things differently.
+
+    It passes for one of the same class.
+    """
 
     def __init__(self, original: object, methods: Mapping[str, object]) -> None:
         self.__dict__.update(methods, _original=original)
@@ -42,11 +45,16 @@ def original_of(one: T) -> T:
 
 def with_original_agent(event: StreamEvent) -> StreamEvent:
     """Returns the event as it is outside a workflow."""
-    return replace(event, new_agent=original_of(event.new_agent)) if isinstance(event, AgentUpdatedStreamEvent) else event
+    return (
+        replace(event, new_agent=original_of(event.new_agent))
+        if isinstance(event, AgentUpdatedStreamEvent)
+        else event
+    )
 
 
 def restore_agents(result: RunResult | RunResultStreaming) -> None:
-    """Puts the application's own agents into a result, so that `result.last_agent is billing` holds.
+    """Puts the application's own agents into a result, so that `result.last_agent is billing`
+    holds.
 
     A result that has not ended keeps the copies, with which its state goes on.
     """

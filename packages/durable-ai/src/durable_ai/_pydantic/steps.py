@@ -1,4 +1,6 @@
-"""Pydantic AI: makes steps of an agent's operations, and records what the framework's own JSON leaves out."""
+"""Pydantic AI: makes steps of an agent's operations, and records what the framework's own JSON
+leaves out.
+"""
 
 from __future__ import annotations
 
@@ -100,15 +102,23 @@ class Steps(JournalCallableOperationBackend[StepOptions]):
         self._requires_finish_reason = requires_finish_reason
         super().__init__(
             agent_name=agent,
-            config=RoleBasedOperationConfig(model=none, event=none, capability=none, tool=none, resolve_tool=_options),
+            config=RoleBasedOperationConfig(
+                model=none, event=none, capability=none, tool=none, resolve_tool=_options
+            ),
         )
 
-    def bind(self, operation: DurableOperation[ParamsT, WireT, ResultT]) -> BoundDurableOperation[ParamsT, WireT, ResultT]:
+    def bind(
+        self, operation: DurableOperation[ParamsT, WireT, ResultT]
+    ) -> BoundDurableOperation[ParamsT, WireT, ResultT]:
         """Returns what calls the operation."""
         operation = replace(operation, cache_identity=_Whole())
         if isinstance(operation.operation_id, ModelRequestId) and operation.operation_id.streaming:
-            handler = partial(with_events, operation.handler, operation.result_codec, self._requires_finish_reason)
-            operation = replace(operation, handler=cast("Callable[[ParamsT], Awaitable[ResultT]]", handler))
+            handler = partial(
+                with_events, operation.handler, operation.result_codec, self._requires_finish_reason
+            )
+            operation = replace(
+                operation, handler=cast("Callable[[ParamsT], Awaitable[ResultT]]", handler)
+            )
         if isinstance(operation.operation_id, _RUN_APPLICATION_CODE):
             operation = replace(operation, result_codec=_ExactCodec(operation.result_codec))
         return super().bind(operation)
@@ -144,7 +154,9 @@ class Steps(JournalCallableOperationBackend[StepOptions]):
         with names_of(run).step(f"{name_of_run(run, ctx)}/{ctx.run_step}/{what}") as key:
             if is_model:
                 key = await agent_run.answers.key_for(key)
-            record = await watched_step(run, key, effect, watches, write=_with_changes, read=_changes_in, **config)
+            record = await watched_step(
+                run, key, effect, watches, write=_with_changes, read=_changes_in, **config
+            )
         if is_model:
             agent_run.answers.received(key)
         if isinstance(operation_id, ToolsetCallToolId):
@@ -152,8 +164,13 @@ class Steps(JournalCallableOperationBackend[StepOptions]):
         record_durable_unit(executed=ran)
         return record
 
-    async def _call_tool(self, params: Any, body: Callable[[], Awaitable[object]], idempotency_key: str) -> object:
-        """Runs a tool. What an agent inside it adds to `ctx.usage` is recorded, and added on every pass."""
+    async def _call_tool(
+        self, params: Any, body: Callable[[], Awaitable[object]], idempotency_key: str
+    ) -> object:
+        """Runs a tool.
+
+        What an agent inside it adds to `ctx.usage` is recorded, and added on every pass.
+        """
         ctx: RunContext[Any] = params.ctx  # each call has its own
         calls_tool(call_of(ctx), idempotency_key)
         if self._tells:
@@ -170,15 +187,23 @@ class Steps(JournalCallableOperationBackend[StepOptions]):
 
     def _may_change_deps(self, operation: DurableOperationId) -> bool:
         if isinstance(operation, ModelRequestId):
-            return operation.streaming and not self._tells  # the application's handler of events runs in the step
+            # the application's handler of events runs in the step
+            return operation.streaming and not self._tells
         return isinstance(operation, _RUN_APPLICATION_CODE)
 
 
-_RUN_APPLICATION_CODE = (ModelRequestId, ToolsetCallToolId, ToolsetValidateToolArgumentsId, EventStreamHandlerId)
+_RUN_APPLICATION_CODE = (
+    ModelRequestId,
+    ToolsetCallToolId,
+    ToolsetValidateToolArgumentsId,
+    EventStreamHandlerId,
+)
 
 
 class _ExactCodec(Generic[ResultT]):
-    """Adds the exact form of each field that the framework's JSON would change, such as the model that a tool returns."""
+    """Adds the exact form of each field that the framework's JSON would change, such as the model
+    that a tool returns.
+    """
 
     def __init__(self, plain: Any) -> None:
         self._plain = plain
@@ -195,18 +220,28 @@ class _ExactCodec(Generic[ResultT]):
                 if not is_same_form(form, form_of(getattr(loaded, field.name))):
                     exact[field.name] = form
             except NoExactForm as reason:
-                log.warning("the %s of an agent's step is recorded as plain JSON, because it holds %s", field.name, reason)
+                log.warning(
+                    "the %s of an agent's step is recorded as plain JSON, because it holds %s",
+                    field.name,
+                    reason,
+                )
         return _noted(payload, fields=exact) if exact else payload
 
     def load(self, payload: object) -> ResultT:
         note = _note_in(payload)
-        plain = {key: part for key, part in cast("dict[str, object]", payload).items() if key != NOTE} if note else payload
+        plain = (
+            {key: part for key, part in cast("dict[str, object]", payload).items() if key != NOTE}
+            if note
+            else payload
+        )
         value = self._plain.load(plain or None)
         for name, form in note.get("fields", {}).items():
             try:
                 value = replace(value, **{name: value_of(form)})
             except UnknownClass as unknown:  # the model is told the same either way
-                log.warning("the %s of an agent's step is replayed as plain JSON: %s", name, unknown)
+                log.warning(
+                    "the %s of an agent's step is replayed as plain JSON: %s", name, unknown
+                )
         return cast("ResultT", value)
 
 
@@ -227,7 +262,9 @@ def _changes_in(record: object) -> AllChanges:
     return cast("AllChanges", _note_in(record).get("changes", {}))
 
 
-def _what(operation: DurableOperationId, name: str, params: Any, ctx: RunContext[Any], suffix: str) -> str:
+def _what(
+    operation: DurableOperationId, name: str, params: Any, ctx: RunContext[Any], suffix: str
+) -> str:
     """Returns what a step does, in the words of whoever reads the workflow's records."""
     match operation:
         case ModelRequestId():  # whichever model answers, in one piece or word by word
@@ -243,13 +280,24 @@ def _what(operation: DurableOperationId, name: str, params: Any, ctx: RunContext
         case EventStreamHandlerId():
             event = params.event
             return (
-                "/".join(["event", event.event_kind, *([event.tool_call_id] if hasattr(event, "tool_call_id") else [])]) + suffix
+                "/".join(
+                    [
+                        "event",
+                        event.event_kind,
+                        *([event.tool_call_id] if hasattr(event, "tool_call_id") else []),
+                    ]
+                )
+                + suffix
             )
         case _:
-            return name.partition("__")[2] + (f"/{ctx.tool_call_id}{suffix}" if ctx.tool_call_id else "")
+            return name.partition("__")[2] + (
+                f"/{ctx.tool_call_id}{suffix}" if ctx.tool_call_id else ""
+            )
 
 
-def _options(operation: DurableOperationId, tool: object | None, name: str) -> StepOptions | Literal[False]:
+def _options(
+    operation: DurableOperationId, tool: object | None, name: str
+) -> StepOptions | Literal[False]:
     """Returns what the tool's metadata says about its steps."""
     metadata = cast("ToolsetTool[Any]", tool).tool_def.metadata if tool is not None else None
     options = (metadata or {}).get("durable")

@@ -1,4 +1,7 @@
-"""Pydantic AI: records the events of a model's stream. By itself the framework replays each part of an answer in one piece."""
+"""Pydantic AI: records the events of a model's stream.
+
+By itself the framework replays each part of an answer in one piece.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +26,9 @@ _events: ContextVar[list[Any]] = ContextVar("durable_events")
 
 
 def collecting(handler: EventStreamHandler[Any] | None) -> EventStreamHandler[Any]:
-    """Returns a handler that keeps all events for `with_events`, and passes them on to the application's."""
+    """Returns a handler that keeps all events for `with_events`, and passes them on to the
+    application's.
+    """
 
     async def collect(ctx: RunContext[Any], events: AsyncIterable[AgentStreamEvent]) -> None:
         async def kept() -> AsyncIterator[AgentStreamEvent]:
@@ -40,23 +45,34 @@ def collecting(handler: EventStreamHandler[Any] | None) -> EventStreamHandler[An
     return collect
 
 
-async def with_events(request: Callable[[Any], Awaitable[Any]], codec: Any, requires_finish_reason: bool, params: Any) -> object:
+async def with_events(
+    request: Callable[[Any], Awaitable[Any]], codec: Any, requires_finish_reason: bool, params: Any
+) -> object:
     """Streams an answer, and returns it with its events if they add up to it. Raises: `CutOff`."""
     events: list[Any] = []
     _events.set(events)  # a step's effect is a task of its own
     result = await request(params)
     response: ModelResponse = getattr(result, "response", result)
-    if requires_finish_reason and not _has_ended(response) and _speaks_chat_completions(params.run_context.model):
+    if (
+        requires_finish_reason
+        and not _has_ended(response)
+        and _speaks_chat_completions(params.run_context.model)
+    ):
         raise CutOff
-    if result is not response:  # the framework has more to replay than the shape with events can hold
+    # the framework has more to replay than the shape with events can hold
+    if result is not response:
         return result
-    candidate = StreamedActivityResult(response=response, events=[replace(event, origin=None) for event in events])
+    candidate = StreamedActivityResult(
+        response=response, events=[replace(event, origin=None) for event in events]
+    )
     try:
         recorded = codec.load(codec.dump(candidate))
     except GiveUp:  # an event holds what JSON cannot
         return response
     replay = CompletedStreamedResponse(
-        recorded.response, model_request_parameters=params.model_request_parameters, replay_events=recorded.events
+        recorded.response,
+        model_request_parameters=params.model_request_parameters,
+        replay_events=recorded.events,
     )
     async for _ in replay:
         pass

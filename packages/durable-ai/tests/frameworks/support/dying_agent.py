@@ -1,4 +1,6 @@
-"""A worker whose agent writes down what it does. Asked to die, it is killed when money was paid and nobody has recorded that.
+"""A worker whose agent writes down what it does.
+
+Asked to die, it is killed when money was paid and nobody has recorded that.
 
 python dying_agent.py STORE LEDGER [die]
 """
@@ -42,12 +44,16 @@ async def main(url: str, ledger: str, die: str = "") -> None:
         note("pay")
         if die:
             async with durable_sqlite.open(url) as other:  # once its sibling is recorded
-                while not any("look_up" in key for key in await other.checkpointer.load("support/1")):  # noqa: ASYNC110
+                while not any(
+                    "look_up" in key for key in await other.checkpointer.load("support/1")
+                ):  # noqa: ASYNC110
                     await asyncio.sleep(0.01)
             os.kill(os.getpid(), signal.SIGKILL)
         return "paid"
 
-    agent = Agent("support", model=ScriptedModel([ModelStep.respond(answer)] * 2), tools=[look_up, pay])
+    agent = Agent(
+        "support", model=ScriptedModel([ModelStep.respond(answer)] * 2), tools=[look_up, pay]
+    )
 
     async def support(run: Run) -> str:
         return str((await Runner.run(agent, "My tea was lost.")).final_output)

@@ -1,4 +1,6 @@
-"""A graph with two nodes at once, the slower of which is killed: `python two_at_once.py workflow|thread URL FOLDER [again]`."""
+"""A graph with two nodes at once, the slower of which is killed: `python two_at_once.py
+workflow|thread URL FOLDER [again]`.
+"""
 
 # What LangGraph exports is typed in part.
 # pyright: reportMissingTypeStubs=false, reportTypedDictNotRequiredAccess=false, reportUnknownMemberType=false

@@ -1,4 +1,6 @@
-"""The names that the first release of this package had: where each one is, and what to use instead."""
+"""The names that the first release of this package had: where each one is, and what to use
+instead.
+"""
 
 FORMER = {
     module: {"Stores": ("durable_conformance._compat.stores:Stores", "durable_core.Durable")}

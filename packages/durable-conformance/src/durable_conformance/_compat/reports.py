@@ -1,4 +1,6 @@
-"""The first release's JSON report: `--json` writes it, and `Conformance.report` compares a run with it."""
+"""The first release's JSON report: `--json` writes it, and `Conformance.report` compares a run with
+it.
+"""
 
 import argparse
 import json
@@ -18,10 +20,16 @@ def obey_flags(asked: argparse.Namespace, reports: Sequence[Report]) -> None:
     if asked.json is not None:
         warn("--json", "--junit")
         table = {"format": 1, "mutants": None, "stores": [_table_of(report) for report in reports]}
-        asked.json.write_text(json.dumps(table, ensure_ascii=False, indent=1) + "\n", encoding="utf-8")
+        asked.json.write_text(
+            json.dumps(table, ensure_ascii=False, indent=1) + "\n", encoding="utf-8"
+        )
     if asked.power:
         warn("--power", "the tests of durable-conformance, in its repository")
-        print("--power: no mutant was run: they are tests of durable-conformance, and are not installed", file=sys.stderr)
+        print(
+            "--power: no mutant was run: they are tests of durable-conformance, and are not "
+            "installed",
+            file=sys.stderr,
+        )
 
 
 def _table_of(report: Report) -> dict[str, object]:
@@ -54,7 +62,10 @@ def _line_of(result: Result) -> dict[str, object]:
 
 
 def contradiction(path: Path, store: str, result: Result) -> str | None:
-    """Says how a result differs from a report that is kept. A case that the report does not have cannot differ."""
+    """Says how a result differs from a report that is kept.
+
+    A case that the report does not have cannot differ.
+    """
     warn("Conformance.report", "a gaps file")
     verdicts = _verdicts(path).get(store)
     if verdicts is None:
@@ -68,4 +79,7 @@ def contradiction(path: Path, store: str, result: Result) -> str | None:
 @cache
 def _verdicts(path: Path) -> dict[str, dict[str, str]]:
     stores = json.loads(path.read_text(encoding="utf-8"))["stores"]
-    return {store["store"]: {line["test"]: line["verdict"] for line in store["results"]} for store in stores}
+    return {
+        store["store"]: {line["test"]: line["verdict"] for line in store["results"]}
+        for store in stores
+    }

@@ -16,18 +16,28 @@ Stores: TypeAlias = Durable[E] | tuple[Checkpointer[E], Scheduler]
 
 def paired(halves: tuple[object, ...], clock: ManualClock | None) -> Durable[object]:
     """Returns a `SplitDurable` of the checkpointer and the scheduler that a harness opened."""
-    warn("a harness that opens a checkpointer and a scheduler", "durable_split.SplitDurable(checkpointer, scheduler)")
+    warn(
+        "a harness that opens a checkpointer and a scheduler",
+        "durable_split.SplitDurable(checkpointer, scheduler)",
+    )
     try:
         split: Callable[..., Durable[object]] = import_module("durable_split").SplitDurable
     except ModuleNotFoundError:
-        raise ModuleNotFoundError("a harness that opens two halves needs SplitDurable: pip install durable-split") from None
+        raise ModuleNotFoundError(
+            "a harness that opens two halves needs SplitDurable: pip install durable-split"
+        ) from None
     return split(*halves, monotonic=time.monotonic if clock is None else clock.monotonic)
 
 
 @cache
 def first_cases() -> frozenset[str]:
-    """Returns the current names of the cases that the first release had. A store of its contract is held to these alone.
+    """Returns the current names of the cases that the first release had.
 
-    The case that reads the signatures of a store's class is left out: it would see those of the adapter.
+    A store of its contract is held to these alone.
+
+    The case that reads the signatures of a store's class is left out: it would see those of the
+    adapter.
     """
-    return frozenset(files("durable_conformance._compat").joinpath("first_cases.txt").read_text().split())
+    return frozenset(
+        files("durable_conformance._compat").joinpath("first_cases.txt").read_text().split()
+    )

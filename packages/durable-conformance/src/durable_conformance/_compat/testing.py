@@ -24,13 +24,18 @@ async def one_pass(
     budget: timedelta = BUDGET,
     alive: timedelta = ALIVE,
 ) -> Outcome[T]:
-    """Claims a workflow, calls `durable_core.resume`, and releases it. Raises: `DurableError` when another pass holds it."""
+    """Claims a workflow, calls `durable_core.resume`, and releases it.
+
+    Raises: `DurableError` when another pass holds it.
+    """
     checkpointer = cast("Checkpointer[E]", getattr(store, "checkpointer", store))
     holder = await checkpointer.claim(workflow, budget, alive)
     if holder is None:
         raise DurableError(f"workflow {workflow!r} is held by another pass")
     try:
-        return await resume(checkpointer, holder, body, budget=budget, alive=alive, monotonic=monotonic_of(store))
+        return await resume(
+            checkpointer, holder, body, budget=budget, alive=alive, monotonic=monotonic_of(store)
+        )
     finally:
         await checkpointer.release(holder)
 
@@ -45,11 +50,17 @@ async def crash_everywhere(
     codec: CheckpointCodec[str] | None = None,
     ignore: Sequence[object] = (),
 ) -> testing.Survived[T]:
-    """Calls `durable_conformance.testing.crash_everywhere`. The value is as it is stored, and the keys are those of format 1."""
+    """Calls `durable_conformance.testing.crash_everywhere`.
+
+    The value is as it is stored, and the keys are those of format 1.
+    """
     survived = await testing.crash_everywhere(
         body, answers, value=value, workflow=workflow, codec=codec or JsonCodec(), ignore=ignore
     )
-    return replace(survived, keys=tuple(_plain_name(key) for key in survived.keys if not key.startswith(keys.LIFE)))
+    return replace(
+        survived,
+        keys=tuple(_plain_name(key) for key in survived.keys if not key.startswith(keys.LIFE)),
+    )
 
 
 def _plain_name(key: str) -> str:

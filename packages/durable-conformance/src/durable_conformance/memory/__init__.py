@@ -1,4 +1,7 @@
-"""The memory double: the contract's reference behind `await`, with the codec applied. For tests; nothing survives the process."""
+"""The memory double: the contract's reference behind `await`, with the codec applied.
+
+For tests; nothing survives the process.
+"""
 
 from __future__ import annotations
 
@@ -58,15 +61,18 @@ __all__ = ["Memory", "MemoryCheckpointer", "MemoryDurable", "MemoryEffect", "Mem
 
 @reveals
 class MemoryDurable:
-    """Durable workflows in memory, for tests: exclusion, fencing, rollback and refusals as in the real stores.
+    """Durable workflows in memory, for tests: exclusion, fencing, rollback and refusals as in the
+    real stores.
 
-    `clock` is its clock: the system's, or a `ManualClock`; `codec` is by default `JsonCodec()`. A second instance on the same
-    `memory` sees the same workflows, in the same queue or in another. It needs no opening; `async with` works.
+    `clock` is its clock: the system's, or a `ManualClock`; `codec` is by default `JsonCodec()`. A
+    second instance on the same `memory` sees the same workflows, in the same queue or in another.
+    It needs no opening; `async with` works.
 
-    [ANY-HOME] As a real store it belongs to one event loop: to the first that uses it, until that loop is closed. Give another
-    thread or loop an instance of its own on the same `memory`.
+    [ANY-HOME] As a real store it belongs to one event loop: to the first that uses it, until that
+    loop is closed. Give another thread or loop an instance of its own on the same `memory`.
 
-    [DUR-CO-COMMIT] Each transition is one step under one lock. An await that is cancelled was done as a whole or not at all.
+    [DUR-CO-COMMIT] Each transition is one step under one lock. An await that is cancelled was done
+        as a whole or not at all.
     """
 
     def __init__(
@@ -93,7 +99,11 @@ class MemoryDurable:
         return self
 
     async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None, /
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+        /,
     ) -> None:
         pass
 
@@ -121,9 +131,19 @@ class MemoryDurable:
         return self.memory.clock.monotonic
 
     async def arrive(
-        self, workflow: str, key: str, value: object, /, *, asked: bool = False, ahead: timedelta = timedelta(0)
+        self,
+        workflow: str,
+        key: str,
+        value: object,
+        /,
+        *,
+        asked: bool = False,
+        ahead: timedelta = timedelta(0),
     ) -> Recorded:
-        """Records a value and lets the workflow run. [DUR-ARRIVE] [DUR-ARRIVE-ASKED] [DUR-ARRIVE-QUEUE] [DUR-ARRIVE-AHEAD]"""
+        """Records a value and lets the workflow run.
+
+        Clauses: [DUR-ARRIVE] [DUR-ARRIVE-ASKED] [DUR-ARRIVE-QUEUE] [DUR-ARRIVE-AHEAD]
+        """
         try:
             check_open_key(workflow, key, allow_input=True)
         except ReservedKey:
@@ -133,25 +153,42 @@ class MemoryDurable:
         encoded = self._checkpointer.encoded(workflow, key, value)
         await entered(self._home)
 
-        def step(state: reference.State, now: datetime) -> tuple[reference.State, reference.Answer | reference.Unasked]:
+        def step(
+            state: reference.State, now: datetime
+        ) -> tuple[reference.State, reference.Answer | reference.Unasked]:
             refused = reference.unasked(state, now, key) if asked else None
-            return reference.arrive(state, now, key, encoded, ahead) if refused is None else (state, refused)
+            return (
+                reference.arrive(state, now, key, encoded, ahead)
+                if refused is None
+                else (state, refused)
+            )
 
         answer = self.memory.change(workflow, self.memory.queue_of(workflow, self._queue), step)
         if isinstance(answer, reference.Unasked):
             raise NotAsked(workflow, key, answer.state, answer.waiting)
         return self._checkpointer.recorded(workflow, key, answer, written=encoded)
 
-    async def deliver(self, workflow: str, value: object, /, *, once: str | None = None, asked: bool = False) -> Entry[object]:
-        """Adds a message to the inbox and lets the workflow run. [DUR-DELIVER] [DUR-DELIVER-ASKED]"""
+    async def deliver(
+        self, workflow: str, value: object, /, *, once: str | None = None, asked: bool = False
+    ) -> Entry[object]:
+        """Adds a message to the inbox and lets the workflow run.
+
+        Clauses: [DUR-DELIVER] [DUR-DELIVER-ASKED]
+        """
         check_workflow(workflow)
         check_once(once)
         encoded = self._checkpointer.encoded(workflow, INBOX, value)
         await entered(self._home)
 
-        def step(state: reference.State, now: datetime) -> tuple[reference.State, Entry[object] | reference.Unasked]:
+        def step(
+            state: reference.State, now: datetime
+        ) -> tuple[reference.State, Entry[object] | reference.Unasked]:
             refused = reference.unasked(state, now, None, once) if asked else None
-            return reference.deliver(state, now, encoded, once) if refused is None else (state, refused)
+            return (
+                reference.deliver(state, now, encoded, once)
+                if refused is None
+                else (state, refused)
+            )
 
         entry = self.memory.change(workflow, self.memory.queue_of(workflow, self._queue), step)
         if isinstance(entry, reference.Unasked):
@@ -168,7 +205,10 @@ class MemoryDurable:
         return self.memory.change(workflow, self._queue, lambda state, _: reference.delete(state))
 
     async def revive(self, workflow: str, /) -> bool:
-        """Makes a failed workflow due in its own queue, and returns whether it had failed. [DUR-REVIVE]"""
+        """Makes a failed workflow due in its own queue, and returns whether it had failed.
+
+        Clauses: [DUR-REVIVE]
+        """
         check_workflow(workflow)
         await entered(self._home)
 
@@ -186,13 +226,17 @@ class MemoryDurable:
         page = reference.workflows([state], self.memory.clock.now(), workflow, None, None, 1)
         return next(iter(self._with_queues(page)), None)
 
-    async def begin(self, wait: timedelta, budget: timedelta, /, *, limit: int = 1, worker: str = "") -> Sequence[Turn]:
+    async def begin(
+        self, wait: timedelta, budget: timedelta, /, *, limit: int = 1, worker: str = ""
+    ) -> Sequence[Turn]:
         """Takes, claims and loads up to `limit` workflows. [DUR-BEGIN] [DUR-BEGIN-FRESH]"""
         wait = check_wait(wait)
         check_duration(budget, "budget")
         check_limit(limit)
         await entered(self._home)
-        turns = await self.memory.begin(self._queue, wait, self._lease, budget, limit, storable(worker))
+        turns = await self.memory.begin(
+            self._queue, wait, self._lease, budget, limit, storable(worker)
+        )
         return [Turn(turn.holder, turn.delivery, self._view(turn)) for turn in turns]
 
     async def renew(self, turn: Turn, /, *, waiting: Sequence[Wait] | None = None) -> Turn | None:
@@ -200,7 +244,9 @@ class MemoryDurable:
         check_workflow(turn.holder.workflow)
         await entered(self._home)
         return self.memory.change(
-            turn.holder.workflow, self._queue, lambda state, now: reference.renew_turn(state, now, turn, self._lease, waiting)
+            turn.holder.workflow,
+            self._queue,
+            lambda state, now: reference.renew_turn(state, now, turn, self._lease, waiting),
         )
 
     async def finish(self, turn: Turn, value: object, /, *, seen: str | None = None) -> Recorded:
@@ -210,39 +256,69 @@ class MemoryDurable:
         check_after(seen)
         encoded = self._checkpointer.encoded(workflow, OUTCOME, value)
         await entered(self._home)
-        answer = self.memory.change(workflow, self._queue, lambda state, now: reference.finish(state, now, turn, encoded, seen))
+        answer = self.memory.change(
+            workflow,
+            self._queue,
+            lambda state, now: reference.finish(state, now, turn, encoded, seen),
+        )
         return self._checkpointer.recorded(workflow, OUTCOME, answer, turn.holder, written=encoded)
 
     async def restart(self, turn: Turn, value: object, /, *, after: str | None = None) -> None:
-        """Begins the workflow again with another input. [DUR-RESTART] [DUR-RESTART-FENCED] [DUR-RESTART-ONCE]"""
+        """Begins the workflow again with another input.
+
+        Clauses: [DUR-RESTART] [DUR-RESTART-FENCED] [DUR-RESTART-ONCE]
+        """
         workflow = turn.holder.workflow
         check_workflow(workflow)
         last = check_after(after)
         first = self._checkpointer.next_life(turn.holder, value)
         await entered(self._home)
         refused = self.memory.change(
-            workflow, self._queue, lambda state, now: reference.restart_turn(state, now, turn, first, last)
+            workflow,
+            self._queue,
+            lambda state, now: reference.restart_turn(state, now, turn, first, last),
         )
         if refused is not None:
             raise Fenced(workflow, turn.holder.token, INPUT)
 
     async def pause(
-        self, turn: Turn, due: datetime | None, /, *, waiting: Sequence[Wait] = (), reason: str | None = None, trace: str = ""
+        self,
+        turn: Turn,
+        due: datetime | None,
+        /,
+        *,
+        waiting: Sequence[Wait] = (),
+        reason: str | None = None,
+        trace: str = "",
     ) -> None:
         """Ends the pass while the workflow waits. [DUR-PAUSE] [DUR-PAUSE-SAID]"""
         workflow = turn.holder.workflow
         check_workflow(workflow)
         moment = None if due is None else check_moment(due, "due")
-        waits, why, where = tuple(waiting), None if reason is None else storable(reason), storable(trace)
+        waits, why, where = (
+            tuple(waiting),
+            None if reason is None else storable(reason),
+            storable(trace),
+        )
         await entered(self._home)
         self.memory.change(
             workflow,
             self._queue,
-            lambda state, now: (reference.pause(state, now, turn, moment, waits, why, where, self._queue), None),
+            lambda state, now: (
+                reference.pause(state, now, turn, moment, waits, why, where, self._queue),
+                None,
+            ),
         )
 
     async def fail(
-        self, turn: Turn, reason: str, again_in: timedelta | None, /, *, trace: str = "", attempt: int | None = None
+        self,
+        turn: Turn,
+        reason: str,
+        again_in: timedelta | None,
+        /,
+        *,
+        trace: str = "",
+        attempt: int | None = None,
     ) -> None:
         """Ends the pass as a failed attempt. [DUR-FAIL] [DUR-FAIL-SAID]"""
         workflow = turn.holder.workflow
@@ -254,7 +330,12 @@ class MemoryDurable:
         why, where = storable(reason), storable(trace)
         await entered(self._home)
         self.memory.change(
-            workflow, self._queue, lambda state, now: (reference.fail(state, now, turn, why, again_in, where, attempt), None)
+            workflow,
+            self._queue,
+            lambda state, now: (
+                reference.fail(state, now, turn, why, again_in, where, attempt),
+                None,
+            ),
         )
 
     async def hand_back(self, turn: Turn, again_in: timedelta, /) -> None:
@@ -264,14 +345,18 @@ class MemoryDurable:
             check_duration(again_in, "again_in")
         await entered(self._home)
         self.memory.change(
-            turn.holder.workflow, self._queue, lambda state, now: (reference.hand_back(state, now, turn, again_in), None)
+            turn.holder.workflow,
+            self._queue,
+            lambda state, now: (reference.hand_back(state, now, turn, again_in), None),
         )
 
     async def result(self, workflow: str, /) -> Finished[object] | Failed | None:
         """Returns how the workflow ended. [DUR-RESULT]"""
         check_workflow(workflow)
         await entered(self._home)
-        result = reference.result(self.memory.see(workflow, self.memory.queue_of(workflow, self._queue)))
+        result = reference.result(
+            self.memory.see(workflow, self.memory.queue_of(workflow, self._queue))
+        )
         if not isinstance(result, Finished):
             return result
         return Finished(self._checkpointer.decoded(workflow, OUTCOME, result.value))
@@ -288,47 +373,77 @@ class MemoryDurable:
         return description()
 
     async def workflows(
-        self, /, *, prefix: str = "", state: State | None = None, after: str | None = None, limit: int = 100
+        self,
+        /,
+        *,
+        prefix: str = "",
+        state: State | None = None,
+        after: str | None = None,
+        limit: int = 100,
     ) -> Sequence[Listed]:
         """Returns a page of workflows, in the order of their ids. [CAT-LIST]"""
         check_limit(limit)
         state = current_state(state)
         if state is not None and state not in reference.STATES:
-            raise ValueError(f"state must be one of {', '.join(reference.STATES)}, and is {state!r}")
+            raise ValueError(
+                f"state must be one of {', '.join(reference.STATES)}, and is {state!r}"
+            )
         await entered(self._home)
         return self._with_queues(
-            reference.workflows(self.memory.states(self._queue), self.memory.clock.now(), prefix, state, after, limit)
+            reference.workflows(
+                self.memory.states(self._queue),
+                self.memory.clock.now(),
+                prefix,
+                state,
+                after,
+                limit,
+            )
         )
 
     async def failure(self, workflow: str, /) -> Failure | None:
-        """Returns the last failure of a workflow that is retrying or failed. [DUR-PAUSE-SAID] [DUR-FAIL-SAID]"""
+        """Returns the last failure of a workflow that is retrying or failed.
+
+        Clauses: [DUR-PAUSE-SAID] [DUR-FAIL-SAID]
+        """
         check_workflow(workflow)
         await entered(self._home)
         return reference.failure(self.memory.see(workflow, self._queue))
 
     def _with_queues(self, page: Sequence[Listed]) -> list[Listed]:
-        """Names the queue of those that are in another one. The reference knows one queue only. [CAT-QUEUE]"""
+        """Names the queue of those that are in another one.
+
+        The reference knows one queue only. [CAT-QUEUE]
+        """
         queues = ((one, self.memory.queue_of(one.workflow, self._queue)) for one in page)
-        return [one if queue == self._queue else replace(one, other_queue=queue) for one, queue in queues]
+        return [
+            one if queue == self._queue else replace(one, other_queue=queue)
+            for one, queue in queues
+        ]
 
     async def counts(self, /) -> Mapping[State, int]:
         """Returns how many workflows are in each state. [CAT-COUNTS]"""
         await entered(self._home)
         return reference.counts(self.memory.states(self._queue), self.memory.clock.now())
 
-    async def recent(self, /, *, before: tuple[datetime, str] | None = None, limit: int = 100) -> Sequence[Listed]:
+    async def recent(
+        self, /, *, before: tuple[datetime, str] | None = None, limit: int = 100
+    ) -> Sequence[Listed]:
         """Returns the workflows whose last pass began or ended latest. [CAT-RECENT]"""
         check_limit(limit)
         place = None if before is None else (check_moment(before[0], "before"), before[1])
         await entered(self._home)
-        return self._with_queues(reference.recent(self.memory.states(self._queue), self.memory.clock.now(), place, limit))
+        return self._with_queues(
+            reference.recent(self.memory.states(self._queue), self.memory.clock.now(), place, limit)
+        )
 
     async def due(self, before: datetime, /, *, limit: int = 100) -> Sequence[Listed]:
         """Returns the workflows that have been due since an instant or longer. [CAT-DUE]"""
         check_limit(limit)
         moment = check_moment(before, "before")
         await entered(self._home)
-        return self._with_queues(reference.due(self.memory.states(self._queue), self.memory.clock.now(), moment, limit))
+        return self._with_queues(
+            reference.due(self.memory.states(self._queue), self.memory.clock.now(), moment, limit)
+        )
 
     async def ended(self, since: datetime, /) -> Sequence[Minute]:
         """Returns how many workflows ended, minute by minute. [CAT-ENDED]"""
@@ -339,7 +454,9 @@ class MemoryDurable:
     async def workers(self, /) -> Sequence[WorkerSeen]:
         """Returns the workers that the store heard of lately. [CAT-WORKERS]"""
         await entered(self._home)
-        return reference.workers(self.memory.states(self._queue), self.memory.clock.now(), self.memory.heard)
+        return reference.workers(
+            self.memory.states(self._queue), self.memory.clock.now(), self.memory.heard
+        )
 
     async def sweep(self, finished_before: datetime, /) -> int:
         """Discards what finished before an instant. [CAT-SWEEP]"""
@@ -349,7 +466,11 @@ class MemoryDurable:
 
     def _view(self, turn: Turn) -> Mapping[str, object] | None:
         records = turn.records
-        return self._checkpointer.view(turn.holder.workflow, records) if isinstance(records, Records) else records
+        return (
+            self._checkpointer.view(turn.holder.workflow, records)
+            if isinstance(records, Records)
+            else records
+        )
 
 
 _held_to_protocol: type[Durable[MemoryEffect]] = MemoryDurable

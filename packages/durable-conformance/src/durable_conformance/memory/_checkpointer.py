@@ -49,16 +49,21 @@ from durable_core.keys import (
 class MemoryCheckpointer:
     """A checkpointer over a `Memory`, by default one of its own.
 
-    An effect is a plain function over `data`, the double's own dict; what it did there is undone when it raises or its record is
-    refused.
+    An effect is a plain function over `data`, the double's own dict; what it did there is undone
+    when it raises or its record is refused.
     """
 
     def __init__(
-        self, memory: Memory | None = None, *, codec: CheckpointCodec[Encoded] | None = None, home: Home | None = None
+        self,
+        memory: Memory | None = None,
+        *,
+        codec: CheckpointCodec[Encoded] | None = None,
+        home: Home | None = None,
     ) -> None:
         self.memory: Memory = Memory() if memory is None else memory
         self._home = Home("this memory store", moves=True) if home is None else home
-        # Only what this codec encoded is ever handed to it, as long as all instances on one memory are given the same one.
+        # Only what this codec encoded is ever handed to it, as long as all instances on one memory
+        # are given the same one.
         self._coding = Coding(cast("CheckpointCodec[object] | None", codec), object)
 
     def __repr__(self) -> str:
@@ -86,31 +91,41 @@ class MemoryCheckpointer:
         records = self.memory.see(workflow).ledger.records.since(skip)
         return {record.key: self._decoded(workflow, record) for record in records}
 
-    async def record(self, holder: Pass, key: str, value: object, /, *, took: timedelta | None = None) -> Recorded:
+    async def record(
+        self, holder: Pass, key: str, value: object, /, *, took: timedelta | None = None
+    ) -> Recorded:
         """Records a value as the holder. [CKP-RECORD-ONCE] [CKP-RECORD-FENCED]"""
         check_key(holder.workflow, key)
         encoded = self.encoded(holder.workflow, key, value)
         await entered(self._home)
         answer = self.memory.change(
-            holder.workflow, None, lambda state, now: reference.record(state, now, holder, key, encoded, took)
+            holder.workflow,
+            None,
+            lambda state, now: reference.record(state, now, holder, key, encoded, took),
         )
         return self.recorded(holder.workflow, key, answer, holder, written=encoded)
 
     async def transact(self, holder: Pass, key: str, effect: MemoryEffect, /) -> object:
-        """Applies an effect and records what it gives. [CKP-TRANSACT-ATOMIC] [CKP-TRANSACT-RECORDED]
+        """Applies an effect and records what it gives.
+
+        Clauses: [CKP-TRANSACT-ATOMIC] [CKP-TRANSACT-RECORDED]
 
         The effect may use the store, and its writes there stand; it may not begin another effect.
 
-        Raises: `Misconfigured` for that, for an effect that is no plain function, and for a dict that cannot be copied.
+        Raises: `Misconfigured` for that, for an effect that is no plain function, and for a dict
+        that cannot be copied.
         """
         check_key(holder.workflow, key)
         given: object = effect
         if not callable(given) or iscoroutinefunction(given):
             raise Misconfigured(
-                f"the effect {key!r} of workflow {holder.workflow!r} must be a function over a dict, not {given!r}"
+                f"the effect {key!r} of workflow {holder.workflow!r} must be a function over a "
+                f"dict, not {given!r}"
             )
         await entered(self._home)
-        answer = self.memory.transact(holder, key, effect, lambda value: self.encoded(holder.workflow, key, value))
+        answer = self.memory.transact(
+            holder, key, effect, lambda value: self.encoded(holder.workflow, key, value)
+        )
         return self.recorded(holder.workflow, key, answer, holder).value
 
     async def supply(self, workflow: str, key: str, value: object, /) -> Recorded:
@@ -118,19 +133,27 @@ class MemoryCheckpointer:
         check_key(workflow, key)
         encoded = self.encoded(workflow, key, value)
         await entered(self._home)
-        answer = self.memory.change(workflow, None, lambda state, now: reference.supply(state, now, key, encoded))
+        answer = self.memory.change(
+            workflow, None, lambda state, now: reference.supply(state, now, key, encoded)
+        )
         return self.recorded(workflow, key, answer, written=encoded)
 
-    async def append(self, workflow: str, value: object, /, *, once: str | None = None) -> Entry[object]:
+    async def append(
+        self, workflow: str, value: object, /, *, once: str | None = None
+    ) -> Entry[object]:
         """Adds a message to the inbox. [CKP-APPEND-ABOVE] [CKP-APPEND-ONCE]"""
         check_workflow(workflow)
         check_once(once)
         encoded = self.encoded(workflow, INBOX, value)
         await entered(self._home)
-        entry = self.memory.change(workflow, None, lambda state, now: reference.append(state, now, encoded, once))
+        entry = self.memory.change(
+            workflow, None, lambda state, now: reference.append(state, now, encoded, once)
+        )
         return self.entry(workflow, entry)
 
-    async def claim(self, workflow: str, budget: timedelta, alive: timedelta, /, *, worker: str = "") -> Pass | None:
+    async def claim(
+        self, workflow: str, budget: timedelta, alive: timedelta, /, *, worker: str = ""
+    ) -> Pass | None:
         """Takes the workflow for one pass, or gives `None`. [CKP-CLAIM-ONE] [CKP-CLAIM-RISING]"""
         check_workflow(workflow)
         check_duration(budget, "budget")
@@ -144,20 +167,28 @@ class MemoryCheckpointer:
         check_duration(budget, "budget")
         check_duration(alive, "alive")
         await entered(self._home)
-        return self.memory.change(holder.workflow, None, lambda state, now: reference.extend(state, now, holder, budget, alive))
+        return self.memory.change(
+            holder.workflow,
+            None,
+            lambda state, now: reference.extend(state, now, holder, budget, alive),
+        )
 
     async def renew(self, holder: Pass, alive: timedelta, /) -> bool:
         """Gives a sign of life. [CKP-RENEW-LIVE] [CKP-RENEW-BUDGET]"""
         check_workflow(holder.workflow)
         check_duration(alive, "alive")
         await entered(self._home)
-        return self.memory.change(holder.workflow, None, lambda state, now: reference.renew(state, now, holder, alive))
+        return self.memory.change(
+            holder.workflow, None, lambda state, now: reference.renew(state, now, holder, alive)
+        )
 
     async def release(self, holder: Pass, /) -> None:
         """Returns the claim back. [CKP-RELEASE-FREE] [CKP-RELEASE-FINAL]"""
         check_workflow(holder.workflow)
         await entered(self._home)
-        self.memory.change(holder.workflow, None, lambda state, now: (reference.release(state, now, holder), None))
+        self.memory.change(
+            holder.workflow, None, lambda state, now: (reference.release(state, now, holder), None)
+        )
 
     async def restart(self, holder: Pass, value: object, /, *, after: str | None = None) -> None:
         """Begins again with another input, and gives the claim back. [CKP-RESTART]"""
@@ -165,16 +196,26 @@ class MemoryCheckpointer:
         last = check_after(after)
         first = self.next_life(holder, value)
         await entered(self._home)
-        refused = self.memory.change(holder.workflow, None, lambda state, now: reference.restart(state, now, holder, first, last))
+        refused = self.memory.change(
+            holder.workflow,
+            None,
+            lambda state, now: reference.restart(state, now, holder, first, last),
+        )
         if refused is not None:
             raise Fenced(holder.workflow, holder.token, INPUT)
 
     async def history(self, workflow: str, /) -> dict[str, Written]:
-        """Returns every record, when it was written and by whom. [CKP-HISTORY-SAME] [CKP-HISTORY-TIME] [CKP-HISTORY-MAKER]"""
+        """Returns every record, when it was written and by whom.
+
+        Clauses: [CKP-HISTORY-SAME] [CKP-HISTORY-TIME] [CKP-HISTORY-MAKER]
+        """
         check_workflow(workflow)
         await entered(self._home)
         records = self.memory.see(workflow).ledger.records.since(0)
-        return {one.key: Written(self._decoded(workflow, one), one.at, one.took, one.token, one.worker) for one in records}
+        return {
+            one.key: Written(self._decoded(workflow, one), one.at, one.took, one.token, one.worker)
+            for one in records
+        }
 
     async def discard(self, workflow: str, /) -> int:
         """Forgets every record. [CKP-DISCARD-ALL] [CKP-DISCARD-FENCE]"""
@@ -182,8 +223,13 @@ class MemoryCheckpointer:
         await entered(self._home)
         return self.memory.change(workflow, None, lambda state, _: reference.discard(state))
 
-    async def publish(self, holder: Pass, step: str, values: Sequence[object], /, *, keep: int = 10_000) -> int:
-        """Adds entries to the stream. [STR-PUBLISH-FENCED] [STR-PUBLISH-RISING] [STR-PUBLISH-KEEP]"""
+    async def publish(
+        self, holder: Pass, step: str, values: Sequence[object], /, *, keep: int = 10_000
+    ) -> int:
+        """Adds entries to the stream.
+
+        Clauses: [STR-PUBLISH-FENCED] [STR-PUBLISH-RISING] [STR-PUBLISH-KEEP]
+        """
         check_publish(holder.workflow, step, values, keep)
         encoded = [self.encoded(holder.workflow, step, value) for value in values]
         await entered(self._home)
@@ -193,7 +239,13 @@ class MemoryCheckpointer:
         return number
 
     async def published(
-        self, workflow: str, /, *, after: int = 0, wait: timedelta = timedelta(0), limit: int = 1_000
+        self,
+        workflow: str,
+        /,
+        *,
+        after: int = 0,
+        wait: timedelta = timedelta(0),
+        limit: int = 1_000,
     ) -> Sequence[Published[object]]:
         """Returns the entries after a number. [STR-READ]"""
         check_workflow(workflow)
@@ -203,8 +255,13 @@ class MemoryCheckpointer:
         found = await self.memory.published(workflow, after, wait, limit)
         return [replace(one, value=self.decoded(workflow, one.step, one.value)) for one in found]
 
-    async def enter(self, holder: Pass, name: str, step: str, /, *, most: int, keep: timedelta | None = None) -> timedelta | None:
-        """Takes a place, or says when one ends by itself. [PLC-MOST] [PLC-END] [PLC-REPEAT] [PLC-FULL] [PLC-FENCED]"""
+    async def enter(
+        self, holder: Pass, name: str, step: str, /, *, most: int, keep: timedelta | None = None
+    ) -> timedelta | None:
+        """Takes a place, or says when one ends by itself.
+
+        Clauses: [PLC-MOST] [PLC-END] [PLC-REPEAT] [PLC-FULL] [PLC-FENCED]
+        """
         check_place(holder.workflow, name, step)
         check_limit(most, "most")
         if keep is not None:
@@ -228,21 +285,38 @@ class MemoryCheckpointer:
     # What MemoryDurable shares with this half.
 
     def encoded(self, workflow: str, key: str, value: object) -> object:
-        """Encodes a value, and refuses one that would not come back. Raises: `NotEncodable`. [CKP-RECORD-REFUSED]"""
+        """Encodes a value, and refuses one that would not come back.
+
+        Raises: `NotEncodable`. [CKP-RECORD-REFUSED]
+        """
         return self._coding.encode(workflow, key, value)[0]
 
     def next_life(self, holder: Pass, value: object) -> dict[str, object]:
-        """Encodes what the next life of a workflow begins with. Raises: `NotEncodable`. [DUR-RESTART]"""
-        return {key: self.encoded(holder.workflow, key, given) for key, given in ((INPUT, value), (LIFE, holder.token))}
+        """Encodes what the next life of a workflow begins with.
+
+        Raises: `NotEncodable`. [DUR-RESTART]
+        """
+        return {
+            key: self.encoded(holder.workflow, key, given)
+            for key, given in ((INPUT, value), (LIFE, holder.token))
+        }
 
     def decoded(self, workflow: str, key: str, encoded: object) -> object:
         """Decodes what is held. Raises: `NotParsed`."""
         return encoded if isinstance(encoded, Torn) else self._coding.decode(workflow, key, encoded)
 
     def recorded(
-        self, workflow: str, key: str, answer: reference.Answer, holder: Pass | None = None, *, written: object = None
+        self,
+        workflow: str,
+        key: str,
+        answer: reference.Answer,
+        holder: Pass | None = None,
+        *,
+        written: object = None,
     ) -> Recorded:
-        """Turns an answer of the reference into this store's. `written` is the encoding of this write. [CKP-RECORD-FIRST]
+        """Turns an answer of the reference into this store's.
+
+        `written` is the encoding of this write. [CKP-RECORD-FIRST]
 
         Raises: `Fenced`, `Unread`, `EffectTorn`, `NotParsed`.
         """
@@ -254,7 +328,9 @@ class MemoryCheckpointer:
             raise Fenced(workflow, 0 if holder is None else holder.token, key)
         if answer.first or written is None or written == answer.value:
             return Recorded(self.decoded(workflow, key, answer.value), answer.first)
-        return self._coding.recorded(workflow, key, self.decoded(workflow, key, written), answer.value)
+        return self._coding.recorded(
+            workflow, key, self.decoded(workflow, key, written), answer.value
+        )
 
     def entry(self, workflow: str, entry: Entry[object]) -> Entry[object]:
         """Decodes an entry. Raises: `NotParsed`."""

@@ -1,4 +1,6 @@
-"""Which workflow is due next, and who sleeps until one is: the parts of the memory double that are not the contract's."""
+"""Which workflow is due next, and who sleeps until one is: the parts of the memory double that are
+not the contract's.
+"""
 
 from __future__ import annotations
 
@@ -41,8 +43,9 @@ class Sleeper:
 class Queue:
     """The wakeups of one queue, the longest due first.
 
-    A heap of hints says when to look at which workflow; a hint that no longer fits its wakeup is dropped when it is met. A
-    workflow that is due while its claim is live is parked until the claim ends. Guarded by the lock of the memory it belongs to.
+    A heap of hints says when to look at which workflow; a hint that no longer fits its wakeup is
+    dropped when it is met. A workflow that is due while its claim is live is parked until the claim
+    ends. Guarded by the lock of the memory it belongs to.
     """
 
     def __init__(self) -> None:
@@ -102,6 +105,9 @@ class Queue:
         """What was parked is simply looked at again."""
         self._parked.clear()
         live = (workflow for workflow, wakeup in self.wakeups.items() if wakeup.reason is None)
-        self._hints = [(self.wakeups[workflow].due, position, workflow) for position, workflow in enumerate(live)]
+        self._hints = [
+            (self.wakeups[workflow].due, position, workflow)
+            for position, workflow in enumerate(live)
+        ]
         self._drawn = len(self._hints)
         heapq.heapify(self._hints)

@@ -28,7 +28,12 @@ class MemoryScheduler(FormerSchedulerMethods):
     """A scheduler over a `Memory`, by default one of its own, of one queue."""
 
     def __init__(
-        self, memory: Memory | None = None, *, queue: str = "default", lease: timedelta = LEASE, home: Home | None = None
+        self,
+        memory: Memory | None = None,
+        *,
+        queue: str = "default",
+        lease: timedelta = LEASE,
+        home: Home | None = None,
     ) -> None:
         check_queue(queue)
         check_duration(lease, "lease")
@@ -50,13 +55,17 @@ class MemoryScheduler(FormerSchedulerMethods):
         self._home.check()
         return self.memory.clock.now()
 
-    async def make_due(self, workflow: str, /, *, revive: bool = False, ahead: timedelta = timedelta(0)) -> None:
+    async def make_due(
+        self, workflow: str, /, *, revive: bool = False, ahead: timedelta = timedelta(0)
+    ) -> None:
         """Lets the workflow run. [SCH-READY-EVENTUALLY] [SCH-READY-COALESCE] [DUR-ARRIVE-AHEAD]"""
         check_workflow(workflow)
         check_ahead(ahead)
         await entered(self._home)
         self.memory.change(
-            workflow, self.queue, lambda state, now: (reference.make_due(state, earlier(now, ahead), revive), None)
+            workflow,
+            self.queue,
+            lambda state, now: (reference.make_due(state, earlier(now, ahead), revive), None),
         )
 
     async def next_delivery(self, wait: timedelta, /) -> Delivery | None:
@@ -70,10 +79,14 @@ class MemoryScheduler(FormerSchedulerMethods):
         check_workflow(delivery.workflow)
         await entered(self._home)
         return self.memory.change(
-            delivery.workflow, self.queue, lambda state, now: reference.renew_delivery(state, now, delivery, self._lease)
+            delivery.workflow,
+            self.queue,
+            lambda state, now: reference.renew_delivery(state, now, delivery, self._lease),
         )
 
-    async def wake_at(self, delivery: Delivery, when: datetime, /, *, attempt: int = 1, lapses: int = 0) -> None:
+    async def wake_at(
+        self, delivery: Delivery, when: datetime, /, *, attempt: int = 1, lapses: int = 0
+    ) -> None:
         """Answers, and sets the next wakeup. [SCH-WAKE-ANSWERS] [SCH-WAKE-COUNT]"""
         check_workflow(delivery.workflow)
         check_count(attempt, lapses)
@@ -82,21 +95,30 @@ class MemoryScheduler(FormerSchedulerMethods):
         self.memory.change(
             delivery.workflow,
             self.queue,
-            lambda state, now: (reference.wake_at(state, now, delivery, moment, attempt, lapses), None),
+            lambda state, now: (
+                reference.wake_at(state, now, delivery, moment, attempt, lapses),
+                None,
+            ),
         )
 
     async def done(self, delivery: Delivery, /) -> None:
         """Answers. [SCH-DONE-ANSWERS] [SCH-DONE-NEWER]"""
         check_workflow(delivery.workflow)
         await entered(self._home)
-        self.memory.change(delivery.workflow, self.queue, lambda state, now: (reference.done(state, now, delivery), None))
+        self.memory.change(
+            delivery.workflow,
+            self.queue,
+            lambda state, now: (reference.done(state, now, delivery), None),
+        )
 
     async def give_up(self, delivery: Delivery, reason: str, /) -> None:
         """Answers, and gives the workflow up. [SCH-BURY-KEEPS]"""
         check_workflow(delivery.workflow)
         await entered(self._home)
         self.memory.change(
-            delivery.workflow, self.queue, lambda state, _: (reference.give_up(state, delivery, storable(reason)), None)
+            delivery.workflow,
+            self.queue,
+            lambda state, _: (reference.give_up(state, delivery, storable(reason)), None),
         )
 
     async def given_up(self, workflow: str, /) -> str | None:

@@ -1,4 +1,6 @@
-"""The datastore of the memory double: all workflows under one lock, the dict of the effects, and who sleeps until when."""
+"""The datastore of the memory double: all workflows under one lock, the dict of the effects, and
+who sleeps until when.
+"""
 
 from __future__ import annotations
 
@@ -28,8 +30,8 @@ _EFFECT_PATIENCE = 5.0  # seconds for which a thread waits for another one's eff
 class Memory:
     """What several memory stores share, as several real ones share a database.
 
-    Stores of any number of threads and event loops may share it; each store belongs to one of them. `clock` is its clock, by
-    default the system's. `data` is the dict that effects work on.
+    Stores of any number of threads and event loops may share it; each store belongs to one of them.
+    `clock` is its clock, by default the system's. `data` is the dict that effects work on.
     """
 
     def __init__(self, clock: Clock | None = None) -> None:
@@ -49,14 +51,16 @@ class Memory:
     def __repr__(self) -> str:
         return f"<Memory of {len(self._ledgers)} workflows>"
 
-    # ---------------------------------------------------------------------------------------------------- one workflow
+    # --------------------------------------------------------------------------------- one workflow
 
     def see(self, workflow: str, queue: str | None = None) -> State:
         """Returns the state of a workflow, with its wakeup in a queue."""
         with self._lock:
             return self._state(workflow, queue)
 
-    def change(self, workflow: str, queue: str | None, step: Callable[[State, datetime], tuple[State, T]]) -> T:
+    def change(
+        self, workflow: str, queue: str | None, step: Callable[[State, datetime], tuple[State, T]]
+    ) -> T:
         """Takes one step of the reference."""
         with self._lock:
             now = self.clock.now()
@@ -66,8 +70,13 @@ class Memory:
             return answer
 
     def queue_of(self, workflow: str, queue: str) -> str:
-        """Returns the queue where the workflow paused last, or has a wakeup, or else this one. [DUR-ARRIVE-QUEUE]"""
-        woken = next((name for name, found in self._queues.items() if workflow in found.wakeups), queue)
+        """Returns the queue where the workflow paused last, or has a wakeup, or else this one.
+
+        Clauses: [DUR-ARRIVE-QUEUE]
+        """
+        woken = next(
+            (name for name, found in self._queues.items() if workflow in found.wakeups), queue
+        )
         return self._state(workflow, None).ledger.queue or woken
 
     def claim(self, workflow: str, budget: timedelta, alive: timedelta, worker: str) -> Pass | None:
@@ -80,23 +89,35 @@ class Memory:
 
         return self.change(workflow, None, step)
 
-    def transact(self, holder: Pass, key: str, effect: MemoryEffect, encode: Callable[[object], object]) -> Answer:
-        """Applies an effect and records what it gives, or leaves both undone. [CKP-TRANSACT-ATOMIC] [CKP-TRANSACT-FENCED]
+    def transact(
+        self, holder: Pass, key: str, effect: MemoryEffect, encode: Callable[[object], object]
+    ) -> Answer:
+        """Applies an effect and records what it gives, or leaves both undone.
 
-        The effect runs outside the lock, so that it may use the store; what it did is undone when meanwhile it lost the key or
-        the claim.
+        Clauses: [CKP-TRANSACT-ATOMIC] [CKP-TRANSACT-FENCED]
+
+        The effect runs outside the lock, so that it may use the store; what it did is undone when
+        meanwhile it lost the key or the claim.
         """
         with self._effect_at_work(holder.workflow, key):
-            found = self.change(holder.workflow, None, lambda state, now: reference.recall(state, now, holder, key))
+            found = self.change(
+                holder.workflow, None, lambda state, now: reference.recall(state, now, holder, key)
+            )
             if found is not None:
                 return found
-            before, stands, began = self._copied(holder.workflow, key), False, self.clock.monotonic()
+            before, stands, began = (
+                self._copied(holder.workflow, key),
+                False,
+                self.clock.monotonic(),
+            )
             try:
                 value = effect(self.data)
                 took = timedelta(seconds=self.clock.monotonic() - began)
                 encoded = encode(value)
                 answer = self.change(
-                    holder.workflow, None, lambda state, now: reference.transact(state, now, holder, key, encoded, took)
+                    holder.workflow,
+                    None,
+                    lambda state, now: reference.transact(state, now, holder, key, encoded, took),
                 )
                 stands = isinstance(answer, Recorded) and answer.first
             finally:
@@ -105,8 +126,13 @@ class Memory:
                     self.data.update(before)
             return answer
 
-    def publish(self, holder: Pass, step: str, encoded: Sequence[object], keep: int) -> int | Refusal:
-        """Adds entries to a stream, under numbers that no stream of the store had before. [STR-PUBLISH-RISING]"""
+    def publish(
+        self, holder: Pass, step: str, encoded: Sequence[object], keep: int
+    ) -> int | Refusal:
+        """Adds entries to a stream, under numbers that no stream of the store had before.
+
+        Clauses: [STR-PUBLISH-RISING]
+        """
 
         def add(state: State, now: datetime) -> tuple[State, int | Refusal]:
             first, self._receipt = self._receipt + 1, self._receipt + len(encoded)
@@ -114,11 +140,20 @@ class Memory:
 
         return self.change(holder.workflow, None, add)
 
-    async def published(self, workflow: str, after: int, wait: timedelta, limit: int) -> Sequence[Published[object]]:
+    async def published(
+        self, workflow: str, after: int, wait: timedelta, limit: int
+    ) -> Sequence[Published[object]]:
         """Returns entries of a stream, waiting for the first. [STR-READ]"""
-        return await self._told(workflow, None, wait, lambda state: reference.published(state, after, limit) or None) or ()
+        return (
+            await self._told(
+                workflow, None, wait, lambda state: reference.published(state, after, limit) or None
+            )
+            or ()
+        )
 
-    def enter(self, holder: Pass, name: str, step: str, most: int, keep: timedelta | None) -> timedelta | Refusal | None:
+    def enter(
+        self, holder: Pass, name: str, step: str, most: int, keep: timedelta | None
+    ) -> timedelta | Refusal | None:
         """Takes a place, or says when one ends by itself. [PLC-MOST] [PLC-FENCED]"""
         with self._lock:
             now = self.clock.now()
@@ -126,12 +161,20 @@ class Memory:
             def lapses_at(place: Place) -> datetime | None:
                 state = self._state(place.workflow, None)
                 claim = state.ledger.claim
-                return reference.held_until(state, now) if claim is not None and claim.token == place.token else None
+                return (
+                    reference.held_until(state, now)
+                    if claim is not None and claim.token == place.token
+                    else None
+                )
 
-            place = Place(holder.workflow, holder.token, step, None if keep is None else later(now, keep))
+            place = Place(
+                holder.workflow, holder.token, step, None if keep is None else later(now, keep)
+            )
             if lapses_at(place) is None:
                 return reference.FENCED
-            self._places[name], wait = reference.enter(self._places.get(name, ()), now, place, most, lapses_at)
+            self._places[name], wait = reference.enter(
+                self._places.get(name, ()), now, place, most, lapses_at
+            )
             return wait
 
     def leave(self, holder: Pass, name: str, step: str) -> None:
@@ -141,7 +184,7 @@ class Memory:
             if places:
                 self._places[name] = places
 
-    # -------------------------------------------------------------------------------------------------------- a queue
+    # -------------------------------------------------------------------------------------- a queue
 
     async def next_delivery(self, queue: str, wait: timedelta, lease: timedelta) -> Delivery | None:
         """Takes the next wakeup that is due. [SCH-NEXT-WAIT] [SCH-NEXT-OLDEST]"""
@@ -155,10 +198,18 @@ class Memory:
                     return delivery
             return None
 
-        return await self._found(lambda: self._queue(queue).sleepers, wait, look, lambda: self._queue(queue).next_due())
+        return await self._found(
+            lambda: self._queue(queue).sleepers, wait, look, lambda: self._queue(queue).next_due()
+        )
 
     async def begin(
-        self, queue: str, wait: timedelta, lease: timedelta, budget: timedelta, limit: int, worker: str
+        self,
+        queue: str,
+        wait: timedelta,
+        lease: timedelta,
+        budget: timedelta,
+        limit: int,
+        worker: str,
     ) -> list[Turn]:
         """Takes, claims and loads up to `limit` workflows. [DUR-BEGIN] [DUR-BEGIN-FRESH]"""
 
@@ -171,15 +222,21 @@ class Memory:
                     turns.append(turn)
             return turns or None
 
-        turns = await self._found(lambda: self._queue(queue).sleepers, wait, look, lambda: self._queue(queue).next_due())
+        turns = await self._found(
+            lambda: self._queue(queue).sleepers, wait, look, lambda: self._queue(queue).next_due()
+        )
         return turns or []
 
     async def watch(self, workflow: str, queue: str, wait: timedelta) -> None:
         """Returns once the workflow has a result, or after `wait`. [DUR-RESULT]"""
         await self._told(workflow, queue, wait, reference.result)
 
-    async def _told(self, workflow: str, queue: str | None, wait: timedelta, look: Callable[[State], T | None]) -> T | None:
-        """Looks at a workflow each time that it changes, until there is something or the wait is over."""
+    async def _told(
+        self, workflow: str, queue: str | None, wait: timedelta, look: Callable[[State], T | None]
+    ) -> T | None:
+        """Looks at a workflow each time that it changes, until there is something or the wait is
+        over.
+        """
         try:
             return await self._found(
                 lambda: self._watchers.setdefault(workflow, set()),
@@ -192,15 +249,21 @@ class Memory:
                 if not self._watchers.get(workflow, True):
                     del self._watchers[workflow]
 
-    # -------------------------------------------------------------------------------------------------- all workflows
+    # -------------------------------------------------------------------------------- all workflows
 
     def states(self, queue: str) -> list[State]:
         """Returns the state of every workflow that has something in the store or the queue."""
         with self._lock:
-            return [self._state(workflow, queue) for workflow in self._ledgers.keys() | self._queue(queue).wakeups.keys()]
+            return [
+                self._state(workflow, queue)
+                for workflow in self._ledgers.keys() | self._queue(queue).wakeups.keys()
+            ]
 
     def sweep(self, finished_before: datetime) -> int:
-        """Discards what finished before an instant and is not waited for in any queue. [CAT-SWEEP]"""
+        """Discards what finished before an instant and is not waited for in any queue.
+
+        Clauses: [CAT-SWEEP]
+        """
         with self._lock:
             now = self.clock.now()
             woken = {workflow for queue in self._queues.values() for workflow in queue.wakeups}
@@ -212,7 +275,7 @@ class Memory:
                 swept += gone
             return swept
 
-    # -------------------------------------------------------------------------------------------- under the lock only
+    # -------------------------------------------------------------------------- under the lock only
 
     def _queue(self, queue: str) -> Queue:
         found = self._queues.get(queue)
@@ -236,18 +299,35 @@ class Memory:
             watcher.wake()
 
     def _keep_ledger(self, workflow: str, before: Ledger, after: Ledger, now: datetime) -> None:
-        """An empty ledger goes: tokens are drawn from one counter, so it need not remember them. [CKP-DISCARD-UNKNOWN]"""
+        """An empty ledger goes: tokens are drawn from one counter, so it need not remember them.
+
+        Clauses: [CKP-DISCARD-UNKNOWN]
+        """
         if after.records or after.claim is not None:
             self._ledgers[workflow] = after
         else:
             self._ledgers.pop(workflow, None)
-        if before.claim is not None and before.claim.held and (after.claim is None or not after.claim.held):
+        if (
+            before.claim is not None
+            and before.claim.held
+            and (after.claim is None or not after.claim.held)
+        ):
             for queue in self._queues.values():
                 queue.unpark(workflow, now)
 
-    def _begin(self, workflow: str, queue: str, now: datetime, lease: timedelta, budget: timedelta, worker: str) -> Turn | None:
+    def _begin(
+        self,
+        workflow: str,
+        queue: str,
+        now: datetime,
+        lease: timedelta,
+        budget: timedelta,
+        worker: str,
+    ) -> Turn | None:
         before = self._state(workflow, queue)
-        after, turn = reference.begin(before, now, lease, budget, self._next_receipt(), self._token + 1, worker)
+        after, turn = reference.begin(
+            before, now, lease, budget, self._next_receipt(), self._token + 1, worker
+        )
         self._token += turn is not None
         self._keep(before, after, queue, now)
         held_until = reference.held_until(after, now)
@@ -259,7 +339,7 @@ class Memory:
         self._receipt += 1
         return str(self._receipt)
 
-    # --------------------------------------------------------------------------------------------------------- waiting
+    # -------------------------------------------------------------------------------------- waiting
 
     async def _found(
         self,
@@ -268,7 +348,8 @@ class Memory:
         look: Callable[[datetime], T | None],
         again: Callable[[], datetime | None],
     ) -> T | None:
-        """Looks until something is found or the wait is over; in between, sleeps among the `sleepers` until woken or `again`.
+        """Looks until something is found or the wait is over; in between, sleeps among the
+        `sleepers` until woken or `again`.
 
         The three functions are called under the lock.
         """
@@ -302,17 +383,20 @@ class Memory:
                 place.discard(sleeper)
             unsubscribe()
 
-    # --------------------------------------------------------------------------------------------------------- effects
+    # -------------------------------------------------------------------------------------- effects
 
     @contextmanager
     def _effect_at_work(self, workflow: str, key: str) -> Generator[None]:
-        """One effect at a time; one inside another would be undone with it, and its record would stay."""
+        """One effect at a time; one inside another would be undone with it, and its record would
+        stay.
+        """
         thread = threading.get_ident()
         inside = self._effect_thread == thread
         if inside or not self._effects.acquire(timeout=_EFFECT_PATIENCE):
             raise Misconfigured(
-                f"the effect {key!r} of workflow {workflow!r} cannot begin while another effect of this memory is at work: "
-                "an effect must neither begin another one nor take long"
+                f"the effect {key!r} of workflow {workflow!r} cannot begin while another effect "
+                "of this memory is at work: an effect must neither begin another one nor take "
+                "long"
             )
         self._effect_thread = thread
         try:
@@ -326,13 +410,14 @@ class Memory:
             return copy.deepcopy(self.data)
         except Exception as refused:
             raise Misconfigured(
-                f"the effect {key!r} of workflow {workflow!r} cannot begin: its dict holds what cannot be copied, "
-                f"so it could not be undone: {type(refused).__name__}: {refused}"
+                f"the effect {key!r} of workflow {workflow!r} cannot begin: its dict holds what "
+                f"cannot be copied, so it could not be undone: {type(refused).__name__}: {refused}"
             ) from refused
 
 
 async def entered(home: Home) -> None:
-    """Begins a call: refuses it from elsewhere, and lets the event loop turn once, as any store that has a network does.
+    """Begins a call: refuses it from elsewhere, and lets the event loop turn once, as any store
+    that has a network does.
 
     What follows is done as a whole or not at all. [ANY-HOME]
     """

@@ -1,4 +1,6 @@
-"""Prints which servers tests would use, and from where; ends with 1 when one that is named is missing."""
+"""Prints which servers tests would use, and from where; ends with 1 when one that is named is
+missing.
+"""
 
 from __future__ import annotations
 
@@ -13,9 +15,15 @@ from durable_conformance.servers._units import DidNotStart
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Prints a line for each kind of server, and in full what would bring the named ones that are missing."""
-    parser = argparse.ArgumentParser(prog="python -m durable_conformance.servers", description=__doc__)
-    parser.add_argument("kinds", nargs="*", metavar="KIND", help=f"must be there: {', '.join(KINDS)}")
+    """Prints a line for each kind of server, and in full what would bring the named ones that are
+    missing.
+    """
+    parser = argparse.ArgumentParser(
+        prog="python -m durable_conformance.servers", description=__doc__
+    )
+    parser.add_argument(
+        "kinds", nargs="*", metavar="KIND", help=f"must be there: {', '.join(KINDS)}"
+    )
     kinds: list[str] = parser.parse_args(arguments).kinds
     if unknown := set(kinds) - set(KINDS):
         parser.error(f"there is no kind {', '.join(sorted(unknown))}")
@@ -48,13 +56,19 @@ def _show_given() -> list[DidNotStart]:
             failures.append(failure)
         else:
             if address is not None:
-                print(f"{kind:15} {address.version:10} {address.origin}, shared by tests that need none of their own")
+                print(
+                    f"{kind:15} {address.version:10} {address.origin}, shared by tests that need "
+                    "none of their own"
+                )
     return failures
 
 
 def _show_docker() -> None:
     engine = "an engine answers" if engine_answers(os.environ) else "no engine answers"
-    print(f"{'docker':15} {version_of_testcontainers() or '-':10} {engine}; the version is that of testcontainers")
+    print(
+        f"{'docker':15} {version_of_testcontainers() or '-':10} {engine}; the version is that of "
+        "testcontainers"
+    )
 
 
 if __name__ == "__main__":

@@ -8,7 +8,13 @@ from dataclasses import dataclass
 from urllib.parse import urlsplit
 
 from durable_conformance.servers._find import Program
-from durable_conformance.servers._redis import Flavour, RedisServer, find_redis, persistence, start_redis
+from durable_conformance.servers._redis import (
+    Flavour,
+    RedisServer,
+    find_redis,
+    persistence,
+    start_redis,
+)
 from durable_conformance.servers._resp import ReplyError, call
 from durable_conformance.servers._server import Address, wait_until
 from durable_conformance.servers._units import Keeper, own_keeper
@@ -18,12 +24,14 @@ SLOTS = 16_384
 
 @dataclass(frozen=True, slots=True)
 class Cluster:
-    """The nodes of a cluster that belongs to the test; each can be killed, paused and started again.
+    """The nodes of a cluster that belongs to the test; each can be killed, paused and started
+    again.
 
     Args:
         kind: `redis-cluster` or `valkey-cluster`.
         masters: the nodes that were given slots when it was made, in the order of the slots.
-        replicas: the nodes that follow them; the i-th follows the i-th of the masters, counted round.
+        replicas: the nodes that follow them; the i-th follows the i-th of the masters, counted
+            round.
     """
 
     kind: str
@@ -60,7 +68,11 @@ class Cluster:
         for node in self.nodes:
             with suppress(OSError):  # this one does not answer; the next may
                 slot, ranges = node.call("CLUSTER", "KEYSLOT", key), _ranges(node.url)
-                ports = {port for _, port, first, last in ranges if isinstance(slot, int) and first <= slot <= last}
+                ports = {
+                    port
+                    for _, port, first, last in ranges
+                    if isinstance(slot, int) and first <= slot <= last
+                }
                 for owner in self.nodes:
                     if owner.port in ports:
                         return owner
@@ -85,7 +97,9 @@ def redis_cluster(
     node_timeout_ms: int = 1000,
     config: Mapping[str, str] | None = None,
 ) -> Generator[Cluster]:
-    """Gives a cluster that serves all its slots, and ends it. Takes a little over two seconds, whatever its size.
+    """Gives a cluster that serves all its slots, and ends it.
+
+    Takes a little over two seconds, whatever its size.
 
     Args:
         flavour: Redis or Valkey.
@@ -107,10 +121,14 @@ def redis_cluster(
         cluster.remove()
 
 
-def start_cluster(keeper: Keeper, program: Program, *, masters: int, replicas: int, config: Mapping[str, str]) -> Cluster:
+def start_cluster(
+    keeper: Keeper, program: Program, *, masters: int, replicas: int, config: Mapping[str, str]
+) -> Cluster:
     """Starts a cluster that lives until its nodes are removed, or their keeper goes."""
     if masters < 1 or replicas < 0:
-        raise ValueError(f"a cluster has at least one master, not {masters}, and not {replicas} replicas")
+        raise ValueError(
+            f"a cluster has at least one master, not {masters}, and not {replicas} replicas"
+        )
     each = {
         **persistence(appendonly=True, appendfsync="always"),
         "cluster-enabled": "yes",
@@ -119,7 +137,10 @@ def start_cluster(keeper: Keeper, program: Program, *, masters: int, replicas: i
         **config,
     }
     with ExitStack() as undo:
-        nodes = [undo.enter_context(start_redis(keeper, program, config=each)) for _ in range(masters + replicas)]
+        nodes = [
+            undo.enter_context(start_redis(keeper, program, config=each))
+            for _ in range(masters + replicas)
+        ]
         _join(nodes, masters)
         undo.pop_all()
     return Cluster(f"{program.kind}-cluster", tuple(nodes[:masters]), tuple(nodes[masters:]))
@@ -131,10 +152,16 @@ def _join(nodes: Sequence[RedisServer], masters: int) -> None:
         node.call("CLUSTER", "SET-CONFIG-EPOCH", number + 1)
         if number < masters:
             first, end = SLOTS * number // masters, SLOTS * (number + 1) // masters
-            node.call("CLUSTER", "ADDSLOTS", *range(first, end))  # not ADDSLOTSRANGE: Redis 6.2 has only this
+            # not ADDSLOTSRANGE: Redis 6.2 has only this
+            node.call("CLUSTER", "ADDSLOTS", *range(first, end))
         if number:
             node.call("CLUSTER", "MEET", "127.0.0.1", nodes[0].port)
-    wait_until(lambda: all(_cluster_info(node)["cluster_known_nodes"] == str(len(nodes)) for node in nodes), "nodes that met")
+    wait_until(
+        lambda: all(
+            _cluster_info(node)["cluster_known_nodes"] == str(len(nodes)) for node in nodes
+        ),
+        "nodes that met",
+    )
     for number, node in enumerate(nodes[masters:]):
         _follow(node, nodes[number % masters])
     wait_until(lambda: all(_whole(node, masters) for node in nodes), "a whole cluster")
@@ -159,7 +186,11 @@ def _follow(replica: RedisServer, master: RedisServer) -> None:
 
 def _cluster_info(node: RedisServer) -> dict[str, str]:
     said = node.call("CLUSTER", "INFO")
-    return dict(line.split(":", 1) for line in said.decode().splitlines()) if isinstance(said, bytes) else {}
+    return (
+        dict(line.split(":", 1) for line in said.decode().splitlines())
+        if isinstance(said, bytes)
+        else {}
+    )
 
 
 def _whole(node: RedisServer, masters: int) -> bool:
@@ -173,7 +204,9 @@ def _in_sync(replica: RedisServer) -> bool:
 
 
 def _ranges(url: str) -> list[tuple[str, int, int, int]]:
-    """The master's host and port, and the first and the last slot, of every range that the node at the URL knows."""
+    """The master's host and port, and the first and the last slot, of every range that the node at
+    the URL knows.
+    """
     said = call(url, "CLUSTER", "SLOTS")
     found: list[tuple[str, int, int, int]] = []
     for entry in said if isinstance(said, list) else []:
@@ -189,4 +222,7 @@ def master_urls(url: str) -> set[str]:
     """The URLs of all masters that the node at the URL knows, with its user and password."""
     parts = urlsplit(url)
     login, at, _ = parts.netloc.rpartition("@")
-    return {parts._replace(netloc=f"{login}{at}{host}:{port}").geturl() for host, port, _, _ in _ranges(url)}
+    return {
+        parts._replace(netloc=f"{login}{at}{host}:{port}").geturl()
+        for host, port, _, _ in _ranges(url)
+    }

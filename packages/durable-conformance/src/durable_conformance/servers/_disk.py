@@ -1,4 +1,7 @@
-"""A small disk of one's own, which can be full, and whose power can be cut. For Linux, and only for root."""
+"""A small disk of one's own, which can be full, and whose power can be cut.
+
+For Linux, and only for root.
+"""
 
 from __future__ import annotations
 
@@ -50,7 +53,8 @@ class Disk:
     def cut_power(self) -> None:
         """Loses what was written and not flushed. Until `repair`, every write fails.
 
-        Stop the processes that write here before, with SIGSTOP: what they are told afterwards is not what a dead machine says.
+        Stop the processes that write here before, with SIGSTOP: what they are told afterwards is
+        not what a dead machine says.
         """
         import fcntl  # not on every platform that may import this package
 
@@ -61,7 +65,10 @@ class Disk:
             os.close(folder)
 
     def repair(self) -> None:
-        """Mounts it again, as a machine does when its power is back. No process may have a file of it open."""
+        """Mounts it again, as a machine does when its power is back.
+
+        No process may have a file of it open.
+        """
         _run("umount", str(self.folder))
         self.mount()
 

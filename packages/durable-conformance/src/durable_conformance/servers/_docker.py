@@ -1,4 +1,7 @@
-"""Servers in containers, through testcontainers. They use the host's network, so that a cluster's nodes find one another."""
+"""Servers in containers, through testcontainers.
+
+They use the host's network, so that a cluster's nodes find one another.
+"""
 
 from __future__ import annotations
 
@@ -14,10 +17,15 @@ _PING_SECONDS = 1.0
 
 
 def engine_answers(environ: Mapping[str, str]) -> bool:
-    """Whether a Docker engine answers. The client's program being there says nothing, and a hung engine is none."""
+    """Whether a Docker engine answers.
+
+    The client's program being there says nothing, and a hung engine is none.
+    """
     address = urlsplit(environ.get("DOCKER_HOST") or "unix:///var/run/docker.sock")
     try:
-        with _connect(address.scheme, address.path, address.hostname or "", address.port or 2375) as engine:
+        with _connect(
+            address.scheme, address.path, address.hostname or "", address.port or 2375
+        ) as engine:
             engine.settimeout(_PING_SECONDS)
             engine.sendall(_PING)
             return b" 200 " in engine.recv(64)
@@ -91,7 +99,9 @@ class Container:
         if self._made is not None:
             return self._made.get_wrapped_container().start()
         # Imported here: it takes a second, and is needed by few.
-        make: Callable[[str], _TestsContainer] = importlib.import_module("testcontainers.core.container").DockerContainer
+        make: Callable[[str], _TestsContainer] = importlib.import_module(
+            "testcontainers.core.container"
+        ).DockerContainer
         made = make(self._image)
         made.with_kwargs(network_mode="host")
         made.with_command(self._command)
@@ -107,7 +117,9 @@ class Container:
         container = self._made.get_wrapped_container()
         container.reload()
         return (
-            None if container.status in ("created", "running", "paused", "restarting") else f"its container is {container.status}"
+            None
+            if container.status in ("created", "running", "paused", "restarting")
+            else f"its container is {container.status}"
         )
 
     def end(self, grace: float) -> None:
@@ -149,4 +161,8 @@ class Container:
 
     def log(self) -> str:
         """The end of what it wrote."""
-        return "" if self._made is None else self._made.get_wrapped_container().logs(tail=20).decode(errors="replace")
+        return (
+            ""
+            if self._made is None
+            else self._made.get_wrapped_container().logs(tail=20).decode(errors="replace")
+        )

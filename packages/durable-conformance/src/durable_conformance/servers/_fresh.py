@@ -34,11 +34,15 @@ def fresh_database(server: Address | PostgresServer) -> Generator[str]:
 
 @contextmanager
 def fresh_namespace(server: Address | RedisServer | Cluster) -> Generator[str]:
-    """Gives a prefix that no key has, and in the end deletes the keys that begin with it, on every master of a cluster."""
+    """Gives a prefix that no key has, and in the end deletes the keys that begin with it, on every
+    master of a cluster.
+    """
     prefix = f"durable-test-{secrets.token_hex(8)}:"
     try:
         yield prefix
     finally:
         with suppress(OSError):  # the test may have killed it
-            for url in master_urls(server.url) if server.kind.endswith("-cluster") else [server.url]:
+            for url in (
+                master_urls(server.url) if server.kind.endswith("-cluster") else [server.url]
+            ):
                 delete_keys(url, prefix)

@@ -1,8 +1,9 @@
-"""Keeps servers for a process that may be killed at any moment; run as a script, beside that process.
+"""Keeps servers for a process that may be killed at any moment; run as a script, beside that
+process.
 
-It starts servers when it is told to, and ends them, and removes their folders, once the process it works for is gone, however
-that went. Orders come as lines on its standard input, each a JSON list of strings; each is answered by one line that begins with
-`ok` or `error`.
+It starts servers when it is told to, and ends them, and removes their folders, once the process it
+works for is gone, however that went. Orders come as lines on its standard input, each a JSON list
+of strings; each is answered by one line that begins with `ok` or `error`.
 
     _keeper.py parent PID       until standard input ends, or the parent is no longer PID
     _keeper.py users FILE       until no process holds a lock on FILE; then it removes FILE and FILE.state
@@ -35,13 +36,16 @@ _SET_DEATH_SIGNAL, _SET_SUBREAPER = 1, 36  # prctl(2)
 def _parents() -> dict[int, int]:
     """Every process and its parent."""
     if not os.path.isdir("/proc/self"):
-        listing = subprocess.run(["ps", "-A", "-o", "pid=,ppid="], stdout=subprocess.PIPE, check=True).stdout
+        listing = subprocess.run(
+            ["ps", "-A", "-o", "pid=,ppid="], stdout=subprocess.PIPE, check=True
+        ).stdout
         return {int(pid): int(parent) for pid, parent in map(bytes.split, listing.splitlines())}
     found: dict[int, int] = {}
     for name in filter(str.isdigit, os.listdir("/proc")):
         try:
             with open(f"/proc/{name}/stat", "rb") as stat:
-                # The command, in parentheses, may contain anything; the parent is the second field after it.
+                # The command, in parentheses, may contain anything; the parent is the second field
+                # after it.
                 found[int(name)] = int(stat.read().rpartition(b")")[2].split()[1])
         except OSError:
             continue
@@ -80,8 +84,10 @@ class Keeper:
         self._needed, self._outlives_input = needed, outlives_input
         self._libc = ctypes.CDLL(None, use_errno=True) if _LINUX else None
         if self._libc is not None:
-            self._libc.prctl(_SET_SUBREAPER, 1, 0, 0, 0)  # what outlives its server comes to us to be ended
-        self._children: dict[int, tuple[subprocess.Popen[bytes], int]] = {}  # and the signal that tells each to leave at once
+            # what outlives its server comes to us to be ended
+            self._libc.prctl(_SET_SUBREAPER, 1, 0, 0, 0)
+        # and the signal that tells each to leave at once
+        self._children: dict[int, tuple[subprocess.Popen[bytes], int]] = {}
         self._codes: dict[int, int] = {}
         self._folders: list[str] = []
         self._wake, woken = os.pipe()
@@ -144,7 +150,9 @@ class Keeper:
             raise ValueError(f"unknown order {what}")
         return ""
 
-    def _spawn(self, log: str, leave: str, user: str, group: str, environment: str, *command: str) -> int:
+    def _spawn(
+        self, log: str, leave: str, user: str, group: str, environment: str, *command: str
+    ) -> int:
         with open(log, "ab") as output:
             child = subprocess.Popen(
                 command,
@@ -164,7 +172,10 @@ class Keeper:
         return child.pid
 
     def _die_with_me(self) -> None:
-        """In the child, after it has changed its user: the kernel kills it when this process ends. Linux only."""
+        """In the child, after it has changed its user: the kernel kills it when this process ends.
+
+        Linux only.
+        """
         if self._libc is not None:
             self._libc.prctl(_SET_DEATH_SIGNAL, signal.SIGKILL, 0, 0, 0)
 
@@ -191,7 +202,9 @@ class Keeper:
             time.sleep(0.002)
 
     def _end(self, pid: int, number: int, grace: float) -> None:
-        """Tells a server to leave and, where the grace is over, kills it with all its children; waits until they are gone."""
+        """Tells a server to leave and, where the grace is over, kills it with all its children;
+        waits until they are gone.
+        """
         family = _family(pid)
         if number != signal.SIGKILL:
             _signal([pid], number)
@@ -230,7 +243,8 @@ def _serve_users(path: str) -> None:
             fcntl.lockf(users, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError:
             return True
-        for file in (f"{path}.state", path):  # under the lock: whoever comes now starts a server of their own
+        # under the lock: whoever comes now starts a server of their own
+        for file in (f"{path}.state", path):
             with contextlib.suppress(FileNotFoundError):
                 os.unlink(file)
         return False

@@ -54,7 +54,10 @@ class Link:
 
     async def carry(self) -> None:
         """Carries bytes both ways until one side is gone."""
-        self._pumps = (asyncio.create_task(self._carry_requests()), asyncio.create_task(self._carry_replies()))
+        self._pumps = (
+            asyncio.create_task(self._carry_requests()),
+            asyncio.create_task(self._carry_replies()),
+        )
         try:
             await asyncio.wait(self._pumps, return_when=asyncio.FIRST_COMPLETED)
         finally:
@@ -107,7 +110,9 @@ class Link:
         await self._let_pass(self._board.reply_delay)
 
     def _struck_by(self, chunk: bytes) -> Order | None:
-        """Takes in a piece of a request; answers the order whose moment this is, which is thereby used up."""
+        """Takes in a piece of a request; answers the order whose moment this is, which is thereby
+        used up.
+        """
         window = self._tail + chunk
         self._asked, self._tail = True, window[-LONGEST:]
         for order in self._board.orders:

@@ -20,9 +20,13 @@ PoolMode = Literal["session", "transaction", "statement"]
 
 
 class PgBouncerServer(Server):
-    """A PgBouncer: it has every database of the Postgres behind it, under the same name, without a password."""
+    """A PgBouncer: it has every database of the Postgres behind it, under the same name, without a
+    password.
+    """
 
-    def __init__(self, url: str, program: Binary, unit: Process, settings: Mapping[str, str]) -> None:
+    def __init__(
+        self, url: str, program: Binary, unit: Process, settings: Mapping[str, str]
+    ) -> None:
         super().__init__("pgbouncer", url, program.origin, unit, settings)
         self._said = program.version
 
@@ -39,9 +43,14 @@ class PgBouncerServer(Server):
 
 @contextmanager
 def pgbouncer(
-    behind: Address | PostgresServer, *, pool_mode: PoolMode = "transaction", settings: Mapping[str, str] | None = None
+    behind: Address | PostgresServer,
+    *,
+    pool_mode: PoolMode = "transaction",
+    settings: Mapping[str, str] | None = None,
 ) -> Generator[PgBouncerServer]:
-    """Gives a PgBouncer in front of a Postgres, and ends it. Its URL is that of the Postgres, with another port.
+    """Gives a PgBouncer in front of a Postgres, and ends it.
+
+    Its URL is that of the Postgres, with another port.
 
     Args:
         behind: the Postgres.
@@ -71,10 +80,14 @@ def pgbouncer(
         file = _write(home / "pgbouncer.ini", behind.url, options)
         if account is not None:
             os.chown(file, account.uid, account.gid)
-        unit = Process(own_keeper(), [str(program.path), str(file)], home, {}, account, orderly=signal.SIGINT)
+        unit = Process(
+            own_keeper(), [str(program.path), str(file)], home, {}, account, orderly=signal.SIGINT
+        )
         parts = urlsplit(behind.url)
         user = f"{parts.username or 'postgres'}@"
-        return PgBouncerServer(parts._replace(netloc=f"{user}127.0.0.1:{port}").geturl(), program, unit, settings or {})
+        return PgBouncerServer(
+            parts._replace(netloc=f"{user}127.0.0.1:{port}").geturl(), program, unit, settings or {}
+        )
 
     with start_on_free_port(make) as server:
         yield server
@@ -90,8 +103,15 @@ def _write(file: Path, url: str, options: Mapping[str, str]) -> Path:
     }
     if parts.password:
         login["password"] = unquote(parts.password)
-    target = " ".join(f"{name}='{value.replace(chr(39), chr(39) * 2)}'" for name, value in login.items())
-    lines = ["[databases]", f"* = {target}", "[pgbouncer]", *(f"{name} = {value}" for name, value in options.items())]
+    target = " ".join(
+        f"{name}='{value.replace(chr(39), chr(39) * 2)}'" for name, value in login.items()
+    )
+    lines = [
+        "[databases]",
+        f"* = {target}",
+        "[pgbouncer]",
+        *(f"{name} = {value}" for name, value in options.items()),
+    ]
     file.touch(mode=0o600)
     file.write_text("\n".join(lines) + "\n")
     return file

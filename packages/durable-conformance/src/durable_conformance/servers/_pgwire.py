@@ -1,4 +1,6 @@
-"""Just enough of Postgres' protocol to ask a server whether it is ready, and to create and drop databases, without a client."""
+"""Just enough of Postgres' protocol to ask a server whether it is ready, and to create and drop
+databases, without a client.
+"""
 
 from __future__ import annotations
 
@@ -34,9 +36,11 @@ class QueryError(Exception):
 
 
 class PgWire:
-    """A connection to the server at a URL such as `postgresql://user:password@127.0.0.1:5432/postgres?sslmode=require`.
+    """A connection to the server at a URL such as
+    `postgresql://user:password@127.0.0.1:5432/postgres?sslmode=require`.
 
-    It knows the ways to log in that servers have used since version 10: none, the bare password, and SCRAM-SHA-256.
+    It knows the ways to log in that servers have used since version 10: none, the bare password,
+    and SCRAM-SHA-256.
 
     Raises:
         OSError: nobody listens there.
@@ -51,7 +55,9 @@ class PgWire:
         self._socket = socket.create_connection((host, parts.port or 5432), seconds)
         self._input = self._socket.makefile("rb")
         try:
-            self._encrypt(host, query.get("sslmode", ["prefer"])[0], query.get("sslrootcert", [None])[0])
+            self._encrypt(
+                host, query.get("sslmode", ["prefer"])[0], query.get("sslrootcert", [None])[0]
+            )
             self._log_in(unquote(parts.path.strip("/")) or self._user)
         except BaseException:
             self._close()
@@ -61,7 +67,12 @@ class PgWire:
         """Gives itself."""
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
+    ) -> None:
         """Closes the connection."""
         self.close()
 
@@ -103,7 +114,9 @@ class PgWire:
 
     def _log_in(self, database: str) -> None:
         pairs = ("user", self._user, "database", database, "client_encoding", "UTF8")
-        body = struct.pack("!i", _PROTOCOL) + b"".join(text.encode() + b"\0" for text in pairs) + b"\0"
+        body = (
+            struct.pack("!i", _PROTOCOL) + b"".join(text.encode() + b"\0" for text in pairs) + b"\0"
+        )
         self._socket.sendall(struct.pack("!i", len(body) + 4) + body)
         self._until_ready(refused_for_good=True)
 
@@ -141,7 +154,9 @@ class PgWire:
         elif way == _SASL:
             self._scram()
         elif way != _OK:
-            raise QueryError("28000", f"the server wants a login of kind {way}, which we do not know")
+            raise QueryError(
+                "28000", f"the server wants a login of kind {way}, which we do not know"
+            )
 
     def _scram(self) -> None:
         """SCRAM-SHA-256 as in RFC 5802 and 7677, without channel binding."""
@@ -159,7 +174,9 @@ class PgWire:
         last = f"c=biws,r={asked['r']}"
         signed = f"{first},{challenge},{last}".encode()
         signature = hmac.digest(hashlib.sha256(client).digest(), signed, "sha256")
-        proof = base64.b64encode(bytes(mine ^ theirs for mine, theirs in zip(client, signature, strict=True))).decode()
+        proof = base64.b64encode(
+            bytes(mine ^ theirs for mine, theirs in zip(client, signature, strict=True))
+        ).decode()
         self._send(b"p", f"{last},p={proof}".encode())
         self._sasl(_SASL_FINAL)
 

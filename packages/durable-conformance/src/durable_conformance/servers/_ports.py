@@ -5,17 +5,20 @@ from __future__ import annotations
 import secrets
 import socket
 
-# Below the range that systems take a client's own port from (32768 up), so that no connection occupies the port of a server that
-# is down for a moment; and low enough for a cluster's bus, 10,000 above.
+# Below the range that systems take a client's own port from (32768 up), so that no connection
+# occupies the port of a server that is down for a moment; and low enough for a cluster's bus,
+# 10,000 above.
 _LOWEST, _HIGHEST = 15_000, 22_500
 _BUS = 10_000
 _TRIES = 1_000
 
 
 def free_ports(count: int) -> list[int]:
-    """Gives distinct ports of 127.0.0.1 on which nothing listens now, nor on the one 10,000 above each.
+    """Gives distinct ports of 127.0.0.1 on which nothing listens now, nor on the one 10,000 above
+    each.
 
-    Another process may take one before it is used: whoever starts a server must be ready to try again.
+    Another process may take one before it is used: whoever starts a server must be ready to try
+    again.
 
     Raises:
         OSError: no free port was found.

@@ -1,7 +1,9 @@
-"""A TCP proxy between a client and its server that cuts, delays, and loses requests or replies when it is told to.
+"""A TCP proxy between a client and its server that cuts, delays, and loses requests or replies when
+it is told to.
 
-It runs a loop of its own in a thread of its own, so that synchronous and asynchronous tests use it alike. It knows no protocol: a
-request is what a client sends on one connection until the server answers, a round trip is a request and its answer.
+It runs a loop of its own in a thread of its own, so that synchronous and asynchronous tests use it
+alike. It knows no protocol: a request is what a client sends on one connection until the server
+answers, a round trip is a request and its answer.
 """
 
 from __future__ import annotations
@@ -19,10 +21,17 @@ from urllib.parse import urlsplit
 from durable_conformance.servers._link import LONGEST, Link, Order, Streams, Switchboard
 from durable_conformance.servers._ports import free_port
 
-_DEFAULT_PORTS = {"postgresql": 5432, "postgres": 5432, "redis": 6379, "rediss": 6379, "valkey": 6379}
+_DEFAULT_PORTS = {
+    "postgresql": 5432,
+    "postgres": 5432,
+    "redis": 6379,
+    "rediss": 6379,
+    "valkey": 6379,
+}
 _NOTHING = timedelta(0)
 _PORT_TRIES = 20
-_ANSWER_SECONDS = 10.0  # how long a call into the proxy's loop may take before something is badly wrong
+# how long a call into the proxy's loop may take before something is badly wrong
+_ANSWER_SECONDS = 10.0
 
 _T = TypeVar("_T")
 
@@ -39,7 +48,10 @@ class Fault:
 
     @property
     def struck(self) -> bool:
-        """Whether it has happened. A test that asks for a fault and never looks at this may have proved nothing."""
+        """Whether it has happened.
+
+        A test that asks for a fault and never looks at this may have proved nothing.
+        """
         return self._order.struck.is_set()
 
     def wait(self, timeout: timedelta = timedelta(seconds=10)) -> None:
@@ -55,11 +67,12 @@ class Fault:
 class Proxy:
     """A proxy in front of the server at a URL, listening on a port of 127.0.0.1.
 
-    Use it as a context manager. Faults hold for connections that exist and for those that will; every method may be called from
-    any thread and returns when the fault is in force.
+    Use it as a context manager. Faults hold for connections that exist and for those that will;
+    every method may be called from any thread and returns when the fault is in force.
 
     Args:
-        url: where the server is, such as `redis://127.0.0.1:6379/0`. User, path and query are kept in `Proxy.url`.
+        url: where the server is, such as `redis://127.0.0.1:6379/0`. User, path and query are kept
+            in `Proxy.url`.
 
     Raises:
         ValueError: the URL names no host, or no port and none is known for its scheme.
@@ -73,7 +86,9 @@ class Proxy:
         self._handlers: set[asyncio.Task[None]] = set()
         self._port = 0
         self._started: Future[None] = Future()
-        self._thread = threading.Thread(target=self._live, name=f"proxy to {self._target}:{self._target_port}", daemon=True)
+        self._thread = threading.Thread(
+            target=self._live, name=f"proxy to {self._target}:{self._target_port}", daemon=True
+        )
         # Set by the thread before `_started` is.
         self._loop: asyncio.AbstractEventLoop
         self._board: Switchboard
@@ -88,7 +103,12 @@ class Proxy:
         self._started.result(_ANSWER_SECONDS)
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
+    ) -> None:
         """Cuts every connection and stops listening."""
         self.close()
 
@@ -110,7 +130,10 @@ class Proxy:
 
     @property
     def round_trips(self) -> int:
-        """How many requests have been answered, over all connections. What a server says unasked does not count."""
+        """How many requests have been answered, over all connections.
+
+        What a server says unasked does not count.
+        """
         return self._board.round_trips
 
     def close(self) -> None:
@@ -120,16 +143,24 @@ class Proxy:
             self._thread.join()
 
     def forward(self, url: str) -> None:
-        """Leads to another server from now on, as an address does that moves to a new primary. Cuts every connection."""
+        """Leads to another server from now on, as an address does that moves to a new primary.
+
+        Cuts every connection.
+        """
         self._target, self._target_port = _host_and_port(url)
         self.cut()
 
     def cut(self) -> None:
-        """Cuts every connection there is, in both directions and without a farewell. New ones are served."""
+        """Cuts every connection there is, in both directions and without a farewell.
+
+        New ones are served.
+        """
         self._within(self._abort_links)
 
     def silence(self) -> None:
-        """Carries nothing more on the connections there are, and leaves them open, as a firewall may. New ones are served."""
+        """Carries nothing more on the connections there are, and leaves them open, as a firewall
+        may. New ones are served.
+        """
 
         def change() -> None:
             for link in self._links:
@@ -147,7 +178,9 @@ class Proxy:
             self._within(self._listen)
 
     def freeze(self) -> None:
-        """Stops carrying anything, while every connection stays open and new ones are accepted: the network went silent."""
+        """Stops carrying anything, while every connection stays open and new ones are accepted: the
+        network went silent.
+        """
         self._within(self._board.flowing.clear)
 
     def thaw(self) -> None:
@@ -155,28 +188,37 @@ class Proxy:
         self._within(self._board.flowing.set)
 
     def delay(self, *, requests: timedelta = _NOTHING, replies: timedelta = _NOTHING) -> None:
-        """Holds each piece back for so long before it is carried; the order stays. Without arguments nothing is held back."""
+        """Holds each piece back for so long before it is carried; the order stays.
+
+        Without arguments nothing is held back.
+        """
 
         def change() -> None:
-            self._board.request_delay, self._board.reply_delay = requests.total_seconds(), replies.total_seconds()
+            self._board.request_delay, self._board.reply_delay = (
+                requests.total_seconds(),
+                replies.total_seconds(),
+            )
 
         self._within(change)
 
     def lose_request(self, pattern: bytes = b"", *, nth: int = 1, cut: bool = True) -> Fault:
-        """Loses the n-th request from now on that contains the pattern: the server never sees it whole.
+        """Loses the n-th request from now on that contains the pattern: the server never sees it
+        whole.
 
         Args:
             pattern: bytes that the request must contain; every request contains the empty one.
             nth: which of the matching requests it is, counted over all connections.
-            cut: cut the connection then. Otherwise it stays open, and the client waits for an answer that never comes.
+            cut: cut the connection then. Otherwise it stays open, and the client waits for an
+                answer that never comes.
         """
         return self._order(Order("request", pattern, nth, cut))
 
     def lose_reply(self, pattern: bytes = b"", *, nth: int = 1, cut: bool = True) -> Fault:
-        """Loses the answer to the n-th request from now on that contains the pattern: the server did it, nobody is told.
+        """Loses the answer to the n-th request from now on that contains the pattern: the server
+        did it, nobody is told.
 
-        The connection is cut when the server has begun to answer, so not before it has seen the request. Arguments as for
-        `lose_request`.
+        The connection is cut when the server has begun to answer, so not before it has seen the
+        request. Arguments as for `lose_request`.
         """
         return self._order(Order("reply", pattern, nth, cut))
 
@@ -247,7 +289,8 @@ class Proxy:
             link.abort()
 
     def _greet(self, listener: socket.socket) -> None:
-        # Not `asyncio.start_server`: connections that wait to be accepted when it is closed leave transports that nobody closes.
+        # Not `asyncio.start_server`: connections that wait to be accepted when it is closed leave
+        # transports that nobody closes.
         try:
             connection, _ = listener.accept()
         except (BlockingIOError, ConnectionAbortedError):

@@ -28,7 +28,8 @@ class RedisServer(Server):
     """A Redis or Valkey server without a password."""
 
     def call(self, *arguments: str | bytes | int) -> Reply:
-        """Sends one command on a connection of its own, and returns the answer as it is on the wire.
+        """Sends one command on a connection of its own, and returns the answer as it is on the
+        wire.
 
         Raises:
             ReplyError: the answer is an error.
@@ -51,8 +52,11 @@ class RedisServer(Server):
             return False
         if pids := self.pids:
             return str(pids[0]) == pid
-        # A container: its processes are not ours to see. One that did not get the port does not say this.
-        return self.running and bool(re.search("Ready to accept connections|Sentinel ID is", self._unit.log()))
+        # A container: its processes are not ours to see. One that did not get the port does not say
+        # this.
+        return self.running and bool(
+            re.search("Ready to accept connections|Sentinel ID is", self._unit.log())
+        )
 
 
 def version_of(url: str) -> str:
@@ -100,7 +104,8 @@ def redis(
     Args:
         flavour: which of the two; a Redis before a Valkey, whichever is there, otherwise.
         appendonly: whether it keeps what it is told.
-        appendfsync: when it flushes that: before it answers, every second, or when the system likes.
+        appendfsync: when it flushes that: before it answers, every second, or when the system
+            likes.
         maxmemory: its limit, such as `10mb`.
         maxmemory_policy: what it does at the limit.
         config: more of redis.conf. It wins over the arguments.
@@ -117,7 +122,9 @@ def redis(
         **({"maxmemory": maxmemory} if maxmemory else {}),
         **(config or {}),
     }
-    with start_redis(own_keeper(), find_redis(flavour), config=asked, folder=folder, env=env) as server:
+    with start_redis(
+        own_keeper(), find_redis(flavour), config=asked, folder=folder, env=env
+    ) as server:
         yield server
 
 
@@ -131,11 +138,18 @@ def start_redis(
 ) -> RedisServer:
     """Starts a server that lives until it is removed, or its keeper goes."""
 
-    return start_on_free_port(lambda port: make_redis(port, keeper, program, config, folder, env or {}))
+    return start_on_free_port(
+        lambda port: make_redis(port, keeper, program, config, folder, env or {})
+    )
 
 
 def make_redis(
-    port: int, keeper: Keeper, program: Program, config: Mapping[str, str], folder: Path | None, env: Mapping[str, str]
+    port: int,
+    keeper: Keeper,
+    program: Program,
+    config: Mapping[str, str],
+    folder: Path | None,
+    env: Mapping[str, str],
 ) -> RedisServer:
     """Makes a server without starting it.
 
@@ -143,16 +157,23 @@ def make_redis(
         ValueError: the configuration names a port; the server's URL would be wrong.
     """
     if "port" in config:
-        raise ValueError("the port is chosen when the server is started, and kept: see `Server.port`")
+        raise ValueError(
+            "the port is chosen when the server is started, and kept: see `Server.port`"
+        )
     settings = {**_CONFIG, "port": str(port), **config}
     flags = [flag for name, value in settings.items() for flag in (f"--{name}", value)]
     unit = _unit(keeper, program, flags, folder, env)
     return RedisServer(program.kind, f"redis://127.0.0.1:{port}/0", program.origin, unit, config)
 
 
-def _unit(keeper: Keeper, program: Program, flags: list[str], folder: Path | None, env: Mapping[str, str]) -> Unit:
+def _unit(
+    keeper: Keeper, program: Program, flags: list[str], folder: Path | None, env: Mapping[str, str]
+) -> Unit:
     if folder is not None and isinstance(program, Image):
-        raise NoServer(program.kind, (f"{program.origin}: its data would not be in the folder that was asked for",))
+        raise NoServer(
+            program.kind,
+            (f"{program.origin}: its data would not be in the folder that was asked for",),
+        )
     if isinstance(program, Image):
         return Container(program.name, [_executable(program.kind), *flags], env)
     home = keeper.make_folder(program.kind, folder)
@@ -165,7 +186,9 @@ def _executable(kind: Kind) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Replicated:
-    """A primary and its replica, which hears from it through a proxy: cut or freeze the link to part them."""
+    """A primary and its replica, which hears from it through a proxy: cut or freeze the link to
+    part them.
+    """
 
     primary: RedisServer
     replica: RedisServer
@@ -181,7 +204,10 @@ class Replicated:
 
         def caught_up() -> bool:
             said = self.replica.info("replication")
-            return said.get("master_link_status") == "up" and int(said.get("slave_repl_offset", "-1")) >= wanted
+            return (
+                said.get("master_link_status") == "up"
+                and int(said.get("slave_repl_offset", "-1")) >= wanted
+            )
 
         wait_until(caught_up, f"{self.replica!r} in sync")
 
@@ -191,7 +217,9 @@ class Replicated:
 
 
 @contextmanager
-def redis_replica(flavour: Flavour | None = None, *, config: Mapping[str, str] | None = None) -> Generator[Replicated]:
+def redis_replica(
+    flavour: Flavour | None = None, *, config: Mapping[str, str] | None = None
+) -> Generator[Replicated]:
     """Gives a primary with a replica that is in sync, and ends both.
 
     Args:
@@ -203,19 +231,26 @@ def redis_replica(flavour: Flavour | None = None, *, config: Mapping[str, str] |
         DidNotStart: it was found and does not start.
     """
     program, keeper = find_redis(flavour), own_keeper()
-    both = {**persistence(appendonly=True, appendfsync="always"), "repl-diskless-sync-delay": "0", **(config or {})}
+    both = {
+        **persistence(appendonly=True, appendfsync="always"),
+        "repl-diskless-sync-delay": "0",
+        **(config or {}),
+    }
     with ExitStack() as stack:
         primary = stack.enter_context(start_redis(keeper, program, config=both))
         link = stack.enter_context(Proxy(primary.url))
         follow = {"replicaof": f"127.0.0.1 {link.port}", **both}
-        replicated = Replicated(primary, stack.enter_context(start_redis(keeper, program, config=follow)), link)
+        replicated = Replicated(
+            primary, stack.enter_context(start_redis(keeper, program, config=follow)), link
+        )
         replicated.wait_until_in_sync()
         yield replicated
 
 
 @dataclass(frozen=True, slots=True)
 class Watched:
-    """A primary and its replica, and the sentinels that promote the replica when the primary is gone.
+    """A primary and its replica, and the sentinels that promote the replica when the primary is
+    gone.
 
     Args:
         name: what the sentinels call the pair.
@@ -250,13 +285,22 @@ def sentinel(flavour: Flavour | None = None, *, down_after_ms: int = 500) -> Gen
         primary = stack.enter_context(start_redis(keeper, program, config=both))
         follow = {"replicaof": f"127.0.0.1 {primary.port}", **both}
         replica = stack.enter_context(start_redis(keeper, program, config=follow))
-        made = [_start_sentinel(keeper, program, primary.port, down_after_ms) for _ in range(_SENTINELS)]
-        watched = Watched(_WATCHED, primary, replica, tuple(stack.enter_context(each) for each in made))
-        wait_until(lambda: all(map(_knows_all, watched.sentinels)), "sentinels that know one another and the replica")
+        made = [
+            _start_sentinel(keeper, program, primary.port, down_after_ms) for _ in range(_SENTINELS)
+        ]
+        watched = Watched(
+            _WATCHED, primary, replica, tuple(stack.enter_context(each) for each in made)
+        )
+        wait_until(
+            lambda: all(map(_knows_all, watched.sentinels)),
+            "sentinels that know one another and the replica",
+        )
         yield watched
 
 
-def _start_sentinel(keeper: Keeper, program: Program, primary: int, down_after_ms: int) -> RedisServer:
+def _start_sentinel(
+    keeper: Keeper, program: Program, primary: int, down_after_ms: int
+) -> RedisServer:
     def make(port: int) -> RedisServer:
         lines = [
             f"port {port}",
@@ -274,7 +318,10 @@ def _start_sentinel(keeper: Keeper, program: Program, primary: int, down_after_m
 def _sentinel_unit(keeper: Keeper, program: Program, configuration: str) -> Unit:
     """A sentinel rewrites its configuration, so that has to be a file, also in a container."""
     if isinstance(program, Image):
-        script = f'printf %s "$1" >/tmp/sentinel.conf && exec {_executable(program.kind)} /tmp/sentinel.conf --sentinel'
+        script = (
+            f'printf %s "$1" >/tmp/sentinel.conf && exec {_executable(program.kind)} '
+            "/tmp/sentinel.conf --sentinel"
+        )
         return Container(program.name, ["sh", "-c", script, "sh", configuration], {})
     home = keeper.make_folder("sentinel")
     file = home / "sentinel.conf"
@@ -287,4 +334,6 @@ def _knows_all(sentinel: RedisServer) -> bool:
     if not isinstance(said, list):
         return False
     facts = dict(zip(said[::2], said[1::2], strict=True))  # pairs
-    return facts.get(b"num-slaves") == b"1" and facts.get(b"num-other-sentinels") == b"%d" % (_SENTINELS - 1)
+    return facts.get(b"num-slaves") == b"1" and facts.get(b"num-other-sentinels") == b"%d" % (
+        _SENTINELS - 1
+    )

@@ -1,4 +1,6 @@
-"""Just enough of Redis' protocol to ask a server whether it is ready, and to set up replicas and clusters, without a client."""
+"""Just enough of Redis' protocol to ask a server whether it is ready, and to set up replicas and
+clusters, without a client.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +19,8 @@ class ReplyError(Exception):
 
 
 class Resp:
-    """A connection to the server at a URL such as `redis://user:password@127.0.0.1:6379/0`; `rediss:` encrypts it.
+    """A connection to the server at a URL such as `redis://user:password@127.0.0.1:6379/0`;
+    `rediss:` encrypts it.
 
     Raises:
         OSError: nobody listens there.
@@ -31,7 +34,11 @@ class Resp:
         self._input = self._socket.makefile("rb")
         try:
             if parts.password:
-                self.call("AUTH", *([unquote(parts.username)] if parts.username else []), unquote(parts.password))
+                self.call(
+                    "AUTH",
+                    *([unquote(parts.username)] if parts.username else []),
+                    unquote(parts.password),
+                )
             if parts.path.strip("/"):
                 self.call("SELECT", parts.path.strip("/"))
         except BaseException:
@@ -42,7 +49,12 @@ class Resp:
         """Gives itself."""
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
+    ) -> None:
         """Closes the connection."""
         self.close()
 
@@ -59,7 +71,10 @@ class Resp:
             OSError: the connection is gone.
         """
         encoded = [each if isinstance(each, bytes) else str(each).encode() for each in arguments]
-        self._socket.sendall(b"*%d\r\n" % len(encoded) + b"".join(b"$%d\r\n%s\r\n" % (len(each), each) for each in encoded))
+        self._socket.sendall(
+            b"*%d\r\n" % len(encoded)
+            + b"".join(b"$%d\r\n%s\r\n" % (len(each), each) for each in encoded)
+        )
         return self._reply()
 
     def _reply(self) -> Reply:
@@ -105,15 +120,25 @@ def info(url: str, section: str) -> dict[str, str]:
 def delete_keys(url: str, prefix: str) -> None:
     """Deletes every key that begins with the prefix, on this node."""
     with Resp(url) as connection:
-        pattern = "".join(f"\\{letter}" if letter in "*?[]^\\" else letter for letter in prefix) + "*"
+        pattern = (
+            "".join(f"\\{letter}" if letter in "*?[]^\\" else letter for letter in prefix) + "*"
+        )
         cursor: Reply = b"0"
         while True:
-            found = connection.call("SCAN", cursor if isinstance(cursor, bytes) else b"0", "MATCH", pattern, "COUNT", 1000)
+            found = connection.call(
+                "SCAN",
+                cursor if isinstance(cursor, bytes) else b"0",
+                "MATCH",
+                pattern,
+                "COUNT",
+                1000,
+            )
             if not isinstance(found, list) or not isinstance(found[1], list):
                 raise ReplyError(f"SCAN answered {found!r}")
             cursor = found[0]
             for key in found[1]:
                 if isinstance(key, bytes):
-                    connection.call("UNLINK", key)  # one at a time: on a cluster they are in different slots
+                    # one at a time: on a cluster they are in different slots
+                    connection.call("UNLINK", key)
             if cursor == b"0":
                 return

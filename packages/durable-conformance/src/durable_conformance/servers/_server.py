@@ -26,7 +26,8 @@ class Address:
     """Where a server is, which may be anybody's.
 
     Args:
-        kind: what it is: `postgres`, `redis`, `valkey`, `pgbouncer`, `redis-cluster` or `valkey-cluster`.
+        kind: what it is: `postgres`, `redis`, `valkey`, `pgbouncer`, `redis-cluster` or
+            `valkey-cluster`.
         url: how to reach it.
         version: what it says of itself.
         origin: where it came from, for the reader.
@@ -44,23 +45,39 @@ class Address:
 
 
 class Server(ABC):
-    """A server that belongs to the test. It runs when the context manager that gave it enters, and is gone when that exits."""
+    """A server that belongs to the test.
 
-    def __init__(self, kind: Kind, url: str, origin: str, unit: Unit, settings: Mapping[str, str]) -> None:
+    It runs when the context manager that gave it enters, and is gone when that exits.
+    """
+
+    def __init__(
+        self, kind: Kind, url: str, origin: str, unit: Unit, settings: Mapping[str, str]
+    ) -> None:
         self.kind, self.url, self.origin = kind, url, origin
         self.settings = dict(settings)
         """The settings that it was started with, beside its own defaults."""
         self._unit = unit
 
     def __repr__(self) -> str:
-        state = f"pid {pids[0]}" if (pids := self.pids) else "running" if self.running else "not running"
+        state = (
+            f"pid {pids[0]}"
+            if (pids := self.pids)
+            else "running"
+            if self.running
+            else "not running"
+        )
         return f"<{type(self).__name__} {self.url} from {self.origin}, {state}>"
 
     def __enter__(self) -> Self:
         """Gives itself."""
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
+    ) -> None:
         """Ends it, with its data."""
         self.remove()
 
@@ -86,7 +103,9 @@ class Server(ABC):
 
     @property
     def pids(self) -> tuple[int, ...]:
-        """Its processes, the server's first; none while it is not running, and none of a container."""
+        """Its processes, the server's first; none while it is not running, and none of a
+        container.
+        """
         return self._unit.pids()
 
     def start(self) -> None:
@@ -106,7 +125,10 @@ class Server(ABC):
         self._unit.end(_STOP_SECONDS)
 
     def kill(self) -> None:
-        """Kills it and all its children with SIGKILL, at whatever they are. Returns when they are gone."""
+        """Kills it and all its children with SIGKILL, at whatever they are.
+
+        Returns when they are gone.
+        """
         self._unit.kill()
 
     def restart(self) -> None:
@@ -115,7 +137,9 @@ class Server(ABC):
         self.start()
 
     def pause(self) -> None:
-        """Stops it and all its children with SIGSTOP: it hangs, connections stay open and the port still accepts."""
+        """Stops it and all its children with SIGSTOP: it hangs, connections stay open and the port
+        still accepts.
+        """
         self._unit.pause()
 
     def resume(self) -> None:
@@ -148,7 +172,11 @@ class Server(ABC):
             if (end := self._unit.exited()) is not None:
                 raise DidNotStart(f"{self.kind} from {self.origin}", end, self._unit.log())
             if time.monotonic() > deadline:
-                raise DidNotStart(f"{self.kind} from {self.origin}", f"no answer in {_READY_SECONDS:.0f} s", self._unit.log())
+                raise DidNotStart(
+                    f"{self.kind} from {self.origin}",
+                    f"no answer in {_READY_SECONDS:.0f} s",
+                    self._unit.log(),
+                )
             time.sleep(_LOOK_SECONDS)
 
 
@@ -156,7 +184,9 @@ AnyServer = TypeVar("AnyServer", bound=Server)
 
 
 def start_on_free_port(make: Callable[[int], AnyServer]) -> AnyServer:
-    """Makes and starts a server, with another port when somebody else took the one that was free a moment ago."""
+    """Makes and starts a server, with another port when somebody else took the one that was free a
+    moment ago.
+    """
     for left in reversed(range(_PORT_TRIES)):
         server = make(free_port())
         try:

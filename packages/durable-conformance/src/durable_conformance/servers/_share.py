@@ -24,7 +24,13 @@ from durable_conformance.servers._server import Address, Server
 from durable_conformance.servers._units import DidNotStart, Keeper, own_keeper
 
 Shareable = Literal["postgres", "redis", "valkey", "redis-cluster", "valkey-cluster"]
-SHAREABLE: tuple[Shareable, ...] = ("postgres", "redis", "valkey", "redis-cluster", "valkey-cluster")
+SHAREABLE: tuple[Shareable, ...] = (
+    "postgres",
+    "redis",
+    "valkey",
+    "redis-cluster",
+    "valkey-cluster",
+)
 
 _PROGRAMS: Mapping[Shareable, Kind] = {
     "postgres": "postgres",
@@ -52,9 +58,10 @@ _uses_lock = threading.Lock()
 def shared(kind: Shareable) -> Generator[Address]:
     """Gives a server that every process of this test run uses, be it with pytest-xdist or without.
 
-    The server at `DURABLE_TEST_<KIND>_URL` where that is set, and otherwise one that is started for the run, with the safe
-    settings, and ends soon after the last process that uses it has let go of it or was killed. It cannot be killed or paused:
-    others depend on it. Use `fresh_database` or `fresh_namespace` to keep out of their way.
+    The server at `DURABLE_TEST_<KIND>_URL` where that is set, and otherwise one that is started for
+    the run, with the safe settings, and ends soon after the last process that uses it has let go of
+    it or was killed. It cannot be killed or paused: others depend on it. Use `fresh_database` or
+    `fresh_namespace` to keep out of their way.
 
     Raises:
         NoServer: there is nothing to start it from.
@@ -89,7 +96,9 @@ def given(kind: Shareable, environ: Mapping[str, str] = os.environ) -> Address |
     try:
         return Address(kind, url, _version_at(kind, url), variable)
     except (OSError, QueryError, ReplyError) as error:
-        raise DidNotStart(f"{kind} at {variable}", f"{type(error).__name__}: {error}", "") from error
+        raise DidNotStart(
+            f"{kind} at {variable}", f"{type(error).__name__}: {error}", ""
+        ) from error
 
 
 def _version_at(kind: Shareable, url: str) -> str:
@@ -103,7 +112,8 @@ def _begin(kind: Shareable) -> _Use:
     if address is not None:
         return _Use(address, lambda: None)
     if isinstance(find(_PROGRAMS[kind]), Image):
-        server = _start(kind, own_keeper())  # a container lives as long as the process that started it: it is not to be shared
+        # a container lives as long as the process that started it: it is not to be shared
+        server = _start(kind, own_keeper())
         return _Use(server.address, server.remove)
     folder = _meeting_place()
     with _locked(folder / f"{kind}.starting"):
@@ -111,8 +121,12 @@ def _begin(kind: Shareable) -> _Use:
 
 
 def _join(kind: Shareable, users: Path) -> _Use:
-    """Uses the server that another process of the run started, or starts it. One process at a time is in here."""
-    lock = _become_user(users)  # closing any descriptor of the file would lose it, so there is no other
+    """Uses the server that another process of the run started, or starts it.
+
+    One process at a time is in here.
+    """
+    # closing any descriptor of the file would lose it, so there is no other
+    lock = _become_user(users)
     state = users.with_name(f"{users.name}.state")
     try:
         address = _read(kind, state)
@@ -130,7 +144,9 @@ def _join(kind: Shareable, users: Path) -> _Use:
 
 
 def _become_user(users: Path) -> int:
-    """Takes a read lock on the file, and makes sure that it still is the file of that name: the last keeper removes it."""
+    """Takes a read lock on the file, and makes sure that it still is the file of that name: the
+    last keeper removes it.
+    """
     while True:
         lock = os.open(users, os.O_RDWR | os.O_CREAT, 0o600)
         fcntl.lockf(lock, fcntl.LOCK_SH)
@@ -158,8 +174,11 @@ def _start(kind: Shareable, keeper: Keeper) -> Server | Cluster:
         return start_postgres(keeper, settings={})
     program = find(_PROGRAMS[kind])
     if kind in ("redis", "valkey"):
-        return start_redis(keeper, program, config=persistence(appendonly=True, appendfsync="always"))
-    patient = {"cluster-node-timeout": "15000"}  # no failover because the machine was busy for a moment
+        return start_redis(
+            keeper, program, config=persistence(appendonly=True, appendfsync="always")
+        )
+    # no failover because the machine was busy for a moment
+    patient = {"cluster-node-timeout": "15000"}
     return start_cluster(keeper, program, masters=3, replicas=3, config=patient)
 
 

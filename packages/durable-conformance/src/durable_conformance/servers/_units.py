@@ -1,4 +1,6 @@
-"""A running server as a thing that can be started, ended, killed and paused; and our end of the keeper that outlives us."""
+"""A running server as a thing that can be started, ended, killed and paused; and our end of the
+keeper that outlives us.
+"""
 
 from __future__ import annotations
 
@@ -47,13 +49,17 @@ class Unit(Protocol):
     """One server: a process of our own, or a container."""
 
     def start(self) -> None:
-        """Starts it, on what it left behind if it ran before; it need not be ready when this returns."""
+        """Starts it, on what it left behind if it ran before; it need not be ready when this
+        returns.
+        """
 
     def exited(self) -> str | None:
         """How it ended, or None while it runs."""
 
     def end(self, grace: float) -> None:
-        """Tells it to leave in order, kills it when the grace (seconds) is over, and returns when it is gone."""
+        """Tells it to leave in order, kills it when the grace (seconds) is over, and returns when
+        it is gone.
+        """
 
     def kill(self) -> None:
         """Kills it and its children with SIGKILL, and returns when they are gone."""
@@ -80,7 +86,8 @@ class Keeper:
     """Our end of the keeper's process (see `_keeper.py`).
 
     Args:
-        users: a file; the keeper serves as long as any process holds a read lock on it. Without, it serves this process.
+        users: a file; the keeper serves as long as any process holds a read lock on it. Without, it
+            serves this process.
     """
 
     def __init__(self, users: Path | None = None) -> None:
@@ -95,7 +102,9 @@ class Keeper:
         self._owner = os.getpid()
         self._lock = threading.Lock()
         self.copies: dict[Path, Path] = {}
-        """Programs that had to be copied to where the servers' user can read them, and the copies."""
+        """Programs that had to be copied to where the servers' user can read them, and the
+        copies.
+        """
 
     @property
     def pid(self) -> int:
@@ -116,14 +125,20 @@ class Keeper:
                 self._process.stdin.flush()
             except BrokenPipeError:
                 raise RuntimeError("the keeper of the servers is gone") from None
-            verdict, _, answer = self._process.stdout.readline().decode().rstrip("\n").partition(" ")
+            verdict, _, answer = (
+                self._process.stdout.readline().decode().rstrip("\n").partition(" ")
+            )
         if verdict != "ok":
             raise RuntimeError(answer or "the keeper of the servers is gone")
         return answer
 
     def make_folder(self, name: str, within: Path | None = None) -> Path:
-        """Makes a folder that every user of the machine may pass through, and that goes when the keeper goes."""
-        folder = Path(tempfile.mkdtemp(prefix=f"durable-{name}-", dir=within or _open_temporary_folder()))
+        """Makes a folder that every user of the machine may pass through, and that goes when the
+        keeper goes.
+        """
+        folder = Path(
+            tempfile.mkdtemp(prefix=f"durable-{name}-", dir=within or _open_temporary_folder())
+        )
         self.ask("folder", str(folder))
         folder.chmod(0o755)
         return folder
@@ -136,7 +151,10 @@ class Keeper:
         self._process.returncode = 0  # no longer ours to wait for, nor to be warned of
 
     def close(self) -> None:
-        """Ends its servers, removes its folders, and returns when it is gone. Does nothing in a forked child."""
+        """Ends its servers, removes its folders, and returns when it is gone.
+
+        Does nothing in a forked child.
+        """
         if os.getpid() != self._owner:
             return
         for pipe in (self._process.stdin, self._process.stdout):
@@ -160,9 +178,13 @@ def own_keeper() -> Keeper:
 
 
 def open_to_others(path: Path) -> bool:
-    """Whether any user may read this file, or pass through this folder, and through every folder above it."""
+    """Whether any user may read this file, or pass through this folder, and through every folder
+    above it.
+    """
     needed = 0o005 if path.is_file() else 0o001
-    return path.stat().st_mode & needed == needed and all(above.stat().st_mode & 0o001 for above in path.resolve().parents)
+    return path.stat().st_mode & needed == needed and all(
+        above.stat().st_mode & 0o001 for above in path.resolve().parents
+    )
 
 
 def _open_temporary_folder() -> Path:
@@ -170,7 +192,9 @@ def _open_temporary_folder() -> Path:
     if os.geteuid() != 0:
         return usual  # the servers run as ourselves
     candidates = [usual, Path("/tmp"), Path("/var/tmp")]
-    return next((folder for folder in candidates if folder.is_dir() and open_to_others(folder)), usual)
+    return next(
+        (folder for folder in candidates if folder.is_dir() and open_to_others(folder)), usual
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -182,7 +206,9 @@ class Account:
 
 
 def servers_account() -> Account | None:
-    """Whom a server runs as that refuses to be root, where we are: nobody, who owns nothing that a test could damage."""
+    """Whom a server runs as that refuses to be root, where we are: nobody, who owns nothing that a
+    test could damage.
+    """
     if os.geteuid() != 0:
         return None
     for name in ("nobody", "postgres"):
@@ -216,7 +242,15 @@ class Process:
     def start(self) -> None:
         user, group = (str(self.account.uid), str(self.account.gid)) if self.account else ("", "")
         environment = "\n".join(f"{name}={value}" for name, value in {**_PLAIN, **self.env}.items())
-        order = ("spawn", str(self._log_file), str(int(self.at_once)), user, group, environment, *self.command)
+        order = (
+            "spawn",
+            str(self._log_file),
+            str(int(self.at_once)),
+            user,
+            group,
+            environment,
+            *self.command,
+        )
         self._pid = int(self.keeper.ask(*order))
 
     def exited(self) -> str | None:

@@ -1,7 +1,8 @@
-"""Servers as pytest fixtures: `pytest_plugins = ["durable_conformance.servers.fixtures"]` in the outermost conftest.py.
+"""Servers as pytest fixtures: `pytest_plugins = ["durable_conformance.servers.fixtures"]` in the
+outermost conftest.py.
 
-Where a server is missing, its tests fail and say what to install. They are skipped only when `DURABLE_TEST_ALLOW_MISSING` names
-the kind, as in `DURABLE_TEST_ALLOW_MISSING=redis,pgbouncer`.
+Where a server is missing, its tests fail and say what to install. They are skipped only when
+`DURABLE_TEST_ALLOW_MISSING` names the kind, as in `DURABLE_TEST_ALLOW_MISSING=redis,pgbouncer`.
 """
 
 from __future__ import annotations
@@ -35,7 +36,9 @@ _T = TypeVar("_T")
 
 @contextmanager
 def or_say_so(server: AbstractContextManager[_T]) -> Generator[_T]:
-    """Enters it, for fixtures of your own: a missing server fails the test, or skips it where that was asked for."""
+    """Enters it, for fixtures of your own: a missing server fails the test, or skips it where that
+    was asked for.
+    """
     try:
         entered = server.__enter__()
     except servers.NoServer as missing:
@@ -50,7 +53,10 @@ def or_say_so(server: AbstractContextManager[_T]) -> Generator[_T]:
 
 @pytest.fixture(scope="session")
 def shared_postgres() -> Iterator[servers.Address]:
-    """A Postgres that all tests of the run share. Use `postgres_database` to have a corner of it."""
+    """A Postgres that all tests of the run share.
+
+    Use `postgres_database` to have a corner of it.
+    """
     with or_say_so(servers.shared("postgres")) as address:
         yield address
 
@@ -78,14 +84,18 @@ def shared_valkey() -> Iterator[servers.Address]:
 
 @pytest.fixture(scope="session")
 def shared_redis_cluster() -> Iterator[servers.Address]:
-    """A cluster of Redis servers, three masters and three replicas, that all tests of the run share."""
+    """A cluster of Redis servers, three masters and three replicas, that all tests of the run
+    share.
+    """
     with or_say_so(servers.shared("redis-cluster")) as address:
         yield address
 
 
 @pytest.fixture(scope="session")
 def shared_valkey_cluster() -> Iterator[servers.Address]:
-    """A cluster of Valkey servers, three masters and three replicas, that all tests of the run share."""
+    """A cluster of Valkey servers, three masters and three replicas, that all tests of the run
+    share.
+    """
     with or_say_so(servers.shared("valkey-cluster")) as address:
         yield address
 

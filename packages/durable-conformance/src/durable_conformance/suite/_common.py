@@ -127,25 +127,34 @@ def unencodable(bench: Bench) -> object:
             bench.checkpointer.roundtrip(value)
         except NotEncodable:
             return value
-    raise Broken("the codec refuses an object(), a function, a set or a NaN", "it carries all of them")
+    raise Broken(
+        "the codec refuses an object(), a function, a set or a NaN", "it carries all of them"
+    )
 
 
 async def held(bench: Bench, workflow: str, promised: str) -> None:
     """Asks that nobody can claim a workflow."""
-    rival = await answers(bench.checkpointer.claim(workflow, LONG, LONG), f"claim of {workflow!r}, which is held")
+    rival = await answers(
+        bench.checkpointer.claim(workflow, LONG, LONG), f"claim of {workflow!r}, which is held"
+    )
     holds(rival is None, f"{promised}: another claim is refused", rival)
 
 
 async def free(bench: Bench, workflow: str, promised: str) -> Pass:
     """Asks that a workflow can be claimed, and claims it."""
-    holder = await answers(bench.checkpointer.claim(workflow, LONG, LONG), f"claim of {workflow!r}, which is free")
+    holder = await answers(
+        bench.checkpointer.claim(workflow, LONG, LONG), f"claim of {workflow!r}, which is free"
+    )
     if holder is None:
         raise Broken(f"{promised}: a claim is granted", "None")
     return holder
 
 
 async def kept_alive(
-    bench: Bench, budget: timedelta, sign: Callable[[Pass, int, timedelta], Awaitable[object]], what: str
+    bench: Bench,
+    budget: timedelta,
+    sign: Callable[[Pass, int, timedelta], Awaitable[object]],
+    what: str,
 ) -> None:
     """Asks that a sign of life every half window keeps a claim for three windows."""
     for window in bench.windows():
@@ -163,7 +172,9 @@ async def kept_alive(
 
 
 async def lapses_on_time(bench: Bench, holder: Pass, window: timedelta, what: str) -> None:
-    """Asks that a claim with this window, and nothing heard of it since, has lapsed when it is over."""
+    """Asks that a claim with this window, and nothing heard of it since, has lapsed when it is
+    over.
+    """
     await bench.elapse(window)
     await free(bench, holder.workflow, what)
 

@@ -27,10 +27,20 @@ async def it_takes_claims_and_loads(bench: Bench) -> None:
     """A turn has a pass that writes, a delivery that nobody else gets, and the records."""
     workflow = await started(bench)
     turn = await bench.turn(workflow)
-    same((turn.delivery.workflow, turn.delivery.attempt, turn.delivery.lapses), (workflow, 1, 0), "workflow, attempt and lapses")
-    same(dict(turn.records or await bench.checkpointer.load(workflow)), {"input": 1}, "the records of the turn")
     same(
-        await answers(bench.checkpointer.record(turn.holder, "k", 1), "a record by the turn's pass"),
+        (turn.delivery.workflow, turn.delivery.attempt, turn.delivery.lapses),
+        (workflow, 1, 0),
+        "workflow, attempt and lapses",
+    )
+    same(
+        dict(turn.records or await bench.checkpointer.load(workflow)),
+        {"input": 1},
+        "the records of the turn",
+    )
+    same(
+        await answers(
+            bench.checkpointer.record(turn.holder, "k", 1), "a record by the turn's pass"
+        ),
         Recorded(1, True),
         "what it gets",
     )
@@ -41,7 +51,9 @@ async def it_takes_claims_and_loads(bench: Bench) -> None:
 
 @shows("DUR-BEGIN")
 async def up_to_the_limit_and_each_once(bench: Bench) -> None:
-    """With a limit of four, seven that are due come as at most four, then the rest, each once, the longest due first."""
+    """With a limit of four, seven that are due come as at most four, then the rest, each once, the
+    longest due first.
+    """
     workflows = [await started(bench) for _ in range(7)]
     seen: list[str] = []
     while len(seen) < 7:
@@ -54,7 +66,9 @@ async def up_to_the_limit_and_each_once(bench: Bench) -> None:
 
 @shows("DUR-BEGIN", short=True)
 async def it_claims_with_the_lease_and_the_budget(bench: Bench) -> None:
-    """Without a renewal the turn is over with the scheduler's lease; and it is over with its budget."""
+    """Without a renewal the turn is over with the scheduler's lease; and it is over with its
+    budget.
+    """
     workflow = await started(bench)
     await bench.turn(workflow)
     await lapse(bench)
@@ -68,9 +82,15 @@ async def it_claims_with_the_lease_and_the_budget(bench: Bench) -> None:
 
 @shows("DUR-BEGIN", real=True)
 async def it_sleeps_until_something_is_due(bench: Bench) -> None:
-    """It ends its wait when something is made due, and by itself when a sleeper is due; with nothing due it gives nothing."""
+    """It ends its wait when something is made due, and by itself when a sleeper is due; with
+    nothing due it gives nothing.
+    """
     same(
-        list(await answers(bench.durable.begin(timedelta(milliseconds=40), LONG), "begin with nothing due")),
+        list(
+            await answers(
+                bench.durable.begin(timedelta(milliseconds=40), LONG), "begin with nothing due"
+            )
+        ),
         [],
         "what it gives",
     )
@@ -89,12 +109,15 @@ async def _begin(durable: Durable[object]) -> Turn:
     while True:
         for turn in await durable.begin(LONG, LONG):
             return turn
-        await asyncio.sleep(0.001)  # a store that does not wait would keep everybody else from their turn
+        # a store that does not wait would keep everybody else from their turn
+        await asyncio.sleep(0.001)
 
 
 @shows("DUR-BEGIN", short=True)
 async def a_finished_workflow_gets_no_turn(bench: Bench) -> None:
-    """Its wakeup is answered for: it is not given out, not after the lease either, and the next one is begun instead."""
+    """Its wakeup is answered for: it is not given out, not after the lease either, and the next one
+    is begun instead.
+    """
     turn = await begun(bench)
     await bench.durable.finish(turn, "done")
     for _ in range(2):
@@ -107,7 +130,9 @@ async def a_finished_workflow_gets_no_turn(bench: Bench) -> None:
 
 @shows("DUR-BEGIN", short=True)
 async def a_held_workflow_comes_back_uncounted(bench: Bench) -> None:
-    """While its claim is held it gets no turn; when the claim is released, or lapses, it does, with its counts unchanged."""
+    """While its claim is held it gets no turn; when the claim is released, or lapses, it does, with
+    its counts unchanged.
+    """
     for ending in ("released", "lapsed"):
         workflow = bench.workflow(ending)
         window = LONG if ending == "released" else bench.window
@@ -122,13 +147,19 @@ async def a_held_workflow_comes_back_uncounted(bench: Bench) -> None:
         if splits(bench.description):
             await lapse(bench)
         turn = await bench.turn(workflow)
-        same((turn.delivery.attempt, turn.delivery.lapses), (1, 0), f"attempt and lapses of a workflow whose claim was {ending}")
+        same(
+            (turn.delivery.attempt, turn.delivery.lapses),
+            (1, 0),
+            f"attempt and lapses of a workflow whose claim was {ending}",
+        )
         await bench.durable.pause(turn, None)
 
 
 @shows("DUR-BEGIN", real=True, short=True)
 async def and_the_release_wakes_it(bench: Bench) -> None:
-    """A begin that waits gets it when the claim is released, or when it lapses, at the latest (split: after one lease)."""
+    """A begin that waits gets it when the claim is released, or when it lapses, at the latest
+    (split: after one lease).
+    """
     for ending in ("released", "lapsed"):
         workflow = bench.workflow(ending)
         await bench.scheduler.make_due(workflow)
@@ -138,7 +169,11 @@ async def and_the_release_wakes_it(bench: Bench) -> None:
         if ending == "released":
             await bench.checkpointer.release(holder)
         turn = await answers(waiting, f"begin of a workflow whose claim was {ending}")
-        same((turn.holder.workflow, turn.delivery.attempt), (workflow, 1), "workflow and attempt of the turn")
+        same(
+            (turn.holder.workflow, turn.delivery.attempt),
+            (workflow, 1),
+            "workflow and attempt of the turn",
+        )
         await bench.durable.pause(turn, None)
 
 
@@ -152,12 +187,18 @@ async def it_does_not_poll_for_a_held_claim(bench: Bench) -> None:
     async with bench.harness.meter(bench.at, bench.durable) as meter:
         await bench.durable.begin(SECOND / 2, LONG)
         asked = meter.asked
-    holds(asked <= allowed, f"at most {allowed:g} requests in half a second, with a poll interval of {poll:g} s", asked)
+    holds(
+        asked <= allowed,
+        f"at most {allowed:g} requests in half a second, with a poll interval of {poll:g} s",
+        asked,
+    )
 
 
 @shows("DUR-BEGIN-FRESH", short=True)
 async def it_loads_what_was_committed_before_the_claim(bench: Bench) -> None:
-    """However a begin and the last records of the pass before it fall together, the turn has every record."""
+    """However a begin and the last records of the pass before it fall together, the turn has every
+    record.
+    """
     other = await bench.open()
     for number in range(8 if splits(bench.description) else 25):
         workflow = bench.workflow()
@@ -170,8 +211,12 @@ async def it_loads_what_was_committed_before_the_claim(bench: Bench) -> None:
         if splits(bench.description):
             await lapse(bench)
         turn = await answers(waiting, "begin beside the pass before it")
-        records = turn.records if turn.records is not None else await bench.checkpointer.load(workflow)
-        same(dict(records), {f"k{key}": key for key in range(number % 5)}, "the records of the turn")
+        records = (
+            turn.records if turn.records is not None else await bench.checkpointer.load(workflow)
+        )
+        same(
+            dict(records), {f"k{key}": key for key in range(number % 5)}, "the records of the turn"
+        )
         await other.pause(turn, None)
 
 
@@ -185,7 +230,9 @@ async def _given(durable: Durable[object], bench: Bench) -> Turn:
 
 @shows("DUR-BEGIN-ALL")
 async def late_messages_hide_nothing(bench: Bench) -> None:
-    """Hundreds of messages to finished workflows stand in front of one that can run: a begin that does not wait gives it."""
+    """Hundreds of messages to finished workflows stand in front of one that can run: a begin that
+    does not wait gives it.
+    """
     count = 2_000 if bench.long else 300
 
     async def message_to_a_finished_one(workflow: str) -> None:
@@ -194,16 +241,22 @@ async def late_messages_hide_nothing(bench: Bench) -> None:
 
     names = [bench.workflow("finished") for _ in range(count)]
     for first in range(0, count, 50):
-        await together(*(message_to_a_finished_one(workflow) for workflow in names[first : first + 50]))
+        await together(
+            *(message_to_a_finished_one(workflow) for workflow in names[first : first + 50])
+        )
     new = await started(bench, "new")
-    turns = await answers(bench.durable.begin(NOW, LONG), "begin, behind many late messages", times=count // 50)
+    turns = await answers(
+        bench.durable.begin(NOW, LONG), "begin, behind many late messages", times=count // 50
+    )
     same([turn.holder.workflow for turn in turns], [new], "the workflows that begin gives")
     await bench.no_turn("only the messages to finished workflows are left")
 
 
 @shows("DUR-BEGIN-ALL")
 async def nor_does_what_others_hold(bench: Bench) -> None:
-    """Workflows that others hold stand in front of one that can run: a begin that does not wait gives it."""
+    """Workflows that others hold stand in front of one that can run: a begin that does not wait
+    gives it.
+    """
     for _ in range(500 if bench.long else 60):
         await bench.claim(await started(bench, "held"))
     await bench.turn(await started(bench, "new"), wait=NOW)

@@ -40,29 +40,53 @@ async def listed(bench: Bench, workflow: str) -> Listed:
 
 @shows("CAT-LIST", when=lists)
 async def each_has_its_state(bench: Bench) -> None:
-    """Due, running, sleeping, waiting, failed and finished are listed as such, with what belongs to the state."""
+    """Due, running, sleeping, waiting, failed and finished are listed as such, with what belongs to
+    the state.
+    """
     ids = await one_of_each(bench, bench.workflow())
     for state, workflow in ids.items():
         one = await listed(bench, workflow)
         same(
-            (one.state, one.records), (state, 2 if state == "finished" else 1), f"state and records of a workflow that is {state}"
+            (one.state, one.records),
+            (state, 2 if state == "finished" else 1),
+            f"state and records of a workflow that is {state}",
         )
-        same(one.reason, "reason" if state == "failed" else None, f"the reason of a workflow that is {state}")
-        holds(one.first is not None and one.last is not None and one.first <= one.last, "the times of first and last", one)
-        same(one.held_until is not None, state == "running", f"whether a workflow that is {state} is held until some time")
+        same(
+            one.reason,
+            "reason" if state == "failed" else None,
+            f"the reason of a workflow that is {state}",
+        )
+        holds(
+            one.first is not None and one.last is not None and one.first <= one.last,
+            "the times of first and last",
+            one,
+        )
+        same(
+            one.held_until is not None,
+            state == "running",
+            f"whether a workflow that is {state} is held until some time",
+        )
         if state == "sleeping":
-            holds(one.due is not None and one.due > await bench.scheduler.now(), "a sleeper is due later", one)
+            holds(
+                one.due is not None and one.due > await bench.scheduler.now(),
+                "a sleeper is due later",
+                one,
+            )
     found = await bench.catalog.workflows(prefix=bench.workflow())
     same(list(found), [], "what is listed under a prefix that nobody has")
 
 
 @shows("CAT-LIST", when=lists)
 async def who_holds_it_is_named(bench: Bench) -> None:
-    """The worker that `begin` or `claim` was told is shown while the claim is held, and nobody before and after."""
+    """The worker that `begin` or `claim` was told is shown while the claim is held, and nobody
+    before and after.
+    """
     for method in ("begin", "claim"):
         workflow = bench.workflow(method)
         await bench.durable.arrive(workflow, "k", 1)
-        same((await listed(bench, workflow)).worker, "", "the worker of a workflow that nobody holds")
+        same(
+            (await listed(bench, workflow)).worker, "", "the worker of a workflow that nobody holds"
+        )
         if method == "begin":
             (turn,) = await bench.durable.begin(LONG, LONG, worker="host:17")
             holder = turn.holder
@@ -70,15 +94,23 @@ async def who_holds_it_is_named(bench: Bench) -> None:
             given = await bench.checkpointer.claim(workflow, LONG, LONG, worker="host:17")
             assert given is not None
             holder = given
-        same((await listed(bench, workflow)).worker, "host:17", f"the worker of a workflow taken by {method}")
+        same(
+            (await listed(bench, workflow)).worker,
+            "host:17",
+            f"the worker of a workflow taken by {method}",
+        )
         await bench.checkpointer.release(holder)
-        same((await listed(bench, workflow)).worker, "", "the worker of a workflow that was released")
+        same(
+            (await listed(bench, workflow)).worker, "", "the worker of a workflow that was released"
+        )
         await bench.durable.delete(workflow)
 
 
 @shows("CAT-LIST", when=lists, short=True)
 async def the_first_state_that_applies(bench: Bench) -> None:
-    """Finished, also when it was made due again; running, also with a newer wakeup; a lapsed pass is due."""
+    """Finished, also when it was made due again; running, also with a newer wakeup; a lapsed pass
+    is due.
+    """
     finished, running, lapsed = (bench.workflow(hint) for hint in ("finished", "running", "lapsed"))
     for workflow in (finished, running):
         await bench.durable.arrive(workflow, "k", 1)
@@ -87,8 +119,16 @@ async def the_first_state_that_applies(bench: Bench) -> None:
             await bench.durable.finish(turn, 1)
     for workflow in (finished, running):
         await bench.durable.arrive(workflow, "late", 1)
-    same((await listed(bench, finished)).state, "finished", "the state of a finished workflow that was made due")
-    same((await listed(bench, running)).state, "running", "the state of a workflow that runs and was made due")
+    same(
+        (await listed(bench, finished)).state,
+        "finished",
+        "the state of a finished workflow that was made due",
+    )
+    same(
+        (await listed(bench, running)).state,
+        "running",
+        "the state of a workflow that runs and was made due",
+    )
     await bench.durable.delete(running)
     await bench.durable.delete(finished)
     await bench.durable.arrive(lapsed, "k", 1)
@@ -105,7 +145,11 @@ async def one_that_began_again_after_its_wakeup_was_cancelled(bench: Bench) -> N
     turn = await bench.turn(workflow)
     await bench.scheduler.cancel(workflow)
     await bench.durable.restart(turn, 2)
-    same((await listed(bench, workflow)).state, "waiting", "the state of a workflow that began again without a wakeup")
+    same(
+        (await listed(bench, workflow)).state,
+        "waiting",
+        "the state of a workflow that began again without a wakeup",
+    )
 
 
 @shows("CAT-LIST", when=lists)
@@ -115,31 +159,49 @@ async def by_prefix_and_by_state(bench: Bench) -> None:
     ids = await one_of_each(bench, f"{prefix}%")
     await bench.checkpointer.supply(f"{prefix}_other", "k", 1)
     under = await answers(bench.catalog.workflows(prefix=f"{prefix}%"), "workflows with a prefix")
-    same(sorted(one.workflow for one in under), sorted(ids.values()), "what is listed under the prefix")
+    same(
+        sorted(one.workflow for one in under),
+        sorted(ids.values()),
+        "what is listed under the prefix",
+    )
     for state in STATES:
-        picked = await answers(bench.catalog.workflows(prefix=f"{prefix}%", state=state), f"workflows with state={state!r}")
+        picked = await answers(
+            bench.catalog.workflows(prefix=f"{prefix}%", state=state),
+            f"workflows with state={state!r}",
+        )
         same([one.workflow for one in picked], [ids[state]], f"what is listed as {state}")
     await bench.checkpointer.supply(f"{ids['waiting']}!", "k", 1)
-    (first,) = await answers(bench.catalog.workflows(prefix=ids["waiting"], limit=1), "workflows with an id as the prefix")
+    (first,) = await answers(
+        bench.catalog.workflows(prefix=ids["waiting"], limit=1),
+        "workflows with an id as the prefix",
+    )
     same(first.workflow, ids["waiting"], "what comes first under the prefix that is its id")
 
 
 @shows("CAT-LIST", when=lists)
 async def pages_skip_and_repeat_nothing(bench: Bench) -> None:
-    """Page by page each workflow that was there all the while is listed once, though others are written meanwhile."""
+    """Page by page each workflow that was there all the while is listed once, though others are
+    written meanwhile.
+    """
     prefix = bench.workflow()
     names = [f"{prefix}{bench.random.randrange(10**6):06}" for _ in range(40)]
     for workflow in names:
         await bench.checkpointer.supply(workflow, "k", 1)
     seen, after, extra = list[str](), None, 0
-    while page := await answers(bench.catalog.workflows(prefix=prefix, after=after, limit=7), "a page"):
+    while page := await answers(
+        bench.catalog.workflows(prefix=prefix, after=after, limit=7), "a page"
+    ):
         holds(len(page) <= 7, "a page is no longer than its limit", len(page))
         seen += [one.workflow for one in page]
         after = page[-1].workflow
         await bench.checkpointer.supply(f"{prefix}{bench.random.randrange(10**6):06}x", "k", 1)
         extra += 1
         holds(extra < 40, "the pages come to an end", f"{extra} pages")
-    same(sorted(name for name in seen if not name.endswith("x")), sorted(set(names)), "what the pages list, each once")
+    same(
+        sorted(name for name in seen if not name.endswith("x")),
+        sorted(set(names)),
+        "what the pages list, each once",
+    )
     same(len(seen), len(set(seen)), "how many are listed, and how many different ones")
 
 
@@ -158,12 +220,18 @@ async def it_reads_only(bench: Bench) -> None:
     unknown = bench.workflow("unknown")
     await bench.checkpointer.load(unknown)
     await bench.checkpointer.discard(unknown)
-    same(list(await bench.catalog.workflows(prefix=unknown)), [], "what is listed of an id that was only read and discarded")
+    same(
+        list(await bench.catalog.workflows(prefix=unknown)),
+        [],
+        "what is listed of an id that was only read and discarded",
+    )
 
 
 @shows("CAT-SWEEP", when=lists, short=True)
 async def what_finished_before_goes(bench: Bench) -> None:
-    """Finished workflows go, and nothing that is due, running, sleeping, waiting or failed; gives how many went."""
+    """Finished workflows go, and nothing that is due, running, sleeping, waiting or failed; gives
+    how many went.
+    """
     ids = await one_of_each(bench, bench.workflow())
     await bench.elapse(bench.window / 10)
     removed = await answers(bench.catalog.sweep(await bench.scheduler.now()), "sweep")
@@ -180,7 +248,9 @@ async def what_finished_before_goes(bench: Bench) -> None:
 
 @shows("CAT-SWEEP", when=lists, short=True)
 async def not_what_is_held_or_woken_again(bench: Bench) -> None:
-    """A finished workflow that is claimed, or made due again, stays; and so does one that finished after the instant."""
+    """A finished workflow that is claimed, or made due again, stays; and so does one that finished
+    after the instant.
+    """
     claimed, woken, younger = (bench.workflow(hint) for hint in ("claimed", "woken", "younger"))
     for workflow in (claimed, woken):
         await bench.durable.arrive(workflow, "k", 1)

@@ -19,17 +19,28 @@ async def of_many_at_once_one_is_granted(bench: Bench) -> None:
     for _ in range(20):
         workflow = bench.workflow()
         stores = (bench.checkpointer, other.checkpointer) * 4
-        given = await answers(together(*(store.claim(workflow, LONG, LONG) for store in stores)), "eight claims at once")
-        same(sum(holder is not None for holder in given), 1, "how many of eight claims at once are granted")
+        given = await answers(
+            together(*(store.claim(workflow, LONG, LONG) for store in stores)),
+            "eight claims at once",
+        )
+        same(
+            sum(holder is not None for holder in given),
+            1,
+            "how many of eight claims at once are granted",
+        )
 
 
 @shows("CKP-CLAIM-ONE")
 async def a_live_pass_keeps_others_out(bench: Bench) -> None:
-    """While one is live another claim is refused, by the same instance and by a second; other workflows are free."""
+    """While one is live another claim is refused, by the same instance and by a second; other
+    workflows are free.
+    """
     other, holder = await bench.open(), await bench.claim(bench.workflow())
     for store in (bench.checkpointer, other.checkpointer):
         same(
-            await answers(store.claim(holder.workflow, LONG, LONG), "a claim of a workflow that is held"),
+            await answers(
+                store.claim(holder.workflow, LONG, LONG), "a claim of a workflow that is held"
+            ),
             None,
             "a claim of a workflow that is held",
         )
@@ -38,7 +49,9 @@ async def a_live_pass_keeps_others_out(bench: Bench) -> None:
 
 @shows("CKP-CLAIM-RISING")
 async def tokens_rise_over_release(bench: Bench) -> None:
-    """Each pass has a larger token than the last, through whichever instance, over a hundred passes."""
+    """Each pass has a larger token than the last, through whichever instance, over a hundred
+    passes.
+    """
     other, workflow, last = await bench.open(), bench.workflow(), -1
     for number in range(101):
         store = (bench, other)[number % 2].checkpointer
@@ -71,7 +84,11 @@ async def tokens_rise_over_discard(bench: Bench) -> None:
         last = holder.token
         await bench.checkpointer.record(holder, "k", 1)
         await bench.checkpointer.discard(workflow)
-        same(await answers(bench.durable.delete(workflow), "delete"), 0, "what delete removes after discard")
+        same(
+            await answers(bench.durable.delete(workflow), "delete"),
+            0,
+            "what delete removes after discard",
+        )
 
 
 @shows("CKP-CLAIM-RISING", "restart")
@@ -82,7 +99,9 @@ async def tokens_rise_over_a_restart(bench: Bench) -> None:
     await bench.reopen()
     new = await bench.claim(old.workflow)
     holds(new.token > old.token, f"a token above {old.token}, after a restart", new)
-    await fenced(bench.checkpointer.record(old, "k", 1), "a record by the pass from before the restart")
+    await fenced(
+        bench.checkpointer.record(old, "k", 1), "a record by the pass from before the restart"
+    )
 
 
 @shows("CKP-CLAIM-RISING", "loss")
@@ -93,7 +112,9 @@ async def tokens_rise_over_the_loss_of_the_claim(bench: Bench) -> None:
         await bench.harness.lose_claim(bench.at, old.workflow)
         new = await bench.claim(old.workflow)
         holds(new.token > old.token, f"a token above {old.token}, after the claim was lost", new)
-        await fenced(bench.checkpointer.record(old, "k", 1), "a record by the pass whose claim was lost")
+        await fenced(
+            bench.checkpointer.record(old, "k", 1), "a record by the pass whose claim was lost"
+        )
         old = new
 
 
@@ -103,7 +124,10 @@ async def a_refusal_is_none(bench: Bench) -> None:
     holder = await bench.claim(bench.workflow())
     for _ in range(3):
         same(
-            await answers(bench.checkpointer.claim(holder.workflow, LONG, LONG), "a claim of a workflow that is held"),
+            await answers(
+                bench.checkpointer.claim(holder.workflow, LONG, LONG),
+                "a claim of a workflow that is held",
+            ),
             None,
             "what it gives",
         )
@@ -111,20 +135,30 @@ async def a_refusal_is_none(bench: Bench) -> None:
 
 @shows("CKP-CLAIM-REFUSED", short=True)
 async def a_refusal_changes_nothing(bench: Bench) -> None:
-    """The holder stays current, and its claim lapses when it would have: neither its window nor its budget moved."""
+    """The holder stays current, and its claim lapses when it would have: neither its window nor its
+    budget moved.
+    """
     for window in bench.windows():
         watch = bench.stopwatch()
         holder = await bench.claim(bench.workflow(), LONG, window)
         await bench.elapse(window * 0.6)
-        rival = await bench.checkpointer.claim(holder.workflow, timedelta(days=1), timedelta(days=1))
+        rival = await bench.checkpointer.claim(
+            holder.workflow, timedelta(days=1), timedelta(days=1)
+        )
         if watch() >= window * 0.9:
             continue
         same(rival, None, "a claim of a workflow that is held")
         await bench.elapse(window * 0.5)
-        await free(bench, holder.workflow, "the window is over, and a refused claim did not move it")
+        await free(
+            bench, holder.workflow, "the window is over, and a refused claim did not move it"
+        )
         break
     holder = await bench.claim(bench.workflow())
-    same(await bench.checkpointer.claim(holder.workflow, LONG, bench.window), None, "a claim of a workflow that is held")
+    same(
+        await bench.checkpointer.claim(holder.workflow, LONG, bench.window),
+        None,
+        "a claim of a workflow that is held",
+    )
     same(
         await answers(bench.checkpointer.record(holder, "k", 1), "a record after a refused claim"),
         Recorded(1, True),
@@ -157,33 +191,49 @@ async def and_nothing_ends_it_earlier(bench: Bench) -> None:
     for one in range(2):
         for window in bench.windows():
             watch = bench.stopwatch()
-            holder = await bench.claim(bench.workflow(), *((window, LONG) if one else (LONG, window)))
+            holder = await bench.claim(
+                bench.workflow(), *((window, LONG) if one else (LONG, window))
+            )
             await bench.elapse(window * (0.99 if bench.manual else 0.8))
             rival = await bench.checkpointer.claim(holder.workflow, LONG, LONG)
             if watch() < window:
-                same(rival, None, f"a claim just before the {'budget' if one else 'window'} is over")
+                same(
+                    rival, None, f"a claim just before the {'budget' if one else 'window'} is over"
+                )
                 break
 
 
 @shows("CKP-CLAIM-BACK", "clock")
 async def a_dead_worker_lapses_though_the_clock_was_set_back(bench: Bench) -> None:
-    """After an hour was taken off the store's clock, one window after the first refusal the workflow is free."""
+    """After an hour was taken off the store's clock, one window after the first refusal the
+    workflow is free.
+    """
     assert bench.at.clock is not None
     for back in (bench.window / 2, LONG):
         holder = await bench.claim(bench.workflow(), LONG, bench.window)
         bench.at.clock.set_back(back)
-        await held(bench, holder.workflow, f"the clock was set back by {back}: its worker may be alive")
-        await lapses_on_time(bench, holder, bench.window, f"the clock was set back by {back}, a window ago")
+        await held(
+            bench, holder.workflow, f"the clock was set back by {back}: its worker may be alive"
+        )
+        await lapses_on_time(
+            bench, holder, bench.window, f"the clock was set back by {back}, a window ago"
+        )
 
 
 @shows("CKP-CLAIM-BACK", "clock")
 async def and_a_living_one_keeps_its_workflow(bench: Bench) -> None:
-    """A pass that renews after the clock was set back holds the workflow, and lapses a window after its last sign of life."""
+    """A pass that renews after the clock was set back holds the workflow, and lapses a window after
+    its last sign of life.
+    """
     assert bench.at.clock is not None
     holder = await bench.claim(bench.workflow(), LONG, bench.window)
     bench.at.clock.set_back(LONG)
     for _ in range(4):
-        same(await answers(bench.checkpointer.renew(holder, bench.window), "renew"), True, "renew after the clock was set back")
+        same(
+            await answers(bench.checkpointer.renew(holder, bench.window), "renew"),
+            True,
+            "renew after the clock was set back",
+        )
         await bench.elapse(bench.window / 2)
         await held(bench, holder.workflow, "it was renewed half a window ago")
     await lapses_on_time(bench, holder, bench.window, "nothing was heard for more than a window")
@@ -191,17 +241,26 @@ async def and_a_living_one_keeps_its_workflow(bench: Bench) -> None:
 
 @shows("CKP-CLAIM-BACK", "processes", real=True, short=True)
 async def also_where_the_clock_is_the_machines(bench: Bench) -> None:
-    """A worker whose clock is an hour ahead claims and dies; one window after this process met its claim the workflow is free."""
+    """A worker whose clock is an hour ahead claims and dies; one window after this process met its
+    claim the workflow is free.
+    """
     if "skew" not in bench.harness.lacks:
-        raise NotApplicable("its clock is not that of its clients' machines, so the kit cannot set it back")
+        raise NotApplicable(
+            "its clock is not that of its clients' machines, so the kit cannot set it back"
+        )
     ahead = await bench.process(skew=LONG)
     workflow = bench.workflow()
-    holder = await answers(ahead.checkpointer.claim(workflow, LONG * 2, bench.window), "a claim by the other process")
+    holder = await answers(
+        ahead.checkpointer.claim(workflow, LONG * 2, bench.window), "a claim by the other process"
+    )
     holds(holder is not None, "a claim of a workflow that nobody holds is granted", holder)
     await ahead.kill()
     await bench.checkpointer.claim(workflow, LONG, bench.window)
-    await bench.elapse(bench.window * 1.5)  # what met it may have taken the workflow itself, just now
-    await free(bench, workflow, "the clock went back by an hour, and a window ago the claim was met")
+    # what met it may have taken the workflow itself, just now
+    await bench.elapse(bench.window * 1.5)
+    await free(
+        bench, workflow, "the clock went back by an hour, and a window ago the claim was met"
+    )
 
 
 @shows("CKP-CLAIM-KEPT", "retention", short=True)
@@ -221,7 +280,11 @@ async def a_new_pass_keeps_what_was_about_to_go(bench: Bench) -> None:
             1,
             "what a claimed workflow still holds when its retention is over",
         )
-        same(await answers(store.checkpointer.record(holder, "r", 1), "a record by its pass"), Recorded(1, True), "what it gets")
+        same(
+            await answers(store.checkpointer.record(holder, "r", 1), "a record by its pass"),
+            Recorded(1, True),
+            "what it gets",
+        )
 
 
 @shows("CKP-CLAIM-REFUSED", "effects", when=interleaves)
@@ -231,7 +294,10 @@ async def a_holders_effect_does_not_hold_it_up(bench: Bench) -> None:
 
     async def rival() -> None:
         same(
-            await answers(other.checkpointer.claim(holder.workflow, LONG, LONG), "a claim while the holder's effect is at work"),
+            await answers(
+                other.checkpointer.claim(holder.workflow, LONG, LONG),
+                "a claim while the holder's effect is at work",
+            ),
             None,
             "what it gives",
         )
@@ -294,13 +360,19 @@ async def it_works_on_a_lapsed_claim_that_nobody_took(bench: Bench) -> None:
     for budget, alive in ((LONG, bench.window), (bench.window, LONG)):
         holder = await bench.claim(bench.workflow(), budget, alive)
         await bench.elapse(bench.window * 1.1)
-        same(await bench.checkpointer.extend(holder, LONG, LONG), True, "extend of a lapsed claim that nobody took")
+        same(
+            await bench.checkpointer.extend(holder, LONG, LONG),
+            True,
+            "extend of a lapsed claim that nobody took",
+        )
         await held(bench, holder.workflow, "an extended claim is live again")
 
 
 @shows("CKP-HOLD-LOST", short=True)
 async def both_answer_false_to_a_superseded_pass(bench: Bench) -> None:
-    """extend and renew give False and raise nothing: superseded by lapse or release, and for a token never issued."""
+    """extend and renew give False and raise nothing: superseded by lapse or release, and for a
+    token never issued.
+    """
     old = await bench.claim(bench.workflow(), LONG, bench.window)
     await bench.elapse(bench.window)
     new = await free(bench, old.workflow, "the window is over")
@@ -311,11 +383,17 @@ async def both_answer_false_to_a_superseded_pass(bench: Bench) -> None:
             f"renew with token {stale.token}",
         )
         same(
-            await answers(bench.checkpointer.extend(stale, LONG, LONG), "extend by a superseded pass"),
+            await answers(
+                bench.checkpointer.extend(stale, LONG, LONG), "extend by a superseded pass"
+            ),
             False,
             f"extend with token {stale.token}",
         )
-    same(await answers(bench.checkpointer.record(new, "k", 1), "a record by the current pass"), Recorded(1, True), "what it gets")
+    same(
+        await answers(bench.checkpointer.record(new, "k", 1), "a record by the current pass"),
+        Recorded(1, True),
+        "what it gets",
+    )
 
 
 @shows("CKP-HOLD-LOST")
@@ -324,7 +402,11 @@ async def and_to_a_released_one(bench: Bench) -> None:
     old = await bench.claim(bench.workflow())
     await bench.checkpointer.release(old)
     for _ in range(2):
-        same(await answers(bench.checkpointer.renew(old, LONG), "renew after the release"), False, "renew after the release")
+        same(
+            await answers(bench.checkpointer.renew(old, LONG), "renew after the release"),
+            False,
+            "renew after the release",
+        )
         same(
             await answers(bench.checkpointer.extend(old, LONG, LONG), "extend after the release"),
             False,
@@ -343,7 +425,9 @@ async def and_change_nothing_of_the_rivals(bench: Bench) -> None:
         await answers(bench.checkpointer.renew(old, LONG), "renew by a superseded pass")
         await answers(bench.checkpointer.extend(old, LONG, LONG), "extend by a superseded pass")
         await bench.elapse(bench.window)
-        await free(bench, new.workflow, "the rival's claim is over, whatever a superseded pass asked")
+        await free(
+            bench, new.workflow, "the rival's claim is over, whatever a superseded pass asked"
+        )
 
 
 @shows("CKP-RENEW-LIVE", short=True)
@@ -381,29 +465,45 @@ async def a_spent_budget_is_false(bench: Bench) -> None:
     """Once the budget is spent renew gives False and keeps nothing; an extension helps."""
     holder = await bench.claim(bench.workflow(), bench.window, LONG)
     await bench.elapse(bench.window)
-    same(await answers(bench.checkpointer.renew(holder, LONG), "renew of a spent budget"), False, "renew of a spent budget")
-    same(await bench.checkpointer.extend(holder, LONG, LONG), True, "extend of a spent budget that nobody took")
+    same(
+        await answers(bench.checkpointer.renew(holder, LONG), "renew of a spent budget"),
+        False,
+        "renew of a spent budget",
+    )
+    same(
+        await bench.checkpointer.extend(holder, LONG, LONG),
+        True,
+        "extend of a spent budget that nobody took",
+    )
     same(await bench.checkpointer.renew(holder, LONG), True, "renew after the extension")
     other = await bench.claim(bench.workflow(), bench.window, LONG)
     await bench.elapse(bench.window)
     await bench.checkpointer.renew(other, LONG)
-    await free(bench, other.workflow, "the budget is spent, and a refused renewal did not lengthen it")
+    await free(
+        bench, other.workflow, "the budget is spent, and a refused renewal did not lengthen it"
+    )
 
 
 @shows("CKP-RELEASE-FREE")
 async def it_can_be_claimed_at_once(bench: Bench) -> None:
-    """After a release the next claim is granted, through whichever instance, and the fence stays."""
+    """After a release the next claim is granted, through whichever instance, and the fence
+    stays.
+    """
     other, workflow = await bench.open(), bench.workflow()
     old: Pass | None = None
     for store in (bench, other, bench):
-        holder = await answers(store.checkpointer.claim(workflow, LONG, LONG), "a claim after a release")
+        holder = await answers(
+            store.checkpointer.claim(workflow, LONG, LONG), "a claim after a release"
+        )
         assert holder is not None or old is not None
         if holder is None:
             holds(False, "a claim after a release is granted", "None")
             return
         if old is not None:
             holds(holder.token > old.token, f"a token above {old.token}", holder)
-            await fenced(bench.checkpointer.record(old, "k", 1), "a record by the pass that released")
+            await fenced(
+                bench.checkpointer.record(old, "k", 1), "a record by the pass that released"
+            )
         await store.checkpointer.release(holder)
         old = holder
 
@@ -441,7 +541,11 @@ async def _written_after(bench: Bench, holder: Pass) -> None:
         landed = True
     except Fenced:
         landed = False
-    same("k" in await bench.checkpointer.load(holder.workflow), landed, "whether a write after the release is there, as it said")
+    same(
+        "k" in await bench.checkpointer.load(holder.workflow),
+        landed,
+        "whether a write after the release is there, as it said",
+    )
 
 
 @shows("CKP-RELEASE-FINAL")
@@ -450,5 +554,7 @@ async def a_write_after_the_next_claim_is_fenced(bench: Bench) -> None:
     old = await bench.claim(bench.workflow())
     await bench.checkpointer.release(old)
     await bench.claim(old.workflow)
-    await fenced(bench.checkpointer.record(old, "k", 1), "a record by a released pass, after the next claim")
+    await fenced(
+        bench.checkpointer.record(old, "k", 1), "a record by a released pass, after the next claim"
+    )
     same(await bench.checkpointer.load(old.workflow), {}, "load")

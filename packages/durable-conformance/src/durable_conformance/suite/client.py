@@ -19,16 +19,30 @@ from durable_core.errors import NotEncodable, ReservedKey
 async def it_supplies_and_wakes(bench: Bench) -> None:
     """The value is recorded, first writer wins, and the workflow runs."""
     workflow = bench.workflow()
-    same(await answers(bench.durable.arrive(workflow, "k", (1, 2)), "arrive"), Recorded([1, 2], True), "what arrive gives")
+    same(
+        await answers(bench.durable.arrive(workflow, "k", (1, 2)), "arrive"),
+        Recorded([1, 2], True),
+        "what arrive gives",
+    )
     turn = await bench.turn(workflow)
-    same(dict(turn.records or await bench.checkpointer.load(workflow)), {"k": [1, 2]}, "the records of the turn")
+    same(
+        dict(turn.records or await bench.checkpointer.load(workflow)),
+        {"k": [1, 2]},
+        "the records of the turn",
+    )
     await bench.durable.pause(turn, None)
-    same(await bench.durable.arrive(workflow, "k", "other"), Recorded([1, 2], False), "what arrive of a taken key gives")
+    same(
+        await bench.durable.arrive(workflow, "k", "other"),
+        Recorded([1, 2], False),
+        "what arrive of a taken key gives",
+    )
 
 
 @shows("DUR-ARRIVE")
 async def it_wakes_also_when_it_was_not_first(bench: Bench) -> None:
-    """A second arrive of a key leaves the workflow runnable: who asks again heals a wakeup that was lost."""
+    """A second arrive of a key leaves the workflow runnable: who asks again heals a wakeup that was
+    lost.
+    """
     workflow = bench.workflow()
     await bench.durable.arrive(workflow, "k", 1)
     await bench.scheduler.cancel(workflow)
@@ -40,11 +54,17 @@ async def it_wakes_also_when_it_was_not_first(bench: Bench) -> None:
 
 @shows("DUR-ARRIVE")
 async def what_is_refused_wakes_nobody(bench: Bench) -> None:
-    """A reserved key is ReservedKey, and what the codec refuses NotEncodable; neither is recorded or wakes."""
+    """A reserved key is ReservedKey, and what the codec refuses NotEncodable; neither is recorded
+    or wakes.
+    """
     workflow = bench.workflow()
     for key in ("inbox:00000000000000000001", "until:k", "start:k", "failed:k", "outcome:"):
         await raises(bench.durable.arrive(workflow, key, 1), ReservedKey, f"arrive under {key!r}")
-    await raises(bench.durable.arrive(workflow, "k", unencodable(bench)), NotEncodable, "arrive of what the codec refuses")
+    await raises(
+        bench.durable.arrive(workflow, "k", unencodable(bench)),
+        NotEncodable,
+        "arrive of what the codec refuses",
+    )
     same(await bench.checkpointer.load(workflow), {}, "load after refused arrives")
     await bench.no_turn("every arrive was refused")
 
@@ -70,7 +90,9 @@ async def once_goes_through(bench: Bench) -> None:
     workflow = bench.workflow()
     first = await bench.durable.deliver(workflow, "first", once="id")
     await bench.durable.pause(await bench.turn(workflow), None)
-    again = await answers(bench.durable.deliver(workflow, "again", once="id"), "a repeated deliver with once")
+    again = await answers(
+        bench.durable.deliver(workflow, "again", once="id"), "a repeated deliver with once"
+    )
     same(again, Entry(first.key, "first"), "what a repeated deliver with once gives")
     await bench.durable.pause(await bench.turn(workflow), None)
     same(len(await bench.checkpointer.load(workflow)), 1, "how many entries there are")
@@ -78,7 +100,9 @@ async def once_goes_through(bench: Bench) -> None:
 
 @shows("DUR-DELETE", short=True)
 async def it_cancels_and_discards(bench: Bench) -> None:
-    """Due, asleep, running or failed: the records are gone and counted, and it does not run again."""
+    """Due, asleep, running or failed: the records are gone and counted, and it does not run
+    again.
+    """
     for state in ("due", "asleep", "running", "failed"):
         workflow = await started(bench, state)
         await bench.durable.deliver(workflow, 1)
@@ -88,18 +112,28 @@ async def it_cancels_and_discards(bench: Bench) -> None:
                 await bench.durable.pause(turn, await bench.scheduler.now() + bench.window / 2)
             elif state == "failed":
                 await bench.durable.fail(turn, "broken", None)
-        same(await answers(bench.durable.delete(workflow), f"delete of a workflow that is {state}"), 2, "what it removes")
+        same(
+            await answers(bench.durable.delete(workflow), f"delete of a workflow that is {state}"),
+            2,
+            "what it removes",
+        )
         same(await bench.checkpointer.load(workflow), {}, "load after delete")
         same(await bench.durable.result(workflow), None, "result after delete")
         await bench.no_turn(f"it was deleted while {state}")
     await lapse(bench)
     await bench.no_turn("all were deleted, and every lease is over")
-    same(await answers(bench.durable.delete(bench.workflow()), "delete of an unknown id"), 0, "what it removes")
+    same(
+        await answers(bench.durable.delete(bench.workflow()), "delete of an unknown id"),
+        0,
+        "what it removes",
+    )
 
 
 @shows("DUR-DELETE", short=True)
 async def a_new_life_sees_nothing_of_the_old(bench: Bench) -> None:
-    """The pass of the old life is fenced and answers for nothing; the new one starts with its own records, at attempt one."""
+    """The pass of the old life is fenced and answers for nothing; the new one starts with its own
+    records, at attempt one.
+    """
     workflow = await started(bench)
     await bench.durable.fail(await bench.turn(workflow), "once", SECOND / 100)
     await bench.elapse(SECOND / 50)
@@ -107,9 +141,14 @@ async def a_new_life_sees_nothing_of_the_old(bench: Bench) -> None:
     await bench.checkpointer.record(old.holder, "k", "old")
     await bench.durable.delete(workflow)
     await bench.durable.arrive(workflow, "input", "new")
-    await answers(bench.durable.pause(old, await bench.scheduler.now() + LONG), "pause by the turn of the old life")
+    await answers(
+        bench.durable.pause(old, await bench.scheduler.now() + LONG),
+        "pause by the turn of the old life",
+    )
     await fenced(bench.durable.finish(old, "old"), "finish by the turn of the old life")
-    await fenced(bench.checkpointer.record(old.holder, "k", "old"), "record by the pass of the old life")
+    await fenced(
+        bench.checkpointer.record(old.holder, "k", "old"), "record by the pass of the old life"
+    )
     new = await bench.turn(workflow)
     same(new.delivery.attempt, 1, "the attempt of the new life")
     same(await bench.checkpointer.load(workflow), {"input": "new"}, "load in the new life")

@@ -36,15 +36,18 @@ async def still(bench: Bench) -> None:
 async def _both_halves(bench: Bench, workflow: str) -> tuple[Delivery | None, bool]:
     """Takes the wakeup, and says whether there are records.
 
-    These are two looks, and on a busy machine the cancelled call may commit between them. So it looks again while they differ.
+    These are two looks, and on a busy machine the cancelled call may commit between them. So it
+    looks again while they differ.
     """
     given, recorded = None, False
     for _ in range(20):
         if given is not None:
             await bench.scheduler.wake_at(given, given.due)
         await still(bench)
-        given = await bench.scheduler.next_delivery(NOW)  # first: where a read waits for no write, this still comes after it
-        if given is not None and given.workflow != workflow:  # an earlier cancelled call has committed only now
+        # first: where a read waits for no write, this still comes after it
+        given = await bench.scheduler.next_delivery(NOW)
+        # an earlier cancelled call has committed only now
+        if given is not None and given.workflow != workflow:
             await bench.scheduler.done(given)
             given = None
             continue
@@ -56,7 +59,9 @@ async def _both_halves(bench: Bench, workflow: str) -> tuple[Delivery | None, bo
 
 @shows("DUR-CO-COMMIT", when=co_commits)
 async def a_cancelled_client_shows_both_or_neither(bench: Bench) -> None:
-    """Wherever arrive, deliver or delete is cancelled, records and wakeup are there together or not at all."""
+    """Wherever arrive, deliver or delete is cancelled, records and wakeup are there together or not
+    at all.
+    """
     for turns in range(10):
         for name in ("arrive", "deliver", "delete"):
             workflow = bench.workflow(name)
@@ -69,14 +74,20 @@ async def a_cancelled_client_shows_both_or_neither(bench: Bench) -> None:
                 await cancelled_after(bench.durable.deliver(workflow, 1), turns)
             given, recorded = await _both_halves(bench, workflow)
             what = f"{name}, cancelled after {turns} turns of the loop"
-            same((recorded, given is not None), (recorded, recorded), f"whether there are a record and a wakeup after {what}")
+            same(
+                (recorded, given is not None),
+                (recorded, recorded),
+                f"whether there are a record and a wakeup after {what}",
+            )
             if given is not None:
                 await bench.scheduler.done(given)
 
 
 @shows("DUR-CO-COMMIT", when=co_commits)
 async def a_cancelled_worker_shows_both_or_neither(bench: Bench) -> None:
-    """Wherever finish, pause, fail or hand_back is cancelled, the turn is over in both halves or in neither."""
+    """Wherever finish, pause, fail or hand_back is cancelled, the turn is over in both halves or in
+    neither.
+    """
     durable = await bench.open(lease=LONG)  # so that what is seen below is not a lapse
     for turns in range(10):
         for name in ("finish", "pause", "fail", "hand_back"):
@@ -94,19 +105,31 @@ async def a_cancelled_worker_shows_both_or_neither(bench: Bench) -> None:
             await cancelled_after(calls[name], turns)
             await still(bench)
             released = not await bench.checkpointer.renew(turn.holder, LONG)
-            await bench.scheduler.make_due(workflow)  # given out now only if the delivery is not out
+            # given out now only if the delivery is not out
+            await bench.scheduler.make_due(workflow)
             answered = await bench.scheduler.next_delivery(NOW) is not None
             what = f"{name}, cancelled after {turns} turns of the loop"
             recorded = "outcome:" in await bench.checkpointer.load(workflow)
-            if released or await bench.checkpointer.renew(turn.holder, LONG):  # otherwise it committed between these looks
-                same(answered, released, f"whether the delivery is answered after {what} (claim released: {released})")
-                same(recorded, released and name == "finish", f"whether an outcome is recorded after {what}")
+            # otherwise it committed between these looks
+            if released or await bench.checkpointer.renew(turn.holder, LONG):
+                same(
+                    answered,
+                    released,
+                    f"whether the delivery is answered after {what} (claim released: {released})",
+                )
+                same(
+                    recorded,
+                    released and name == "finish",
+                    f"whether an outcome is recorded after {what}",
+                )
             await bench.durable.delete(workflow)
 
 
 @shows("DUR-CO-COMMIT", when=co_commits, short=True)
 async def a_cancelled_begin_loses_nothing(bench: Bench) -> None:
-    """Wherever begin is cancelled, the workflow is taken and claimed, or neither: it is begun again within a lease."""
+    """Wherever begin is cancelled, the workflow is taken and claimed, or neither: it is begun again
+    within a lease.
+    """
     durable = await bench.open(lease=LONG)  # so that what is seen below is not a lapse
     for turns in range(10):
         workflow = await started(bench)
@@ -123,7 +146,11 @@ async def a_cancelled_begin_loses_nothing(bench: Bench) -> None:
             else:
                 break
         what = f"a begin cancelled after {turns} turns of the loop"
-        same(free_now is not None, given is not None, f"whether claim and delivery are free after {what}")
+        same(
+            free_now is not None,
+            given is not None,
+            f"whether claim and delivery are free after {what}",
+        )
         await bench.durable.delete(workflow)
 
 
@@ -135,12 +162,16 @@ async def halves_that_share_nothing_are_refused(bench: Bench) -> None:
         async def built() -> object:
             return build()
 
-        await raises(built(), Exception, "a durable of two halves that do not share their connection")
+        await raises(
+            built(), Exception, "a durable of two halves that do not share their connection"
+        )
 
 
 @shows("DUR-CO-COMMIT", when=co_commits)
 async def clients_and_workers_at_once_lose_nothing(bench: Bench) -> None:
-    """While two workers take and finish what clients start, every workflow is finished once, with its own value."""
+    """While two workers take and finish what clients start, every workflow is finished once, with
+    its own value.
+    """
     other, workflows = await bench.open(), [bench.workflow() for _ in range(30)]
     finished: list[str] = []
 
@@ -151,13 +182,19 @@ async def clients_and_workers_at_once_lose_nothing(bench: Bench) -> None:
     async def worker(durable: Durable[object]) -> None:
         while len(finished) < len(workflows):
             for turn in await durable.begin(NOW, LONG, limit=3):
-                records = turn.records if turn.records is not None else await durable.checkpointer.load(turn.holder.workflow)
+                records = (
+                    turn.records
+                    if turn.records is not None
+                    else await durable.checkpointer.load(turn.holder.workflow)
+                )
                 await durable.finish(turn, records["input"])
                 finished.append(turn.holder.workflow)
             await asyncio.sleep(0 if bench.manual else 0.001)
 
     await answers(
-        together(client(workflows[::2]), client(workflows[1::2]), worker(bench.durable), worker(other)),
+        together(
+            client(workflows[::2]), client(workflows[1::2]), worker(bench.durable), worker(other)
+        ),
         "two clients and two workers at once",
         times=3,
     )

@@ -108,10 +108,16 @@ DOUBTFUL: tuple[object, ...] = (
 
 @shows("CDC-ROUND")
 async def what_it_carries_comes_back_equal(bench: Bench) -> None:
-    """Every plain value is carried, and comes back equal and of the same types at every level: by roundtrip, record and load."""
+    """Every plain value is carried, and comes back equal and of the same types at every level: by
+    roundtrip, record and load.
+    """
     holder = await bench.claim(bench.workflow())
     for number, value in enumerate(PLAIN):
-        same(await answers(_roundtrip(bench, value), f"roundtrip of {shortened(value, 40)}"), value, "what roundtrip gives")
+        same(
+            await answers(_roundtrip(bench, value), f"roundtrip of {shortened(value, 40)}"),
+            value,
+            "what roundtrip gives",
+        )
         await bench.checkpointer.record(holder, f"k{number}", value)
     loaded = await bench.checkpointer.load(holder.workflow)
     for number, value in enumerate(PLAIN):
@@ -125,20 +131,28 @@ async def _roundtrip(bench: Bench, value: object) -> object:
 
 
 def _unordered(one: object, other: object) -> bool:
-    """Says whether two values are alike, but for the order of mappings, which JSON does not keep."""
+    """Says whether two values are alike, but for the order of mappings, which JSON does not
+    keep.
+    """
     kinds = (type(one), type(other))
     if kinds == (dict, dict):
         firsts, seconds = mapping(one), mapping(other)
-        return firsts.keys() == seconds.keys() and all(_unordered(firsts[key], seconds[key]) for key in firsts)
+        return firsts.keys() == seconds.keys() and all(
+            _unordered(firsts[key], seconds[key]) for key in firsts
+        )
     if kinds == (list, list):
         these, those = sequence(one), sequence(other)
-        return len(these) == len(those) and all(_unordered(a, b) for a, b in zip(these, those, strict=True))
+        return len(these) == len(those) and all(
+            _unordered(a, b) for a, b in zip(these, those, strict=True)
+        )
     return alike(one, other)
 
 
 @shows("CDC-SAME")
 async def equal_values_encode_equal(bench: Bench) -> None:
-    """A mapping built in another order, at any depth, is the same value: a tie, for a caller who compares what is decoded."""
+    """A mapping built in another order, at any depth, is the same value: a tie, for a caller who
+    compares what is decoded.
+    """
     store, holder = bench.checkpointer, await bench.claim(bench.workflow())
     await store.record(holder, "k", {"a": 1, "b": [{"x": 1, "y": 2}]})
     reordered = {"b": [{"y": 2, "x": 1}], "a": 1}
@@ -150,7 +164,9 @@ async def equal_values_encode_equal(bench: Bench) -> None:
 
 @shows("CDC-REFUSE")
 async def what_it_cannot_carry_it_refuses(bench: Bench) -> None:
-    """Of doubtful values each is refused with NotEncodable, or comes back equal, type for type: never changed in silence."""
+    """Of doubtful values each is refused with NotEncodable, or comes back equal, type for type:
+    never changed in silence.
+    """
     workflow = bench.workflow()
     for number, value in enumerate(DOUBTFUL):
         try:
@@ -159,9 +175,16 @@ async def what_it_cannot_carry_it_refuses(bench: Bench) -> None:
             holds(bool(str(refusal)), f"the refusal of {shortened(value, 40)} says why", "nothing")
             continue
         except Exception as other:
-            raise Broken(f"a refusal of {shortened(value, 40)} is NotEncodable", f"{type(other).__name__}: {other}") from other
+            raise Broken(
+                f"a refusal of {shortened(value, 40)} is NotEncodable",
+                f"{type(other).__name__}: {other}",
+            ) from other
         form = value if _identical(given, value) else _plain(value)
-        holds(_identical(given, form), f"{shortened(value, 40)} comes back equal or in its plain form, or is refused", given)
+        holds(
+            _identical(given, form),
+            f"{shortened(value, 40)} comes back equal or in its plain form, or is refused",
+            given,
+        )
         await bench.checkpointer.supply(workflow, f"k{number}", value)
         holds(
             _identical((await bench.checkpointer.load(workflow))[f"k{number}"], form),
@@ -188,7 +211,9 @@ TYPED: tuple[object, ...] = (
 
 @shows("CDC-PLAIN")
 async def typed_values_come_back_in_their_plain_form(bench: Bench) -> None:
-    """A date, an enum and a decimal come back as any other language would read them, by every way out, or are refused."""
+    """A date, an enum and a decimal come back as any other language would read them, by every way
+    out, or are refused.
+    """
     holder = await bench.claim(bench.workflow())
     for number, value in enumerate(TYPED):
         try:
@@ -197,7 +222,11 @@ async def typed_values_come_back_in_their_plain_form(bench: Bench) -> None:
             continue
         recorded = await bench.checkpointer.record(holder, f"k{number}", value)
         same(recorded.value, _plain(value), f"what record gives of {value!r}")
-        same((await bench.checkpointer.load(holder.workflow))[f"k{number}"], _plain(value), f"what load gives of {value!r}")
+        same(
+            (await bench.checkpointer.load(holder.workflow))[f"k{number}"],
+            _plain(value),
+            f"what load gives of {value!r}",
+        )
 
 
 def _identical(one: object, other: object) -> bool:
@@ -208,11 +237,15 @@ def _identical(one: object, other: object) -> bool:
 
 @shows("CDC-REFUSE")
 async def and_names_the_part(bench: Bench) -> None:
-    """A refusal deep inside a value says where; through the store it names workflow and key as well."""
+    """A refusal deep inside a value says where; through the store it names workflow and key as
+    well.
+    """
     value = {"good": 1, "outer": [0, {"inner": object()}]}
     try:
         bench.checkpointer.roundtrip(value)
     except NotEncodable as refusal:
-        holds("inner" in str(refusal), "the refusal names the offending part, 'inner'", str(refusal))
+        holds(
+            "inner" in str(refusal), "the refusal names the offending part, 'inner'", str(refusal)
+        )
     else:
         raise Broken("an object() inside a value is refused with NotEncodable", "it was carried")

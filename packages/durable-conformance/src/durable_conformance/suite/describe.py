@@ -16,7 +16,9 @@ WORDS = ("no", "unknown", "yes")
 
 @shows("DUR-DESCRIBE")
 async def it_is_a_description(bench: Bench) -> None:
-    """All three answer: product and version are named, the words are yes, no or unknown, the poll interval is not negative."""
+    """All three answer: product and version are named, the words are yes, no or unknown, the poll
+    interval is not negative.
+    """
     for part in (bench.durable, bench.checkpointer, bench.scheduler):
         said = await answers(part.describe(), "describe")
         holds(type(said) is Description, "describe gives a Description", said)
@@ -24,17 +26,32 @@ async def it_is_a_description(bench: Bench) -> None:
         for word in (said.survives_kill, said.survives_power_cut, said.survives_failover):
             holds(word in WORDS, f"one of {WORDS}", word)
         holds(said.poll >= timedelta(0), "the poll interval is not negative", said.poll)
-        for flag in (said.transacts, said.undoes, said.interleaves, said.co_commits, said.joins, said.lists):
+        for flag in (
+            said.transacts,
+            said.undoes,
+            said.interleaves,
+            said.co_commits,
+            said.joins,
+            said.lists,
+        ):
             holds(type(flag) is bool, "a capability is True or False", flag)
-        holds(said.transacts or not (said.undoes or said.interleaves), "nothing is undone or interleaved without effects", said)
+        holds(
+            said.transacts or not (said.undoes or said.interleaves),
+            "nothing is undone or interleaved without effects",
+            said,
+        )
 
 
 @shows("DUR-DESCRIBE", "effects", when=transacts)
 async def declared_effects_work(bench: Bench) -> None:
-    """Where it says that it transacts, an effect is applied and recorded; where it says that it undoes, a failed one is gone."""
+    """Where it says that it transacts, an effect is applied and recorded; where it says that it
+    undoes, a failed one is gone.
+    """
     holder, said = await bench.claim(bench.workflow()), bench.description
     same(
-        await answers(bench.checkpointer.transact(holder, "k", bench.effects.add("c", "done")), "transact"),
+        await answers(
+            bench.checkpointer.transact(holder, "k", bench.effects.add("c", "done")), "transact"
+        ),
         "done",
         "what transact gives",
     )
@@ -44,7 +61,11 @@ async def declared_effects_work(bench: Bench) -> None:
         Exception,
         "transact of an effect that fails",
     )
-    same(await bench.effects.applied("f"), 0 if said.undoes else 1, f"what a failed effect leaves, with undoes={said.undoes}")
+    same(
+        await bench.effects.applied("f"),
+        0 if said.undoes else 1,
+        f"what a failed effect leaves, with undoes={said.undoes}",
+    )
 
 
 @shows("DUR-DESCRIBE", when=never_transacts)
@@ -60,19 +81,33 @@ async def undeclared_effects_are_refused(bench: Bench) -> None:
 
 @shows("DUR-DESCRIBE")
 async def catalog_and_joined_are_there_when_declared(bench: Bench) -> None:
-    """`workflows` and `sweep` are there exactly when it says that it lists, and `joined` exactly when it says that it joins."""
+    """`workflows` and `sweep` are there exactly when it says that it lists, and `joined` exactly
+    when it says that it joins.
+    """
     said, parts = bench.description, (bench.durable, bench.checkpointer, bench.scheduler)
-    for name, declared in (("workflows", said.lists), ("sweep", said.lists), ("joined", said.joins)):
+    for name, declared in (
+        ("workflows", said.lists),
+        ("sweep", said.lists),
+        ("joined", said.joins),
+    ):
         there = any(hasattr(part, name) for part in parts)
-        same(there, declared, f"whether {name} is there, with lists={said.lists} and joins={said.joins}")
+        same(
+            there,
+            declared,
+            f"whether {name} is there, with lists={said.lists} and joins={said.joins}",
+        )
 
 
 @shows("DUR-DESCRIBE", "joined", when=joins)
 async def a_declared_join_works(bench: Bench) -> None:
-    """Where it says that it joins, what the client wrote in the application's transaction is there after the commit."""
+    """Where it says that it joins, what the client wrote in the application's transaction is there
+    after the commit.
+    """
     workflow = bench.workflow()
     async with bench.harness.application(bench.at) as application:
-        await answers(application.client.arrive(workflow, "k", 1), "arrive in an application's transaction")
+        await answers(
+            application.client.arrive(workflow, "k", 1), "arrive in an application's transaction"
+        )
         await application.commit()
     same(await bench.checkpointer.load(workflow), {"k": 1}, "load after the application's commit")
 
@@ -88,14 +123,28 @@ async def a_declared_catalog_works(bench: Bench) -> None:
 
 @shows("DUR-DESCRIBE", when=splits)
 async def a_pair_says_the_weaker_word(bench: Bench) -> None:
-    """Of two stores the pair promises what both promise, polls as seldom as the slower, and names both."""
-    one, other, pair = await bench.checkpointer.describe(), await bench.scheduler.describe(), bench.description
+    """Of two stores the pair promises what both promise, polls as seldom as the slower, and names
+    both.
+    """
+    one, other, pair = (
+        await bench.checkpointer.describe(),
+        await bench.scheduler.describe(),
+        bench.description,
+    )
     for name in ("survives_kill", "survives_power_cut", "survives_failover"):
         weaker = min((getattr(one, name), getattr(other, name)), key=WORDS.index)
-        same(getattr(pair, name), weaker, f"{name} of the pair, of {getattr(one, name)!r} and {getattr(other, name)!r}")
+        same(
+            getattr(pair, name),
+            weaker,
+            f"{name} of the pair, of {getattr(one, name)!r} and {getattr(other, name)!r}",
+        )
     for said in (one, other):
         holds(said.product in pair.product, f"the pair names {said.product!r}", pair.product)
-        holds(pair.poll >= said.poll, f"the pair's poll interval is no shorter than {said.poll}", pair.poll)
+        holds(
+            pair.poll >= said.poll,
+            f"the pair's poll interval is no shorter than {said.poll}",
+            pair.poll,
+        )
     same((pair.co_commits, pair.joins), (False, False), "whether the pair co-commits and joins")
     if pair.co_commits:
         raise Broken("a pair of two stores does not co-commit", "it says so")

@@ -1,4 +1,6 @@
-"""What holds for every method alike: where it may be called from, that it ends, and which input it takes."""
+"""What holds for every method alike: where it may be called from, that it ends, and which input it
+takes.
+"""
 
 from __future__ import annotations
 
@@ -24,15 +26,37 @@ from durable_core.keys import storable
 Call: TypeAlias = Callable[[], Coroutine[object, object, object]]
 
 BAD_NAMES = ("", "a\0b", "\udc80", "x" * 1_001, "\u00e9" * 501)
-ODD_NAMES = ("x" * 1_000, "\u00e9" * 500, " ", "\n", "input", "a/b'; -- \" \\ $1 %s {0} * \x01 e\u0301 \ufeff\u202e\U0001f600")
-TEXTS = ("", "plain", "a\0b", "\udc80 \u00e9", "\u202e\U0001f600\n\r\t", "'; -- %s {0} $1 \\", "x" * 100_000)
+ODD_NAMES = (
+    "x" * 1_000,
+    "\u00e9" * 500,
+    " ",
+    "\n",
+    "input",
+    "a/b'; -- \" \\ $1 %s {0} * \x01 e\u0301 \ufeff\u202e\U0001f600",
+)
+TEXTS = (
+    "",
+    "plain",
+    "a\0b",
+    "\udc80 \u00e9",
+    "\u202e\U0001f600\n\r\t",
+    "'; -- %s {0} $1 \\",
+    "x" * 100_000,
+)
 
 
 def every_call(
     durable: Durable[object], turn: Turn, workflow: str, key: str = "k", once: str | None = None
 ) -> Mapping[str, Call]:
-    """Returns a call of each method that does something in the store; `turn` is for those that need a pass or a delivery."""
-    store, scheduler, holder, delivery = durable.checkpointer, durable.scheduler, turn.holder, turn.delivery
+    """Returns a call of each method that does something in the store; `turn` is for those that need
+    a pass or a delivery.
+    """
+    store, scheduler, holder, delivery = (
+        durable.checkpointer,
+        durable.scheduler,
+        turn.holder,
+        turn.delivery,
+    )
 
     async def begin() -> object:
         return await durable.begin(NOW, LONG)
@@ -76,11 +100,13 @@ async def begun(bench: Bench, workflow: str) -> Turn:
     return await bench.turn(workflow)
 
 
-# ------------------------------------------------------------------------------------------------------------ ANY-HOME
+# ----------------------------------------------------------------------------------------- ANY-HOME
 
 
 def told(calls: Mapping[str, Call], seconds: float) -> str:
-    """Makes the calls in an event loop of this thread; gives what the first one did that is not refused as it should be."""
+    """Makes the calls in an event loop of this thread; gives what the first one did that is not
+    refused as it should be.
+    """
 
     async def all_refused() -> str:
         for name, call in calls.items():
@@ -97,20 +123,32 @@ def told(calls: Mapping[str, Call], seconds: float) -> str:
     return asyncio.run(all_refused())
 
 
-async def refused_elsewhere(bench: Bench, run: Callable[[Callable[[], str]], Awaitable[str]], where: str) -> None:
+async def refused_elsewhere(
+    bench: Bench, run: Callable[[Callable[[], str]], Awaitable[str]], where: str
+) -> None:
     """Asks that every method is refused where `run` calls it, and that nothing happened."""
     workflow = bench.workflow()
     turn = await begun(bench, workflow)
     calls, seconds = every_call(bench.durable, turn, workflow), good_time.get().total_seconds()
     async with unchanged(bench, workflow, f"calls {where}"):
-        same(await run(lambda: told(calls, seconds)), "all are refused", f"what calls {where} come to: Misconfigured")
-    holds(await bench.durable.renew(turn) is not None, f"the turn is as it was after calls {where}", "lost")
+        same(
+            await run(lambda: told(calls, seconds)),
+            "all are refused",
+            f"what calls {where} come to: Misconfigured",
+        )
+    holds(
+        await bench.durable.renew(turn) is not None,
+        f"the turn is as it was after calls {where}",
+        "lost",
+    )
     await bench.nothing_due(f"every call {where} was refused")
 
 
 @shows("ANY-HOME", real=True)
 async def another_thread_is_refused(bench: Bench) -> None:
-    """In another thread, with an event loop of its own, every method raises Misconfigured and changes nothing."""
+    """In another thread, with an event loop of its own, every method raises Misconfigured and
+    changes nothing.
+    """
 
     async def in_a_thread(work: Callable[[], str]) -> str:
         loop = asyncio.get_running_loop()
@@ -120,7 +158,9 @@ async def another_thread_is_refused(bench: Bench) -> None:
             if not answer.done():
                 answer.set_result(said)
 
-        thread = threading.Thread(target=lambda: loop.call_soon_threadsafe(settle, work()), daemon=True)
+        thread = threading.Thread(
+            target=lambda: loop.call_soon_threadsafe(settle, work()), daemon=True
+        )
         thread.start()  # not joined: a store that hangs there must not hold up what follows
         return await answer
 
@@ -139,7 +179,8 @@ async def in_a_fork(work: Callable[[], str]) -> str:
     """Forks, and gives what the work says there; killed when it takes too long."""
     source, sink = os.pipe()
     with warnings.catch_warnings():
-        warnings.simplefilter("ignore", DeprecationWarning)  # of a fork beside threads: that is what the case is about
+        # of a fork beside threads: that is what the case is about
+        warnings.simplefilter("ignore", DeprecationWarning)
         child = os.fork()
     if child == 0:
         try:
@@ -147,10 +188,15 @@ async def in_a_fork(work: Callable[[], str]) -> str:
         finally:
             os._exit(0)
     os.close(sink)
-    limit = asyncio.get_running_loop().call_later(good_time.get().total_seconds() * 2, _killed, child)
+    limit = asyncio.get_running_loop().call_later(
+        good_time.get().total_seconds() * 2, _killed, child
+    )
     try:
         _, status = await asyncio.to_thread(os.waitpid, child, 0)
-        return os.read(source, 4_000).decode() or f"it ended with {os.waitstatus_to_exitcode(status)}, and said nothing"
+        return (
+            os.read(source, 4_000).decode()
+            or f"it ended with {os.waitstatus_to_exitcode(status)}, and said nothing"
+        )
     finally:
         limit.cancel()
         os.close(source)
@@ -161,12 +207,14 @@ def _killed(process: int) -> None:
         os.kill(process, signal.SIGKILL)
 
 
-# ------------------------------------------------------------------------------------------------------------ ANY-ENDS
+# ----------------------------------------------------------------------------------------- ANY-ENDS
 
 
 @shows("ANY-ENDS", "stall", real=True)
 async def every_call_ends_when_nobody_answers(bench: Bench) -> None:
-    """While whatever the store talks to is silent, each method answers or raises within the time that the store documents."""
+    """While whatever the store talks to is silent, each method answers or raises within the time
+    that the store documents.
+    """
     workflow = bench.workflow()
     turn = await begun(bench, workflow)
     async with bench.harness.stall(bench.at) as limit:
@@ -185,13 +233,17 @@ async def every_call_ends_when_nobody_answers(bench: Bench) -> None:
                 group.create_task(ends(name, call))
 
 
-# ----------------------------------------------------------------------------------------------------------- ANY-VALID
+# ---------------------------------------------------------------------------------------- ANY-VALID
 
 
 async def refused(call: Coroutine[object, object, object], what: str) -> None:
     """Asks for a `ValueError`."""
     raised = await raises(call, ValueError, what)
-    holds(not isinstance(raised, ReservedKey), f"{what}: a ValueError about the argument", repr(raised))
+    holds(
+        not isinstance(raised, ReservedKey),
+        f"{what}: a ValueError about the argument",
+        repr(raised),
+    )
 
 
 TAKE_AN_ID = (
@@ -202,8 +254,8 @@ TAKE_AN_ID = (
 
 @shows("ANY-VALID")
 async def bad_names_are_refused_by_every_method(bench: Bench) -> None:
-    """An id, key or `once` that is empty, has NUL or a lone surrogate, or more than 1 000 bytes is a ValueError, and nothing is
-    done.
+    """An id, key or `once` that is empty, has NUL or a lone surrogate, or more than 1 000 bytes is
+    a ValueError, and nothing is done.
     """
     good = bench.workflow()
     turn = await begun(bench, good)
@@ -212,7 +264,10 @@ async def bad_names_are_refused_by_every_method(bench: Bench) -> None:
             calls = every_call(bench.durable, turn, bad)
             for name in TAKE_AN_ID:
                 await refused(calls[name](), f"{name} of {bad[:10]!r}")
-            await refused(bench.checkpointer.record(replace(turn.holder, workflow=bad), "k", 1), f"record of {bad[:10]!r}")
+            await refused(
+                bench.checkpointer.record(replace(turn.holder, workflow=bad), "k", 1),
+                f"record of {bad[:10]!r}",
+            )
             calls = every_call(bench.durable, turn, good, key=bad, once=bad)
             for name in ("supply", "record", "arrive", "append", "deliver"):
                 await refused(calls[name](), f"{name} with {bad[:10]!r} as key or as `once`")
@@ -221,24 +276,47 @@ async def bad_names_are_refused_by_every_method(bench: Bench) -> None:
 
 @shows("ANY-VALID")
 async def odd_names_work_everywhere(bench: Bench) -> None:
-    """Everything else is an id, a key and a `once` like any other, up to 1 000 bytes; with a reserved prefix, 1 032."""
+    """Everything else is an id, a key and a `once` like any other, up to 1 000 bytes; with a
+    reserved prefix, 1 032.
+    """
     for odd in ODD_NAMES:
         workflow = odd if len(odd.encode()) > 900 else f"{odd}{bench.at.name[:9]}"
-        await answers(bench.durable.arrive(workflow, odd, odd), f"arrive of {workflow[:10]!r} under {odd[:10]!r}")
+        await answers(
+            bench.durable.arrive(workflow, odd, odd),
+            f"arrive of {workflow[:10]!r} under {odd[:10]!r}",
+        )
         turn = await bench.turn(workflow)
-        recorded = await answers(bench.checkpointer.record(turn.holder, f"{odd[:-9]}.", odd), f"record under {odd[:10]!r}")
+        recorded = await answers(
+            bench.checkpointer.record(turn.holder, f"{odd[:-9]}.", odd),
+            f"record under {odd[:10]!r}",
+        )
         same(recorded.value, odd, "what record gives")
-        entry = await answers(bench.durable.deliver(workflow, odd, once=odd), f"deliver with once={odd[:10]!r}")
-        same(await bench.durable.deliver(workflow, 1, once=odd), entry, f"what a second deliver with once={odd[:10]!r} gives")
-        same(list(await bench.checkpointer.load(workflow)), [odd, f"{odd[:-9]}.", entry.key], "the keys of load")
+        entry = await answers(
+            bench.durable.deliver(workflow, odd, once=odd), f"deliver with once={odd[:10]!r}"
+        )
+        same(
+            await bench.durable.deliver(workflow, 1, once=odd),
+            entry,
+            f"what a second deliver with once={odd[:10]!r} gives",
+        )
+        same(
+            list(await bench.checkpointer.load(workflow)),
+            [odd, f"{odd[:-9]}.", entry.key],
+            "the keys of load",
+        )
         for name, call in every_call(bench.durable, turn, workflow, key=odd, once=odd).items():
             await answers(_or_fenced(call()), f"{name} of {workflow[:10]!r} with {odd[:10]!r}")
         await bench.durable.delete(workflow)
     workflow = bench.workflow()
     for prefix in ("until:", "start:", "failed:"):
         key = prefix + "x" * 1_000
-        await answers(bench.checkpointer.supply(workflow, key, 1), f"supply under {prefix!r} and 1 000 bytes")
-        await refused(bench.checkpointer.supply(workflow, prefix + "x" * 1_032, 1), f"supply under {prefix!r} and 1 032 bytes")
+        await answers(
+            bench.checkpointer.supply(workflow, key, 1), f"supply under {prefix!r} and 1 000 bytes"
+        )
+        await refused(
+            bench.checkpointer.supply(workflow, prefix + "x" * 1_032, 1),
+            f"supply under {prefix!r} and 1 032 bytes",
+        )
 
 
 async def _or_fenced(call: Awaitable[object]) -> object:
@@ -250,18 +328,29 @@ async def _or_fenced(call: Awaitable[object]) -> object:
 
 @shows("ANY-VALID")
 async def texts_for_people_are_never_refused(bench: Bench) -> None:
-    """A reason, a traceback and a worker's name may be any text: it is kept, with escapes for what some store cannot hold."""
+    """A reason, a traceback and a worker's name may be any text: it is kept, with escapes for what
+    some store cannot hold.
+    """
     for text in TEXTS:
         workflow, kept, name = bench.workflow(), storable(text), text[:200]
         await bench.durable.arrive(workflow, "input", 1)
-        (turn,) = await answers(bench.durable.begin(LONG, LONG, worker=name), f"begin by the worker {name[:20]!r}")
+        (turn,) = await answers(
+            bench.durable.begin(LONG, LONG, worker=name), f"begin by the worker {name[:20]!r}"
+        )
         await bench.checkpointer.record(turn.holder, "k", 1)
-        same((await bench.checkpointer.history(workflow))["k"].worker, storable(name), "the worker that history names")
+        same(
+            (await bench.checkpointer.history(workflow))["k"].worker,
+            storable(name),
+            "the worker that history names",
+        )
         waiting = [Wait("value", "k", None)]
         pause = bench.durable.pause(turn, turn.holder.at, waiting=waiting, reason=text, trace=text)
         await answers(pause, f"pause with the reason {text[:20]!r}")
         await _shown(bench, workflow, kept)
-        await answers(bench.durable.fail(await bench.turn(workflow), text, None, trace=text), f"fail with {text[:20]!r}")
+        await answers(
+            bench.durable.fail(await bench.turn(workflow), text, None, trace=text),
+            f"fail with {text[:20]!r}",
+        )
         await _shown(bench, workflow, kept)
         same(await bench.scheduler.given_up(workflow), kept, "the reason that given_up returns")
         same(await bench.durable.result(workflow), Failed(kept), "result")
@@ -270,12 +359,18 @@ async def texts_for_people_are_never_refused(bench: Bench) -> None:
 async def _shown(bench: Bench, workflow: str, text: str) -> None:
     if lists(bench.description):
         failure = await answers(bench.catalog.failure(workflow), "failure")
-        same(failure and (failure.reason, failure.trace), (text, text), "reason and traceback that the catalog shows")
+        same(
+            failure and (failure.reason, failure.trace),
+            (text, text),
+            "reason and traceback that the catalog shows",
+        )
 
 
 @shows("ANY-VALID")
 async def bad_numbers_are_refused(bench: Bench) -> None:
-    """Durations of zero or less, naive instants, a negative skip, a limit or an attempt below one are ValueErrors."""
+    """Durations of zero or less, naive instants, a negative skip, a limit or an attempt below one
+    are ValueErrors.
+    """
     holder = await bench.claim(bench.workflow())
     store, scheduler, durable = bench.checkpointer, bench.scheduler, bench.durable
     await durable.arrive(other := bench.workflow(), "k", 1)
@@ -292,12 +387,22 @@ async def bad_numbers_are_refused(bench: Bench) -> None:
     await refused(durable.pause(turn, naive), "pause until a naive instant")
     await refused(store.load(holder.workflow, skip=-1), "load with skip=-1")
     await refused(_awaited(durable.begin(NOW, LONG, limit=0)), "begin with limit=0")
-    await refused(scheduler.wake_at(turn.delivery, await scheduler.now(), attempt=0), "wake_at with attempt=0")
-    await refused(scheduler.wake_at(turn.delivery, await scheduler.now(), lapses=-1), "wake_at with lapses=-1")
+    await refused(
+        scheduler.wake_at(turn.delivery, await scheduler.now(), attempt=0), "wake_at with attempt=0"
+    )
+    await refused(
+        scheduler.wake_at(turn.delivery, await scheduler.now(), lapses=-1), "wake_at with lapses=-1"
+    )
     await refused(durable.fail(turn, "broken", LONG, attempt=0), "fail with attempt=0")
-    await refused(durable.finish(turn, 1, seen="7"), "finish with a `seen` that is no key of a message")
+    await refused(
+        durable.finish(turn, 1, seen="7"), "finish with a `seen` that is no key of a message"
+    )
     same(await answers(store.renew(holder, LONG), "renew"), True, "renew after refused calls only")
-    holds(await durable.renew(turn) is not None, "the turn is as it was after refused calls only", "lost")
+    holds(
+        await durable.renew(turn) is not None,
+        "the turn is as it was after refused calls only",
+        "lost",
+    )
 
 
 async def _awaited(call: Awaitable[object]) -> object:

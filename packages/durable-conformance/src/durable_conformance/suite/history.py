@@ -22,7 +22,11 @@ async def the_same_records_in_the_same_order(bench: Bench) -> None:
         await bench.checkpointer.append(holder.workflow, number)
     loaded = await bench.checkpointer.load(holder.workflow)
     history = await answers(bench.checkpointer.history(holder.workflow), "history")
-    same({key: one.value for key, one in history.items()}, loaded, "history without its times, and load")
+    same(
+        {key: one.value for key, one in history.items()},
+        loaded,
+        "history without its times, and load",
+    )
 
 
 @shows("CKP-HISTORY-TIME", short=True)
@@ -39,7 +43,11 @@ async def the_time_is_the_stores_at_the_write(bench: Bench) -> None:
             await bench.checkpointer.append(holder.workflow, 1)
         after = await bench.scheduler.now()
         written = list((await bench.checkpointer.history(holder.workflow)).values())[number].at
-        holds(before - TICK <= written <= after + TICK, f"the time of {write} lies between {before} and {after}", written)
+        holds(
+            before - TICK <= written <= after + TICK,
+            f"the time of {write} lies between {before} and {after}",
+            written,
+        )
         await bench.elapse(bench.window / 10)
 
 
@@ -73,18 +81,35 @@ async def an_effects_time_is_when_it_ended(bench: Bench) -> None:
     before = await bench.scheduler.now()
     await bench.checkpointer.transact(holder, "k", made)
     at = (await bench.checkpointer.history(holder.workflow))["k"].at
-    holds(at >= before + bench.window / 2 - TICK, f"a time after {before + bench.window / 2}, when the effect ended", at)
+    holds(
+        at >= before + bench.window / 2 - TICK,
+        f"a time after {before + bench.window / 2}, when the effect ended",
+        at,
+    )
 
 
 @shows("CKP-HISTORY-MAKER")
 async def each_record_names_its_maker(bench: Bench) -> None:
-    """Token, worker and duration are those of the write that won; what came from outside a pass has none."""
-    workflow, took, first = bench.workflow(), timedelta(milliseconds=1234), dict[str, tuple[object, ...]]()
+    """Token, worker and duration are those of the write that won; what came from outside a pass has
+    none.
+    """
+    workflow, took, first = (
+        bench.workflow(),
+        timedelta(milliseconds=1234),
+        dict[str, tuple[object, ...]](),
+    )
     for worker in ("one", "", "host:17"):
-        holder = await answers(bench.checkpointer.claim(workflow, LONG, LONG, worker=worker), "a claim with a worker's name")
+        holder = await answers(
+            bench.checkpointer.claim(workflow, LONG, LONG, worker=worker),
+            "a claim with a worker's name",
+        )
         assert holder is not None
         same(holder.worker, worker, "the worker that the pass names")
-        for key, duration in ((f"by {worker!r}", took), (f"soon by {worker!r}", None), ("by all", took)):
+        for key, duration in (
+            (f"by {worker!r}", took),
+            (f"soon by {worker!r}", None),
+            ("by all", took),
+        ):
             await bench.checkpointer.record(holder, key, 1, took=duration)
             first.setdefault(key, (duration, holder.token, worker))
         await bench.checkpointer.release(holder)
@@ -101,9 +126,14 @@ async def each_record_names_its_maker(bench: Bench) -> None:
 
 @shows("CKP-HISTORY-MAKER", "effects", when=transacts)
 async def an_effect_is_timed_by_the_store(bench: Bench) -> None:
-    """`took` of a transact lies between nothing and the duration of the call, and covers what the effect waits for."""
+    """`took` of a transact lies between nothing and the duration of the call, and covers what the
+    effect waits for.
+    """
     holder, waited = await bench.claim(bench.workflow()), bench.window / 4
-    plain, slow = bench.effects.add("c", 1), bench.effects.meanwhile("c", lambda: bench.elapse(waited))
+    plain, slow = (
+        bench.effects.add("c", 1),
+        bench.effects.meanwhile("c", lambda: bench.elapse(waited)),
+    )
     for key, effect, least in (("plain", plain, timedelta(0)), ("slow", slow, waited)):
         if effect is None:
             continue
@@ -112,18 +142,31 @@ async def an_effect_is_timed_by_the_store(bench: Bench) -> None:
         most = watch() + TICK
         one = (await bench.checkpointer.history(holder.workflow))[key]
         same((one.token, one.worker), (holder.token, ""), "the maker of an effect's record")
-        holds(one.took is not None and least <= one.took <= most, f"an effect that took between {least} and {most}", one)
+        holds(
+            one.took is not None and least <= one.took <= most,
+            f"an effect that took between {least} and {most}",
+            one,
+        )
 
 
 @shows("CKP-HISTORY-RISING", short=True)
 async def times_do_not_go_back_along_the_order(bench: Bench) -> None:
     """Of writes at once through three instances, the times rise as load has the records."""
-    stores = [bench.checkpointer, (await bench.open()).checkpointer, (await bench.open()).checkpointer]
+    stores = [
+        bench.checkpointer,
+        (await bench.open()).checkpointer,
+        (await bench.open()).checkpointer,
+    ]
     holder = await bench.claim(bench.workflow())
     for number in range(12):
         await bench.elapse(timedelta(milliseconds=1)) if bench.manual else None
-        calls = [store.record(holder, f"r{number}.{place}", place) for place, store in enumerate(stores)]
-        supplies = [store.supply(holder.workflow, f"s{number}.{place}", place) for place, store in enumerate(stores)]
+        calls = [
+            store.record(holder, f"r{number}.{place}", place) for place, store in enumerate(stores)
+        ]
+        supplies = [
+            store.supply(holder.workflow, f"s{number}.{place}", place)
+            for place, store in enumerate(stores)
+        ]
         await together(*calls, *supplies, *([_ticking(bench)] if bench.manual else []))
     times = [one.at for one in (await bench.checkpointer.history(holder.workflow)).values()]
     same(times, sorted(times), "the times along the order")
@@ -137,14 +180,20 @@ async def _ticking(bench: Bench) -> object:
 
 @shows("CKP-DISCARD-ALL")
 async def everything_is_gone(bench: Bench) -> None:
-    """Records, supplies and entries are removed and counted, from load and from history; others' are not."""
+    """Records, supplies and entries are removed and counted, from load and from history; others'
+    are not.
+    """
     holder, neighbour = await bench.claim(bench.workflow()), bench.workflow()
     await bench.checkpointer.supply(neighbour, "k", 1)
     await bench.checkpointer.record(holder, "r", 1)
     await bench.checkpointer.supply(holder.workflow, "s", 1)
     await bench.checkpointer.append(holder.workflow, 1, once="m")
     await bench.checkpointer.record(holder, "outcome:", 1)
-    same(await answers(bench.checkpointer.discard(holder.workflow), "discard"), 4, "what discard removes")
+    same(
+        await answers(bench.checkpointer.discard(holder.workflow), "discard"),
+        4,
+        "what discard removes",
+    )
     same(await bench.checkpointer.load(holder.workflow), {}, "load after a discard")
     same(await bench.checkpointer.history(holder.workflow), {}, "history after a discard")
     same(await bench.checkpointer.load(neighbour), {"k": 1}, "load of another workflow")
@@ -153,7 +202,9 @@ async def everything_is_gone(bench: Bench) -> None:
 
 @shows("CKP-DISCARD-ALL")
 async def a_new_life_starts_afresh(bench: Bench) -> None:
-    """What is recorded after a discard is ordered from the front, and keys and ids are free again."""
+    """What is recorded after a discard is ordered from the front, and keys and ids are free
+    again.
+    """
     workflow = bench.workflow()
     for round in range(3):
         for key in ("c", "a", "b"):
@@ -161,7 +212,11 @@ async def a_new_life_starts_afresh(bench: Bench) -> None:
             same(given.first, True, f"`first` of {key!r} in life {round}")
         entry = await bench.checkpointer.append(workflow, round, once="m")
         same(entry.value, round, "what append with a used id gives in a new life")
-        same(await bench.checkpointer.load(workflow), {"c": round, "a": round, "b": round, entry.key: round}, "load")
+        same(
+            await bench.checkpointer.load(workflow),
+            {"c": round, "a": round, "b": round, entry.key: round},
+            "load",
+        )
         await bench.checkpointer.discard(workflow)
 
 
@@ -173,9 +228,19 @@ async def a_pass_outstanding_is_fenced(bench: Bench) -> None:
     holder = await bench.claim(bench.workflow())
     await bench.checkpointer.record(holder, "k", 1)
     await bench.checkpointer.discard(holder.workflow)
-    await fenced(bench.checkpointer.record(holder, "k", 1), "a record by a pass whose workflow was discarded")
-    same(await answers(bench.checkpointer.renew(holder, LONG), "renew after a discard"), False, "renew after a discard")
-    same(await answers(bench.checkpointer.extend(holder, LONG, LONG), "extend after a discard"), False, "extend after a discard")
+    await fenced(
+        bench.checkpointer.record(holder, "k", 1), "a record by a pass whose workflow was discarded"
+    )
+    same(
+        await answers(bench.checkpointer.renew(holder, LONG), "renew after a discard"),
+        False,
+        "renew after a discard",
+    )
+    same(
+        await answers(bench.checkpointer.extend(holder, LONG, LONG), "extend after a discard"),
+        False,
+        "extend after a discard",
+    )
     same(await bench.checkpointer.load(holder.workflow), {}, "load")
 
 
@@ -190,7 +255,9 @@ async def also_when_another_has_claimed_since(bench: Bench) -> None:
     new = await bench.claim(old.workflow)
     await bench.checkpointer.record(new, "k", "new")
     for key in ("k", "other"):
-        await fenced(bench.checkpointer.record(old, key, "stale"), "a record by the pass of the old life")
+        await fenced(
+            bench.checkpointer.record(old, key, "stale"), "a record by the pass of the old life"
+        )
     await answers(bench.checkpointer.release(old), "a release by the pass of the old life")
     same(await bench.checkpointer.load(old.workflow), {"k": "new"}, "load")
     same(await bench.checkpointer.renew(new, LONG), True, "renew by the pass of the new life")
@@ -234,18 +301,32 @@ async def it_can_be_claimed_at_once(bench: Bench) -> None:
     old = await bench.claim(bench.workflow())
     await bench.checkpointer.record(old, "k", 1)
     await bench.checkpointer.discard(old.workflow)
-    new = await answers(bench.checkpointer.claim(old.workflow, LONG, LONG), "a claim after a discard")
-    holds(new is not None and new.token > old.token, f"a claim after a discard is granted, with a token above {old.token}", new)
+    new = await answers(
+        bench.checkpointer.claim(old.workflow, LONG, LONG), "a claim after a discard"
+    )
+    holds(
+        new is not None and new.token > old.token,
+        f"a claim after a discard is granted, with a token above {old.token}",
+        new,
+    )
 
 
 @shows("CKP-DISCARD-UNKNOWN")
 async def nothing_is_zero(bench: Bench) -> None:
-    """A workflow that has nothing gives zero, twice, and can be claimed and written as if nobody had asked."""
+    """A workflow that has nothing gives zero, twice, and can be claimed and written as if nobody
+    had asked.
+    """
     workflow = bench.workflow()
     for _ in range(2):
-        same(await answers(bench.checkpointer.discard(workflow), "discard of an unknown id"), 0, "what it removes")
+        same(
+            await answers(bench.checkpointer.discard(workflow), "discard of an unknown id"),
+            0,
+            "what it removes",
+        )
     same(await bench.checkpointer.load(workflow), {}, "load")
-    holder = await answers(bench.checkpointer.claim(workflow, LONG, LONG), "a claim after a discard of an unknown id")
+    holder = await answers(
+        bench.checkpointer.claim(workflow, LONG, LONG), "a claim after a discard of an unknown id"
+    )
     holds(holder is not None, "a claim after a discard of an unknown id is granted", holder)
 
 
@@ -255,7 +336,13 @@ async def a_pass_without_records_is_fenced(bench: Bench) -> None:
     from durable_conformance.expect import fenced
 
     holder = await bench.claim(bench.workflow())
-    same(await bench.checkpointer.discard(holder.workflow), 0, "what discard removes of a workflow without records")
-    await fenced(bench.checkpointer.record(holder, "k", 1), "a record by a pass whose workflow was discarded")
+    same(
+        await bench.checkpointer.discard(holder.workflow),
+        0,
+        "what discard removes of a workflow without records",
+    )
+    await fenced(
+        bench.checkpointer.record(holder, "k", 1), "a record by a pass whose workflow was discarded"
+    )
     new = await answers(bench.checkpointer.claim(holder.workflow, LONG, LONG), "a claim after that")
     holds(new is not None and new.token > holder.token, "the id is free, with a larger token", new)

@@ -40,18 +40,28 @@ STRANGE = (
 
 
 def strange(bench: Bench) -> list[str]:
-    """Returns ids of which some store might take two for one, or read one as something else; no other case uses them."""
+    """Returns ids of which some store might take two for one, or read one as something else; no
+    other case uses them.
+    """
     ids = dict.fromkeys(part for pair in STRANGE for part in pair)
-    return [name if len(name) > 900 else f"{name}{bench.at.name[:8]}" for name in ids] + [name for name in ids if len(name) < 900]
+    return [name if len(name) > 900 else f"{name}{bench.at.name[:8]}" for name in ids] + [
+        name for name in ids if len(name) < 900
+    ]
 
 
 @shows("CKP-LOAD-EMPTY")
 async def an_unknown_workflow_is_empty(bench: Bench) -> None:
     """Without records, load and history are empty dicts."""
     workflow = bench.workflow()
-    same(await answers(bench.checkpointer.load(workflow), "load of an unknown id"), {}, "load of an unknown id")
+    same(
+        await answers(bench.checkpointer.load(workflow), "load of an unknown id"),
+        {},
+        "load of an unknown id",
+    )
     same(await bench.checkpointer.history(workflow), {}, "history of an unknown id")
-    same(await bench.checkpointer.load(workflow, skip=3), {}, "load of an unknown id, skipping three")
+    same(
+        await bench.checkpointer.load(workflow, skip=3), {}, "load of an unknown id, skipping three"
+    )
 
 
 @shows("CKP-LOAD-EMPTY")
@@ -61,7 +71,11 @@ async def reading_creates_nothing(bench: Bench) -> None:
     await bench.checkpointer.load(workflow)
     await bench.checkpointer.history(workflow)
     same(await bench.checkpointer.load(workflow), {}, "a second load of an unknown id")
-    same(await bench.checkpointer.discard(workflow), 0, "what discard removes of an id that was only read")
+    same(
+        await bench.checkpointer.discard(workflow),
+        0,
+        "what discard removes of an id that was only read",
+    )
 
 
 @shows("CKP-LOAD-ORDER")
@@ -75,12 +89,18 @@ async def keys_come_as_they_were_first_recorded(bench: Bench) -> None:
     same(list(loaded.values()), list(loaded), "each key has its own value")
     for key in ("a", "c"):
         await bench.checkpointer.record(holder, key, "again")
-    same(await bench.checkpointer.load(holder.workflow), loaded, "load after two of them were recorded again")
+    same(
+        await bench.checkpointer.load(holder.workflow),
+        loaded,
+        "load after two of them were recorded again",
+    )
 
 
 @shows("CKP-LOAD-ORDER")
 async def all_methods_share_one_order(bench: Bench) -> None:
-    """record, supply and append, interleaved, are loaded as they were called, through whichever instance."""
+    """record, supply and append, interleaved, are loaded as they were called, through whichever
+    instance.
+    """
     other, holder = await bench.open(), await bench.claim(bench.workflow())
     keys: list[str] = []
     for number in range(4):
@@ -106,20 +126,34 @@ async def an_effect_takes_its_place(bench: Bench) -> None:
 @shows("CKP-LOAD-ORDER")
 async def the_order_outlives_size(bench: Bench) -> None:
     """Six hundred records, or one of more than 64 bytes among ten, come in their order."""
-    await _ordered(bench, [f"k{bench.random.randrange(10**9)}-{number}" for number in range(600)], lambda _place: "short")
-    await _ordered(bench, [f"{letter}" for letter in "qwertzuiop"], lambda place: "x" * (65 if place == 4 else 1))
+    await _ordered(
+        bench,
+        [f"k{bench.random.randrange(10**9)}-{number}" for number in range(600)],
+        lambda _place: "short",
+    )
+    await _ordered(
+        bench,
+        [f"{letter}" for letter in "qwertzuiop"],
+        lambda place: "x" * (65 if place == 4 else 1),
+    )
 
 
 async def _ordered(bench: Bench, keys: list[str], value: Callable[[int], str]) -> None:
     workflow = bench.workflow()
     for place, key in enumerate(keys):
         await bench.checkpointer.supply(workflow, key, value(place))
-    same(list(await bench.checkpointer.load(workflow)), keys, f"the keys of load, of {len(keys)} records")
+    same(
+        list(await bench.checkpointer.load(workflow)),
+        keys,
+        f"the keys of load, of {len(keys)} records",
+    )
 
 
 @shows("CKP-LOAD-ORDER")
 async def one_tick_of_the_clock_is_no_tie(bench: Bench) -> None:
-    """Fifty records at once keep the order in which they were made, whatever the clock's resolution."""
+    """Fifty records at once keep the order in which they were made, whatever the clock's
+    resolution.
+    """
     keys = [f"k{bench.random.randrange(10**6):06}-{number}" for number in range(50)]
     holder = await bench.claim(bench.workflow())
     for key in keys:
@@ -135,7 +169,11 @@ async def a_supply_after_the_load_stands_before_the_record(bench: Bench) -> None
     await bench.checkpointer.load(holder.workflow)
     await other.checkpointer.supply(holder.workflow, "supplied", 2)
     await bench.checkpointer.record(holder, "b", 3)
-    same(list(await bench.checkpointer.load(holder.workflow)), ["a", "supplied", "b"], "the keys of load")
+    same(
+        list(await bench.checkpointer.load(holder.workflow)),
+        ["a", "supplied", "b"],
+        "the keys of load",
+    )
 
 
 @shows("CKP-LOAD-ORDER")
@@ -144,8 +182,16 @@ async def skip_leaves_out_from_the_front(bench: Bench) -> None:
     workflow = bench.workflow()
     for key in ("c", "a", "b"):
         await bench.checkpointer.supply(workflow, key, key.upper())
-    for skip, promised in ((0, {"c": "C", "a": "A", "b": "B"}), (1, {"a": "A", "b": "B"}), (2, {"b": "B"}), (3, {}), (9, {})):
-        same(await bench.checkpointer.load(workflow, skip=skip), promised, f"load that skips {skip}")
+    for skip, promised in (
+        (0, {"c": "C", "a": "A", "b": "B"}),
+        (1, {"a": "A", "b": "B"}),
+        (2, {"b": "B"}),
+        (3, {}),
+        (9, {}),
+    ):
+        same(
+            await bench.checkpointer.load(workflow, skip=skip), promised, f"load that skips {skip}"
+        )
 
 
 @shows("CKP-LOAD-PREFIX")
@@ -171,12 +217,18 @@ async def what_was_loaded_stays_in_front(bench: Bench) -> None:
 
 @shows("CKP-LOAD-CODEC")
 async def every_value_has_crossed_the_codec(bench: Bench) -> None:
-    """What a value becomes by the codec is what load, history and the write itself give, for every method."""
+    """What a value becomes by the codec is what load, history and the write itself give, for every
+    method.
+    """
     value: object = {"list": [1, 2.0, True, None, "\u00e9"], "pair": (1, (2,))}
     crossed = bench.checkpointer.roundtrip(value)
     holder = await bench.claim(bench.workflow())
     same((await bench.checkpointer.record(holder, "r", value)).value, crossed, "what record gives")
-    same((await bench.checkpointer.supply(holder.workflow, "s", value)).value, crossed, "what supply gives")
+    same(
+        (await bench.checkpointer.supply(holder.workflow, "s", value)).value,
+        crossed,
+        "what supply gives",
+    )
     entry = await bench.checkpointer.append(holder.workflow, value)
     same(entry.value, crossed, "what append gives")
     same(
@@ -195,11 +247,23 @@ async def what_was_handed_in_is_not_kept(bench: Bench) -> None:
     recorded = await bench.checkpointer.record(holder, "r", values)
     supplied = await bench.checkpointer.supply(holder.workflow, "s", values)
     for given in (recorded.value, supplied.value):
-        holds(given is not values, "the value that comes back is not the object handed in", "the same object")
+        holds(
+            given is not values,
+            "the value that comes back is not the object handed in",
+            "the same object",
+        )
     entry = await bench.checkpointer.append(holder.workflow, values)
-    holds(entry.value is not values, "the value that append gives is not the object handed in", "the same object")
+    holds(
+        entry.value is not values,
+        "the value that append gives is not the object handed in",
+        "the same object",
+    )
     values.append(2)
-    same(await bench.checkpointer.load(holder.workflow), {"r": [1], "s": [1], entry.key: [1]}, "load after the object changed")
+    same(
+        await bench.checkpointer.load(holder.workflow),
+        {"r": [1], "s": [1], entry.key: [1]},
+        "load after the object changed",
+    )
 
 
 @shows("CKP-LOAD-CODEC")
@@ -212,7 +276,11 @@ async def what_was_handed_out_is_not_kept(bench: Bench) -> None:
     assert isinstance(value, dict)
     value["a"] = "changed"
     loaded["other"] = 1
-    same(await bench.checkpointer.load(workflow), {"k": {"a": [1]}}, "a second load, after the first one's answer was changed")
+    same(
+        await bench.checkpointer.load(workflow),
+        {"k": {"a": [1]}},
+        "a second load, after the first one's answer was changed",
+    )
 
 
 @shows("CKP-LOAD-ISOLATED")
@@ -244,7 +312,11 @@ async def id_and_key_do_not_run_together(bench: Bench) -> None:
         await bench.checkpointer.supply(one, "c", "one")
         await bench.checkpointer.supply(other, f"b{separator}c", "other")
         same(await bench.checkpointer.load(one), {"c": "one"}, f"load of {one!r}")
-        same((await bench.checkpointer.load(other))[f"b{separator}c"], "other", f"{other!r} under 'b{separator}c'")
+        same(
+            (await bench.checkpointer.load(other))[f"b{separator}c"],
+            "other",
+            f"{other!r} under 'b{separator}c'",
+        )
 
 
 @shows("CKP-LOAD-ISOLATED", short=True)
@@ -256,7 +328,11 @@ async def strange_ids_keep_their_own_claims(bench: Bench) -> None:
         await bench.checkpointer.release(holder)
     for place, workflow in enumerate(ids):
         again = await bench.checkpointer.claim(workflow, bench.window, bench.window)
-        holds((again is not None) is (place % 7 == 0), f"{workflow!r} is {'free' if place % 7 == 0 else 'held'}", again)
+        holds(
+            (again is not None) is (place % 7 == 0),
+            f"{workflow!r} is {'free' if place % 7 == 0 else 'held'}",
+            again,
+        )
 
 
 @shows("CKP-LOAD-ISOLATED")
@@ -265,11 +341,19 @@ async def strange_ids_keep_their_own_wakeups(bench: Bench) -> None:
     ids = strange(bench)
     for workflow in ids:
         await bench.scheduler.make_due(workflow)
-    gone = [workflow for place, workflow in enumerate(ids) if place % 5 == 0 or set(workflow) & set("%_*?[")]
+    gone = [
+        workflow
+        for place, workflow in enumerate(ids)
+        if place % 5 == 0 or set(workflow) & set("%_*?[")
+    ]
     for workflow in gone:
         await bench.scheduler.cancel(workflow)
     woken = [(await bench.take()).workflow for _ in range(len(ids) - len(gone))]
-    same(sorted(woken), sorted(set(ids) - set(gone)), "what is given out, the cancelled ones left out")
+    same(
+        sorted(woken),
+        sorted(set(ids) - set(gone)),
+        "what is given out, the cancelled ones left out",
+    )
     await bench.nothing_due("all have been given out", wait=NOW)
 
 
@@ -285,21 +369,32 @@ async def a_second_instance_sees_the_same(bench: Bench) -> None:
         same(len(mine), 2 * number + 2, "how many records there are")
         same(yours, mine, "load by the second instance")
     same(await other.checkpointer.discard(holder.workflow), 6, "what the second instance discards")
-    same(await bench.checkpointer.load(holder.workflow), {}, "load by the first, after the second discarded")
+    same(
+        await bench.checkpointer.load(holder.workflow),
+        {},
+        "load by the first, after the second discarded",
+    )
 
 
 @shows("CKP-LOAD-SHARED", "restart")
 async def an_instance_opened_after_a_restart_sees_the_same(bench: Bench) -> None:
-    """When everybody has closed and opened again, the records, their order and their times are there."""
+    """When everybody has closed and opened again, the records, their order and their times are
+    there.
+    """
     workflow = bench.workflow()
     for key in ("c", "a", "b"):
         await bench.checkpointer.supply(workflow, key, [key])
     await bench.checkpointer.append(workflow, "message")
-    loaded, history = await bench.checkpointer.load(workflow), await bench.checkpointer.history(workflow)
+    loaded, history = (
+        await bench.checkpointer.load(workflow),
+        await bench.checkpointer.history(workflow),
+    )
     await bench.reopen()
     same(await bench.checkpointer.load(workflow), loaded, "load after a restart")
     if not alike(await bench.checkpointer.history(workflow), history):
-        raise Broken(f"history after a restart: {history}", str(await bench.checkpointer.history(workflow)))
+        raise Broken(
+            f"history after a restart: {history}", str(await bench.checkpointer.history(workflow))
+        )
 
 
 class Counting:
@@ -320,7 +415,9 @@ class Counting:
 
 @shows("CKP-LOAD-SKIP", "codec")
 async def what_is_left_out_is_not_decoded(bench: Bench) -> None:
-    """Of fifty records a load that skips all but some decodes these; and none when there is nothing new."""
+    """Of fifty records a load that skips all but some decodes these; and none when there is nothing
+    new.
+    """
     codec, workflow = Counting(), bench.workflow()
     store = (await bench.open(codec=codec)).checkpointer
     for number in range(50):
@@ -337,7 +434,12 @@ async def nor_read_from_the_store(bench: Bench) -> None:
     """What a load of the last record touches does not grow with the records before it."""
     workflow, touched, written, loaded = bench.workflow(), list[int](), 0, dict[str, object]()
     for size in (20, 2_000 if bench.long else 320):
-        await together(*(bench.checkpointer.supply(workflow, f"k{number}", "x" * 100) for number in range(written, size)))
+        await together(
+            *(
+                bench.checkpointer.supply(workflow, f"k{number}", "x" * 100)
+                for number in range(written, size)
+            )
+        )
         written = size
         async with bench.harness.meter(bench.at, bench.durable) as meter:
             for _ in range(10):
@@ -345,5 +447,7 @@ async def nor_read_from_the_store(bench: Bench) -> None:
             touched.append(meter.touched)
         same(len(loaded), 1, "how many records are loaded")
     holds(
-        touched[1] <= touched[0] * 2 + 20, f"ten loads touch at {written} records what they touch at 20: {touched[0]}", touched[1]
+        touched[1] <= touched[0] * 2 + 20,
+        f"ten loads touch at {written} records what they touch at 20: {touched[0]}",
+        touched[1],
     )

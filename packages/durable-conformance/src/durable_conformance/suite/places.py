@@ -11,27 +11,46 @@ from durable_conformance.suite._common import superseded, together
 from durable_core.contract import Pass, Places
 
 
-async def taken(bench: Bench, holder: Pass, name: str, promised: bool, when: str, *, most: int = 1) -> None:
+async def taken(
+    bench: Bench, holder: Pass, name: str, promised: bool, when: str, *, most: int = 1
+) -> None:
     """Asks that a pass gets a place, or gets none."""
     answer = await answers(bench.places.enter(holder, name, "s", most=most), f"enter {when}")
     if promised:
         holds(answer is None, f"there is a place {when}", answer)
     else:
-        holds(answer is not None and answer > timedelta(0), f"there is no place {when}, and it says for how long", answer)
+        holds(
+            answer is not None and answer > timedelta(0),
+            f"there is no place {when}, and it says for how long",
+            answer,
+        )
 
 
 @shows("PLC-MOST", "places")
 async def never_more_than_most(bench: Bench) -> None:
-    """Of many that ask at once, through several instances, exactly so many get a place; other names are not counted."""
+    """Of many that ask at once, through several instances, exactly so many get a place; other names
+    are not counted.
+    """
     holders = [await bench.claim(bench.workflow()) for _ in range(12)]
     instances = [(await bench.open()).checkpointer for _ in range(4)]
     for most in (1, 5):
         name = f"at most {most}"
         calls = [(instances[number % 4], holder) for number, holder in enumerate(holders)]
         entered = await answers(
-            together(*(by.enter(holder, name, "s", most=most) for by, holder in calls if isinstance(by, Places))), "enter"
+            together(
+                *(
+                    by.enter(holder, name, "s", most=most)
+                    for by, holder in calls
+                    if isinstance(by, Places)
+                )
+            ),
+            "enter",
         )
-        same(sum(answer is None for answer in entered), most, f"how many of {len(holders)} got one of {most} places")
+        same(
+            sum(answer is None for answer in entered),
+            most,
+            f"how many of {len(holders)} got one of {most} places",
+        )
 
 
 @shows("PLC-MOST", "places")
@@ -46,7 +65,9 @@ async def each_is_held_to_its_own_limit(bench: Bench) -> None:
 
 @shows("PLC-END", "places")
 async def with_leave_or_with_the_claim(bench: Bench) -> None:
-    """Leaving, releasing, discarding and beginning again give the place to the next; another step's leave does not."""
+    """Leaving, releasing, discarding and beginning again give the place to the next; another step's
+    leave does not.
+    """
     holder = await bench.claim(bench.workflow())
     for end in ("leave", "release", "discard", "restart"):
         await taken(bench, holder, "name", True, f"before {end}")
@@ -70,7 +91,9 @@ async def with_leave_or_with_the_claim(bench: Bench) -> None:
 
 @shows("PLC-END", "places", short=True)
 async def a_dead_worker_leaves_its_place(bench: Bench) -> None:
-    """When the claim lapses, the place is free; and a sign of life that comes too late does not take it back."""
+    """When the claim lapses, the place is free; and a sign of life that comes too late does not
+    take it back.
+    """
     rival, dead = await bench.claim(bench.workflow()), await bench.claim(bench.workflow())
     window = bench.window
     for window in bench.windows():
@@ -79,7 +102,9 @@ async def a_dead_worker_leaves_its_place(bench: Bench) -> None:
         await taken(bench, dead, "name", True, "for a pass that lives")
         answer = await bench.places.enter(rival, "name", "s", most=1)
         if watch() < window:
-            holds(answer is not None and answer <= window, f"a place is free within {window}", answer)
+            holds(
+                answer is not None and answer <= window, f"a place is free within {window}", answer
+            )
             break
         await bench.places.leave(rival, "name", "s")
     await bench.elapse(window)
@@ -95,13 +120,21 @@ async def one_that_is_kept_ends_by_time_alone(bench: Bench) -> None:
     for keep in bench.windows():
         watch = bench.stopwatch()
         holder = await bench.claim(bench.workflow())
-        same(await answers(bench.places.enter(holder, "name", "s", most=1, keep=keep), "enter"), None, "what enter gives")
+        same(
+            await answers(bench.places.enter(holder, "name", "s", most=1, keep=keep), "enter"),
+            None,
+            "what enter gives",
+        )
         await bench.places.leave(holder, "name", "s")
         await bench.checkpointer.release(holder)
         await bench.durable.delete(holder.workflow)
         answer = await bench.places.enter(rival, "name", "s", most=1)
         if watch() < keep:
-            holds(answer is not None and answer <= keep, f"a place that is kept is taken for {keep}, and no longer", answer)
+            holds(
+                answer is not None and answer <= keep,
+                f"a place that is kept is taken for {keep}, and no longer",
+                answer,
+            )
             break
         await bench.places.leave(rival, "name", "s")
     await bench.elapse(keep)
@@ -110,29 +143,55 @@ async def one_that_is_kept_ends_by_time_alone(bench: Bench) -> None:
 
 @shows("PLC-REPEAT", "places")
 async def a_step_has_one(bench: Bench) -> None:
-    """However often it asks, also when all are taken; another step of the same pass needs one of its own."""
+    """However often it asks, also when all are taken; another step of the same pass needs one of
+    its own.
+    """
     holder, rival = await bench.claim(bench.workflow()), await bench.claim(bench.workflow())
     for keep in (None, LONG):
         name = f"kept for {keep}"
         for _ in range(3):
-            same(await answers(bench.places.enter(holder, name, "s", most=2, keep=keep), "enter"), None, "what a repeat gives")
-        same(await bench.places.enter(rival, name, "s", most=2, keep=keep), None, "what the second of two gets")
-        same(await bench.places.enter(holder, name, "s", most=2, keep=keep), None, "what a repeat gives when all are taken")
-        holds(await bench.places.enter(holder, name, "t", most=2, keep=keep) is not None, "another step gets none", "it got one")
+            same(
+                await answers(bench.places.enter(holder, name, "s", most=2, keep=keep), "enter"),
+                None,
+                "what a repeat gives",
+            )
+        same(
+            await bench.places.enter(rival, name, "s", most=2, keep=keep),
+            None,
+            "what the second of two gets",
+        )
+        same(
+            await bench.places.enter(holder, name, "s", most=2, keep=keep),
+            None,
+            "what a repeat gives when all are taken",
+        )
+        holds(
+            await bench.places.enter(holder, name, "t", most=2, keep=keep) is not None,
+            "another step gets none",
+            "it got one",
+        )
 
 
 @shows("PLC-FULL", "places")
 async def it_says_when_to_ask_again(bench: Bench) -> None:
-    """After the time that it gives, a place has ended; who was refused has none, and leaves none behind."""
+    """After the time that it gives, a place has ended; who was refused has none, and leaves none
+    behind.
+    """
     holder, rival, third = [await bench.claim(bench.workflow()) for _ in range(3)]
     short = timedelta(milliseconds=50)
     await bench.places.enter(holder, "name", "s", most=2, keep=short)
     await bench.places.enter(holder, "name", "t", most=2, keep=LONG)
-    wait = await answers(bench.places.enter(rival, "name", "s", most=2), "enter where all are taken")
+    wait = await answers(
+        bench.places.enter(rival, "name", "s", most=2), "enter where all are taken"
+    )
     if wait is not None:
         holds(timedelta(0) < wait <= short, f"a time above zero and up to {short}", wait)
         await bench.elapse(wait)
-        same(await bench.places.enter(third, "name", "s", most=2), None, "what the next gets after that time")
+        same(
+            await bench.places.enter(third, "name", "s", most=2),
+            None,
+            "what the next gets after that time",
+        )
 
 
 @shows("PLC-FENCED", "places", short=True)
@@ -145,4 +204,6 @@ async def only_who_holds_the_workflow(bench: Bench) -> None:
     lapsed = await bench.claim(bench.workflow(), LONG, bench.window)
     await bench.elapse(bench.window)
     await fenced(bench.places.enter(lapsed, "name", "s", most=1), "enter by a lapsed pass")
-    await taken(bench, await bench.claim(bench.workflow()), "name", True, "after others were refused")
+    await taken(
+        bench, await bench.claim(bench.workflow()), "name", True, "after others were refused"
+    )

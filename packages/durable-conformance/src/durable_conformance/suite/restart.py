@@ -7,14 +7,25 @@ import asyncio
 from durable_conformance.bench import LONG, NOW, Bench
 from durable_conformance.case import shows
 from durable_conformance.expect import answers, fenced, holds, raises, same
-from durable_conformance.suite._common import begun, free, held, started, superseded, taken_over, unchanged, unencodable
+from durable_conformance.suite._common import (
+    begun,
+    free,
+    held,
+    started,
+    superseded,
+    taken_over,
+    unchanged,
+    unencodable,
+)
 from durable_core.contract import Entry
 from durable_core.errors import NotEncodable
 
 
 @shows("DUR-RESTART")
 async def it_begins_anew_with_another_input(bench: Bench) -> None:
-    """Records and read messages go, unread ones and the new input are there, and it runs at once with attempt one."""
+    """Records and read messages go, unread ones and the new input are there, and it runs at once
+    with attempt one.
+    """
     turn = await begun(bench)
     workflow = turn.holder.workflow
     await bench.durable.fail(turn, "once", NOW + LONG / 3_600_000)
@@ -25,13 +36,23 @@ async def it_begins_anew_with_another_input(bench: Bench) -> None:
     before = await bench.checkpointer.history(workflow)
     await answers(bench.durable.restart(turn, (1, 2), after=read.key), "restart")
     kept = {unread.key: "unread", "input": [1, 2], "life:": turn.holder.token}
-    same(list((await bench.checkpointer.load(workflow)).items()), list(kept.items()), "load after restart, in its order")
+    same(
+        list((await bench.checkpointer.load(workflow)).items()),
+        list(kept.items()),
+        "load after restart, in its order",
+    )
     after = await bench.checkpointer.history(workflow)
     same(after[unread.key], before[unread.key], "the time and value of an unread message")
     same(after["input"].token, turn.holder.token, "the token of the pass that wrote the new input")
     anew = await bench.turn(workflow)
-    same((anew.delivery.attempt, anew.delivery.lapses), (1, 0), "attempt and lapses of the new life")
-    holds(anew.holder.token > turn.holder.token, f"a token above {turn.holder.token}", anew.holder.token)
+    same(
+        (anew.delivery.attempt, anew.delivery.lapses), (1, 0), "attempt and lapses of the new life"
+    )
+    holds(
+        anew.holder.token > turn.holder.token,
+        f"a token above {turn.holder.token}",
+        anew.holder.token,
+    )
     await bench.durable.finish(anew, "done")
     await bench.no_turn("the old life left no wakeup")
 
@@ -67,7 +88,9 @@ async def messages_are_numbered_on(bench: Bench) -> None:
 
 @shows("DUR-RESTART")
 async def a_cancellation_and_a_parent_stay(bench: Bench) -> None:
-    """The next life knows who waits for its end, and of a cancellation until a body was told: it would else be told for ever."""
+    """The next life knows who waits for its end, and of a cancellation until a body was told: it
+    would else be told for ever.
+    """
     workflow = await started(bench)
     for key in ("parent:", "k", "cancel:"):
         await bench.checkpointer.supply(workflow, key, key)
@@ -86,9 +109,19 @@ async def a_cancellation_and_a_parent_stay(bench: Bench) -> None:
 async def a_refused_input_changes_nothing(bench: Bench) -> None:
     """What the codec refuses is refused before anything is written, and the pass goes on."""
     turn = await begun(bench)
-    async with unchanged(bench, turn.holder.workflow, "a restart with a value that the codec refuses"):
-        await raises(bench.durable.restart(turn, unencodable(bench)), NotEncodable, "restart with what the codec refuses")
-        await raises(bench.durable.restart(turn, 1, after="no key"), ValueError, "restart after what is no key of a message")
+    async with unchanged(
+        bench, turn.holder.workflow, "a restart with a value that the codec refuses"
+    ):
+        await raises(
+            bench.durable.restart(turn, unencodable(bench)),
+            NotEncodable,
+            "restart with what the codec refuses",
+        )
+        await raises(
+            bench.durable.restart(turn, 1, after="no key"),
+            ValueError,
+            "restart after what is no key of a message",
+        )
     await held(bench, turn.holder.workflow, "its restart was refused")
     await bench.durable.finish(turn, "done")
 
@@ -99,13 +132,19 @@ async def by_a_superseded_pass(bench: Bench) -> None:
     old, new = await taken_over(bench)
     async with unchanged(bench, old.holder.workflow, "a restart by a superseded pass"):
         await fenced(bench.durable.restart(old, 2), "restart by a superseded pass")
-    holds(await bench.durable.renew(new) is not None, "the pass that took over holds the workflow", "it is lost")
+    holds(
+        await bench.durable.renew(new) is not None,
+        "the pass that took over holds the workflow",
+        "it is lost",
+    )
     await bench.durable.finish(new, "done")
 
 
 @shows("DUR-RESTART-FENCED")
 async def after_another_end(bench: Bench) -> None:
-    """After a pause of the same turn, and when the workflow has an outcome, it is Fenced and changes nothing."""
+    """After a pause of the same turn, and when the workflow has an outcome, it is Fenced and
+    changes nothing.
+    """
     turn = await begun(bench)
     await bench.durable.pause(turn, None)
     async with unchanged(bench, turn.holder.workflow, "a restart after a pause"):
@@ -118,7 +157,9 @@ async def after_another_end(bench: Bench) -> None:
 
 @shows("DUR-RESTART-FENCED")
 async def one_that_landed_may_be_repeated(bench: Bench) -> None:
-    """A repeat changes nothing and is no error, also while the next pass is at work; in the life after that it is Fenced."""
+    """A repeat changes nothing and is no error, also while the next pass is at work; in the life
+    after that it is Fenced.
+    """
     turn = await begun(bench)
     workflow = turn.holder.workflow
     await bench.durable.restart(turn, 2)
@@ -126,30 +167,53 @@ async def one_that_landed_may_be_repeated(bench: Bench) -> None:
     anew = await bench.turn(workflow)
     await bench.checkpointer.record(anew.holder, "k", 1)
     async with unchanged(bench, workflow, "a repeated restart"):
-        await answers(bench.durable.restart(turn, 2), "a restart that is repeated while the next pass is at work")
-    holds(await bench.durable.renew(anew) is not None, "the next pass holds the workflow", "it is lost")
+        await answers(
+            bench.durable.restart(turn, 2),
+            "a restart that is repeated while the next pass is at work",
+        )
+    holds(
+        await bench.durable.renew(anew) is not None,
+        "the next pass holds the workflow",
+        "it is lost",
+    )
     await bench.durable.restart(anew, 3)
-    await fenced(bench.durable.restart(turn, 2), "a restart that is repeated in the life after the next")
+    await fenced(
+        bench.durable.restart(turn, 2), "a restart that is repeated in the life after the next"
+    )
 
 
 @shows("DUR-RESTART-ONCE")
 async def a_sender_that_repeats_is_not_heard_twice(bench: Bench) -> None:
-    """A message that was read before the restart does not come again, also not after another restart."""
+    """A message that was read before the restart does not come again, also not after another
+    restart.
+    """
     workflow = await started(bench)
     entry = await bench.durable.deliver(workflow, "pay", once="id")
     await bench.durable.restart(await bench.turn(workflow), 2, after=entry.key)
     for number in range(2):
-        again = await answers(bench.durable.deliver(workflow, number, once="id"), "a deliver that is repeated after a restart")
+        again = await answers(
+            bench.durable.deliver(workflow, number, once="id"),
+            "a deliver that is repeated after a restart",
+        )
         same(again, Entry(entry.key, number), "what a repeated deliver gives")
         again = await answers(
-            bench.checkpointer.append(workflow, number, once="id"), "an append that is repeated after a restart"
+            bench.checkpointer.append(workflow, number, once="id"),
+            "an append that is repeated after a restart",
         )
         same(again, Entry(entry.key, number), "what a repeated append gives")
-        same(list(await bench.checkpointer.load(workflow)), ["input", "life:"], "the keys after a repeated message")
+        same(
+            list(await bench.checkpointer.load(workflow)),
+            ["input", "life:"],
+            "the keys after a repeated message",
+        )
         await bench.durable.restart(await bench.turn(workflow), 3)
     await bench.durable.delete(workflow)
     await bench.durable.deliver(workflow, "new", once="id")
-    same(len(await bench.checkpointer.load(workflow)), 1, "how many messages a deleted id has after a new one")
+    same(
+        len(await bench.checkpointer.load(workflow)),
+        1,
+        "how many messages a deleted id has after a new one",
+    )
 
 
 @shows("CKP-RESTART")
@@ -160,7 +224,11 @@ async def the_records_half_by_itself(bench: Bench) -> None:
     await bench.checkpointer.record(holder, "k", 1)
     entry = await bench.checkpointer.append(workflow, "unread")
     await answers(bench.checkpointer.restart(holder, 2), "restart")
-    same(await bench.checkpointer.load(workflow), {entry.key: "unread", "input": 2, "life:": holder.token}, "load after restart")
+    same(
+        await bench.checkpointer.load(workflow),
+        {entry.key: "unread", "input": 2, "life:": holder.token},
+        "load after restart",
+    )
     await free(bench, workflow, "it began again")
     old, _ = await superseded(bench)
     await fenced(bench.checkpointer.restart(old, 2), "restart by a superseded pass")
@@ -168,7 +236,9 @@ async def the_records_half_by_itself(bench: Bench) -> None:
 
 @shows("CKP-RESTART")
 async def in_one_commit(bench: Bench) -> None:
-    """Whoever reads meanwhile sees the old life or the new one, and never a workflow without its input."""
+    """Whoever reads meanwhile sees the old life or the new one, and never a workflow without its
+    input.
+    """
     other, workflow, seen = await bench.open(), bench.workflow(), list[dict[str, object]]()
     await bench.checkpointer.supply(workflow, "input", 0)
     lives: list[dict[str, object]] = [{"input": 0}]
@@ -185,4 +255,8 @@ async def in_one_commit(bench: Bench) -> None:
         lives.append({"input": number + 1, "life:": holder.token})
         await bench.checkpointer.restart(holder, number + 1)
     reading.cancel()
-    holds(all(one in lives for one in seen), "every load sees one whole life", [one for one in seen if one not in lives])
+    holds(
+        all(one in lives for one in seen),
+        "every load sees one whole life",
+        [one for one in seen if one not in lives],
+    )

@@ -1,4 +1,6 @@
-"""The rules that hold for every method: whose clock, what may be repeated, what is refused, how methods are called."""
+"""The rules that hold for every method: whose clock, what may be repeated, what is refused, how
+methods are called.
+"""
 
 from __future__ import annotations
 
@@ -17,19 +19,25 @@ from durable_core.keys import inbox_key
 TICK = timedelta(milliseconds=2)
 
 
-# ----------------------------------------------------------------------------------------------------------- ANY-CLOCK
+# ---------------------------------------------------------------------------------------- ANY-CLOCK
 
 
 @shows("ANY-CLOCK", short=True)
 async def a_pass_begins_by_the_stores_clock(bench: Bench) -> None:
-    """`at` lies between the store's clock before the claim and after it, is UTC, and is never before the delivery was due."""
+    """`at` lies between the store's clock before the claim and after it, is UTC, and is never
+    before the delivery was due.
+    """
     for _ in range(3):
         workflow = bench.workflow()
         before = await bench.scheduler.now()
         holder = await bench.claim(workflow)
         after = await bench.scheduler.now()
         same(holder.at.utcoffset(), timedelta(0), "the offset of the pass's time")
-        holds(before - TICK <= holder.at <= after + TICK, f"a pass claimed between {before} and {after}", holder)
+        holds(
+            before - TICK <= holder.at <= after + TICK,
+            f"a pass claimed between {before} and {after}",
+            holder,
+        )
         await bench.elapse(bench.window / 4)
     workflow = bench.workflow()
     await bench.durable.arrive(workflow, "k", 1)
@@ -38,16 +46,22 @@ async def a_pass_begins_by_the_stores_clock(bench: Bench) -> None:
     await bench.durable.pause(turn, due)
     await bench.elapse(bench.window / 2)
     turn = await bench.turn(workflow)
-    holds(turn.holder.at >= turn.delivery.due, "a pass does not begin before its delivery was due", turn)
+    holds(
+        turn.holder.at >= turn.delivery.due,
+        "a pass does not begin before its delivery was due",
+        turn,
+    )
     holds(turn.delivery.due >= due - TICK, f"it was due at {due}", turn)
 
 
-# ---------------------------------------------------------------------------------------------------------- ANY-REPEAT
+# --------------------------------------------------------------------------------------- ANY-REPEAT
 
 
 @shows("ANY-REPEAT")
 async def a_write_repeated_by_the_caller_changes_nothing(bench: Bench) -> None:
-    """record, supply, append with an id, release and discard, called twice, leave what one call leaves."""
+    """record, supply, append with an id, release and discard, called twice, leave what one call
+    leaves.
+    """
     holder = await bench.claim(bench.workflow())
     store, workflow = bench.checkpointer, holder.workflow
     calls: Mapping[str, Callable[[], Awaitable[object]]] = {
@@ -61,11 +75,17 @@ async def a_write_repeated_by_the_caller_changes_nothing(bench: Bench) -> None:
     for name, call in calls.items():
         first = await answers(call(), name)
         async with unchanged(bench, workflow, f"a repeated {name}"):
-            same(await answers(call(), f"a repeated {name}"), first, f"what a repeated {name} gives")
+            same(
+                await answers(call(), f"a repeated {name}"), first, f"what a repeated {name} gives"
+            )
     next_holder = await bench.claim(workflow)
     holds(next_holder.token > holder.token, "the next token is larger", next_holder)
     await store.discard(workflow)
-    same(await answers(store.discard(workflow), "a repeated discard"), 0, "what a repeated discard removes")
+    same(
+        await answers(store.discard(workflow), "a repeated discard"),
+        0,
+        "what a repeated discard removes",
+    )
 
 
 @shows("ANY-REPEAT", short=True)
@@ -77,12 +97,18 @@ async def so_does_a_second_claim(bench: Bench) -> None:
         None,
         "what a repeated claim gives",
     )
-    same(await answers(bench.checkpointer.renew(holder, LONG), "renew"), True, "renew after a repeated claim")
+    same(
+        await answers(bench.checkpointer.renew(holder, LONG), "renew"),
+        True,
+        "renew after a repeated claim",
+    )
 
 
 @shows("ANY-REPEAT", short=True)
 async def an_answer_repeated_by_the_caller_changes_nothing(bench: Bench) -> None:
-    """done, wake_at, give_up, renew and cancel of a delivery, called twice, leave what one call leaves."""
+    """done, wake_at, give_up, renew and cancel of a delivery, called twice, leave what one call
+    leaves.
+    """
     scheduler = bench.scheduler
     later = await scheduler.now() + bench.window
     calls: Mapping[str, Callable[[Delivery], Awaitable[object]]] = {
@@ -98,10 +124,18 @@ async def an_answer_repeated_by_the_caller_changes_nothing(bench: Bench) -> None
         for time in ("", "repeated "):
             await answers(call(delivery), f"a {time}{name}")
         reason = "reason" if name == "give_up" else None
-        same(await scheduler.given_up(workflow), reason, f"the reason why it has failed, after a repeated {name}")
+        same(
+            await scheduler.given_up(workflow),
+            reason,
+            f"the reason why it has failed, after a repeated {name}",
+        )
     await bench.elapse(bench.scheduler.lease + bench.window)
     again = await bench.take()
-    same((again.workflow.split("-")[0], again.attempt, again.lapses), ("wake_at", 4, 1), "the one workflow that is woken again")
+    same(
+        (again.workflow.split("-")[0], again.attempt, again.lapses),
+        ("wake_at", 4, 1),
+        "the one workflow that is woken again",
+    )
     await bench.nothing_due("the others are answered, given up and cancelled")
 
 
@@ -119,24 +153,38 @@ async def an_end_repeated_by_the_caller_changes_nothing(bench: Bench) -> None:
     for name, end in ends.items():
         workflow = bench.workflow(name)
         first = await durable.arrive(workflow, "k", 1)
-        same(await answers(durable.arrive(workflow, "k", 1), "a repeated arrive"), first, "what a repeated arrive gives")
+        same(
+            await answers(durable.arrive(workflow, "k", 1), "a repeated arrive"),
+            first,
+            "what a repeated arrive gives",
+        )
         turn = await bench.turn(workflow)
         for time in ("", "repeated "):
             await answers(end(turn), f"a {time}{name}")
         await bench.elapse(bench.scheduler.lease)
         await bench.no_turn(f"a repeated {name} answered once")
         loaded = ["k", "outcome:"] if name == "finish" else ["k"]
-        same(list(await bench.checkpointer.load(workflow)), loaded, f"the keys of load after a repeated {name}")
+        same(
+            list(await bench.checkpointer.load(workflow)),
+            loaded,
+            f"the keys of load after a repeated {name}",
+        )
         await durable.delete(workflow)
-        same(await answers(durable.delete(workflow), "a repeated delete"), 0, "what a repeated delete removes")
+        same(
+            await answers(durable.delete(workflow), "a repeated delete"),
+            0,
+            "what a repeated delete removes",
+        )
 
 
-# ------------------------------------------------------------------------------------------------------ ANY-POSITIONAL
+# ----------------------------------------------------------------------------------- ANY-POSITIONAL
 
 
 @shows("ANY-POSITIONAL")
 async def every_method_is_the_stores_own(bench: Bench) -> None:
-    """Nothing is inherited from a protocol (such a method returns None), all is async, and parameters go by position."""
+    """Nothing is inherited from a protocol (such a method returns None), all is async, and
+    parameters go by position.
+    """
     for part, protocol in (
         (bench.checkpointer, contract.Checkpointer),
         (bench.scheduler, contract.Scheduler),
@@ -154,44 +202,87 @@ async def every_method_is_the_stores_own(bench: Bench) -> None:
 
 
 def _is_async(method: Callable[..., object]) -> bool:
-    return inspect.iscoroutinefunction(method) or inspect.iscoroutinefunction(inspect.unwrap(method))
+    return inspect.iscoroutinefunction(method) or inspect.iscoroutinefunction(
+        inspect.unwrap(method)
+    )
 
 
 def _positional(who: str, own: Callable[..., object], promised: Callable[..., object]) -> None:
     kinds = (inspect.Parameter.POSITIONAL_ONLY, inspect.Parameter.POSITIONAL_OR_KEYWORD)
     needed = [one for one in inspect.signature(promised).parameters.values() if one.kind in kinds]
-    named = [one.name for one in inspect.signature(promised).parameters.values() if one.kind is inspect.Parameter.KEYWORD_ONLY]
+    named = [
+        one.name
+        for one in inspect.signature(promised).parameters.values()
+        if one.kind is inspect.Parameter.KEYWORD_ONLY
+    ]
     try:
         inspect.signature(own).bind(*needed, **dict.fromkeys(named))
     except TypeError as refused:
-        raise Broken(f"{who} takes {len(needed) - 1} positional arguments, and the keywords {named}", str(refused)) from refused
+        raise Broken(
+            f"{who} takes {len(needed) - 1} positional arguments, and the keywords {named}",
+            str(refused),
+        ) from refused
 
 
-# -------------------------------------------------------------------------------------------------------- KEY-RESERVED
+# ------------------------------------------------------------------------------------- KEY-RESERVED
 
 
 @shows("CKP-KEY-RESERVED")
 async def the_checkpointer_takes_reserved_keys(bench: Bench) -> None:
-    """record and supply take every reserved prefix, and load and history show them in their places."""
+    """record and supply take every reserved prefix, and load and history show them in their
+    places.
+    """
     holder = await bench.claim(bench.workflow())
     keys = ["until:k", "start:k", "failed:k", inbox_key(7), "outcome:", "input", "inboxes", "until"]
     for place, key in enumerate(keys):
         if place % 2:
-            given = await answers(bench.checkpointer.supply(holder.workflow, key, place), f"supply under {key!r}")
+            given = await answers(
+                bench.checkpointer.supply(holder.workflow, key, place), f"supply under {key!r}"
+            )
         else:
-            given = await answers(bench.checkpointer.record(holder, key, place), f"record under {key!r}")
+            given = await answers(
+                bench.checkpointer.record(holder, key, place), f"record under {key!r}"
+            )
         same((given.value, given.first), (place, True), f"what a write under {key!r} gives")
-    same(await bench.checkpointer.load(holder.workflow), {key: place for place, key in enumerate(keys)}, "load")
+    same(
+        await bench.checkpointer.load(holder.workflow),
+        {key: place for place, key in enumerate(keys)},
+        "load",
+    )
     same(list(await bench.checkpointer.history(holder.workflow)), keys, "the keys of history")
 
 
 @shows("CKP-KEY-RESERVED")
 async def an_inbox_key_is_twenty_digits(bench: Bench) -> None:
-    """Anything else under `inbox:`, or a number of 2^53 and more, is a ValueError, and nothing is written."""
+    """Anything else under `inbox:`, or a number of 2^53 and more, is a ValueError, and nothing is
+    written.
+    """
     holder = await bench.claim(bench.workflow())
-    digits = ("", "1", "0" * 19, "0" * 21, "x" * 20, "-" + "0" * 19, " " + "0" * 19, f"{2**53:020}", "9" * 20, "\u0661" * 20)
+    digits = (
+        "",
+        "1",
+        "0" * 19,
+        "0" * 21,
+        "x" * 20,
+        "-" + "0" * 19,
+        " " + "0" * 19,
+        f"{2**53:020}",
+        "9" * 20,
+        "\u0661" * 20,
+    )
     for bad in digits:
-        await raises(bench.checkpointer.record(holder, f"inbox:{bad}", 1), ValueError, f"record under 'inbox:{bad}'")
-        await raises(bench.checkpointer.supply(holder.workflow, f"inbox:{bad}", 1), ValueError, f"supply under 'inbox:{bad}'")
+        await raises(
+            bench.checkpointer.record(holder, f"inbox:{bad}", 1),
+            ValueError,
+            f"record under 'inbox:{bad}'",
+        )
+        await raises(
+            bench.checkpointer.supply(holder.workflow, f"inbox:{bad}", 1),
+            ValueError,
+            f"supply under 'inbox:{bad}'",
+        )
     same(await bench.checkpointer.load(holder.workflow), {}, "load after refused keys only")
-    await answers(bench.checkpointer.supply(holder.workflow, f"inbox:{2**53 - 1:020}", 1), "supply under the highest inbox key")
+    await answers(
+        bench.checkpointer.supply(holder.workflow, f"inbox:{2**53 - 1:020}", 1),
+        "supply under the highest inbox key",
+    )

@@ -17,7 +17,7 @@ async def lapse(bench: Bench) -> None:
     await bench.elapse(bench.scheduler.lease)
 
 
-# ---------------------------------------------------------------------------------------------------------- make_due
+# ----------------------------------------------------------------------------------------- make_due
 
 
 @shows("SCH-READY-EVENTUALLY")
@@ -29,12 +29,18 @@ async def what_was_made_ready_is_given_out(bench: Bench) -> None:
     delivery = await bench.take(workflow, by=other.scheduler)
     same((delivery.attempt, delivery.lapses), (1, 0), "attempt and lapses of a first delivery")
     holds(delivery.due <= await bench.scheduler.now(), "its due time is past", delivery)
-    holds(delivery.due >= before - timedelta(milliseconds=2), "its due time is when it was made due", delivery)
+    holds(
+        delivery.due >= before - timedelta(milliseconds=2),
+        "its due time is when it was made due",
+        delivery,
+    )
 
 
 @shows("SCH-READY-EVENTUALLY")
 async def though_it_arrives_while_a_pass_runs(bench: Bench) -> None:
-    """A wakeup during a delivery is given out after the delivery was answered, whatever the answer."""
+    """A wakeup during a delivery is given out after the delivery was answered, whatever the
+    answer.
+    """
     for answer in ("done", "wake_at"):
         workflow = bench.workflow()
         await bench.scheduler.make_due(workflow)
@@ -50,7 +56,9 @@ async def though_it_arrives_while_a_pass_runs(bench: Bench) -> None:
 
 @shows("SCH-READY-EVENTUALLY", short=True)
 async def though_the_taker_dies(bench: Bench) -> None:
-    """A delivery that nobody answers is given out again, and a wakeup that came meanwhile is not lost with it."""
+    """A delivery that nobody answers is given out again, and a wakeup that came meanwhile is not
+    lost with it.
+    """
     workflow = bench.workflow()
     await bench.scheduler.make_due(workflow)
     await bench.take(workflow)
@@ -73,17 +81,24 @@ async def a_due_time_and_a_count_are_kept(bench: Bench) -> None:
     for workflow in (early, late):
         await bench.scheduler.make_due(workflow)
     left = {early, late}
-    for again in [await bench.take() for _ in range(2)]:  # in whatever order: the longest due goes first only roughly
+    # in whatever order: the longest due goes first only roughly
+    for again in [await bench.take() for _ in range(2)]:
         holds(again.workflow in left, f"each of {sorted(left)} is given out once", again)
         left.remove(again.workflow)
-        same((again.attempt, again.lapses), (4, 2), "attempt and lapses of what was made due while it slept")
+        same(
+            (again.attempt, again.lapses),
+            (4, 2),
+            "attempt and lapses of what was made due while it slept",
+        )
         if again.workflow == early:
             holds(again.due < now, "an earlier due time is kept", again)
 
 
 @shows("SCH-READY-EVENTUALLY")
 async def only_revive_revives(bench: Bench) -> None:
-    """A failed workflow stays failed when it is made due, and with `revive` it runs, with attempt one."""
+    """A failed workflow stays failed when it is made due, and with `revive` it runs, with attempt
+    one.
+    """
     workflow = bench.workflow()
     await bench.scheduler.make_due(workflow)
     delivery = await bench.take(workflow)
@@ -101,7 +116,9 @@ async def only_revive_revives(bench: Bench) -> None:
 @shows("SCH-READY-EVENTUALLY", "restart", short=True)
 async def though_everybody_closes(bench: Bench) -> None:
     """What was due, asleep, taken or given up is so after a restart."""
-    due, asleep, taken, failed = (bench.workflow(hint) for hint in ("due", "asleep", "taken", "failed"))
+    due, asleep, taken, failed = (
+        bench.workflow(hint) for hint in ("due", "asleep", "taken", "failed")
+    )
     for workflow in (taken, failed, asleep):
         await bench.scheduler.make_due(workflow)
     now = await bench.scheduler.now()
@@ -115,8 +132,14 @@ async def though_everybody_closes(bench: Bench) -> None:
     await bench.reopen()
     same(await bench.scheduler.given_up(failed), "reason", "the reason why it has failed")
     await bench.elapse(bench.scheduler.lease)
-    counts = {delivery.workflow: delivery.attempt for delivery in [await bench.take() for _ in range(3)]}
-    same(dict(sorted(counts.items())), {asleep: 3, due: 1, taken: 2}, "what is given out after a restart, with its attempts")
+    counts = {
+        delivery.workflow: delivery.attempt for delivery in [await bench.take() for _ in range(3)]
+    }
+    same(
+        dict(sorted(counts.items())),
+        {asleep: 3, due: 1, taken: 2},
+        "what is given out after a restart, with its attempts",
+    )
     await bench.nothing_due("all but the failed one were given out")
 
 
@@ -137,7 +160,9 @@ async def many_before_a_take_do_not_pile_up(bench: Bench) -> None:
 
 @shows("SCH-READY-COALESCE")
 async def one_after_a_take_waits_for_the_answer(bench: Bench) -> None:
-    """It is another delivery, not given out beside the running one, and given out once that is answered, or with its lapse."""
+    """It is another delivery, not given out beside the running one, and given out once that is
+    answered, or with its lapse.
+    """
     workflow = bench.workflow()
     await bench.scheduler.make_due(workflow)
     delivery = await bench.take(workflow)
@@ -151,20 +176,24 @@ async def one_after_a_take_waits_for_the_answer(bench: Bench) -> None:
     await bench.nothing_due("both are answered")
 
 
-# ---------------------------------------------------------------------------------------------------------- next_delivery
+# ------------------------------------------------------------------------------------ next_delivery
 
 
 @shows("SCH-NEXT-WAIT", real=True)
 async def nothing_due_is_none_after_the_wait(bench: Bench) -> None:
     """Nothing became due: None, when the wait is over."""
     for wait in (NOW, timedelta(milliseconds=50), -LONG):
-        given = await answers(bench.scheduler.next_delivery(wait), f"next_delivery that waits {wait}")
+        given = await answers(
+            bench.scheduler.next_delivery(wait), f"next_delivery that waits {wait}"
+        )
         same(given, None, f"next_delivery that waits {wait}, with nothing due")
 
 
 @shows("SCH-NEXT-WAIT", real=True)
 async def what_becomes_ready_ends_the_wait(bench: Bench) -> None:
-    """A wakeup that comes during the wait is given out long before the wait is over, from this instance or another."""
+    """A wakeup that comes during the wait is given out long before the wait is over, from this
+    instance or another.
+    """
     other = await bench.open()
     for store in (bench, other):
         workflow = bench.workflow()
@@ -172,8 +201,14 @@ async def what_becomes_ready_ends_the_wait(bench: Bench) -> None:
         await asyncio.sleep(0.03)
         holds(not waiting.done(), "next_delivery waits while nothing is due", waiting)
         await store.scheduler.make_due(workflow)
-        delivery = await answers(waiting, "next_delivery, when something was made due during its wait")
-        holds(delivery is not None and delivery.workflow == workflow, f"it gives {workflow!r}", delivery)
+        delivery = await answers(
+            waiting, "next_delivery, when something was made due during its wait"
+        )
+        holds(
+            delivery is not None and delivery.workflow == workflow,
+            f"it gives {workflow!r}",
+            delivery,
+        )
 
 
 @shows("SCH-NEXT-WAIT", real=True, short=True)
@@ -182,26 +217,39 @@ async def so_does_what_becomes_due(bench: Bench) -> None:
     asleep, taken = bench.workflow("asleep"), bench.workflow("taken")
     await bench.scheduler.make_due(asleep)
     delivery = await bench.take(asleep)
-    await bench.scheduler.wake_at(delivery, await bench.scheduler.now() + timedelta(milliseconds=60))
-    first = await answers(bench.scheduler.next_delivery(LONG), "next_delivery, with a sleeper due during its wait")
+    await bench.scheduler.wake_at(
+        delivery, await bench.scheduler.now() + timedelta(milliseconds=60)
+    )
+    first = await answers(
+        bench.scheduler.next_delivery(LONG), "next_delivery, with a sleeper due during its wait"
+    )
     holds(first is not None and first.workflow == asleep, f"it gives {asleep!r}", first)
     assert first is not None
     await bench.scheduler.done(first)
     await bench.scheduler.make_due(taken)
     await bench.take(taken)
-    again = await answers(bench.scheduler.next_delivery(LONG), "next_delivery, with a lease that runs out during its wait")
+    again = await answers(
+        bench.scheduler.next_delivery(LONG),
+        "next_delivery, with a lease that runs out during its wait",
+    )
     holds(again is not None and again.workflow == taken, f"it gives {taken!r}", again)
 
 
 @shows("SCH-NEXT-WAIT", "meter", real=True)
 async def and_it_asks_seldom(bench: Bench) -> None:
-    """While nothing is due it asks at most once a poll interval, and hardly at all where wakeups are announced."""
+    """While nothing is due it asks at most once a poll interval, and hardly at all where wakeups
+    are announced.
+    """
     wait, poll = 0.6, bench.description.poll.total_seconds()
     allowed = 6 + (wait / poll if poll else 4)
     async with bench.harness.meter(bench.at, bench.durable) as meter:
         await bench.scheduler.next_delivery(timedelta(seconds=wait))
         asked = meter.asked
-    holds(asked <= allowed, f"at most {allowed:g} requests in {wait} s, with a poll interval of {poll:g} s", asked)
+    holds(
+        asked <= allowed,
+        f"at most {allowed:g} requests in {wait} s, with a poll interval of {poll:g} s",
+        asked,
+    )
 
 
 @shows("SCH-NEXT-OLDEST")
@@ -230,7 +278,8 @@ async def at_once_one_gets_it(bench: Bench) -> None:
         workflow = bench.workflow()
         await bench.scheduler.make_due(workflow)
         given = await answers(
-            together(*(store.scheduler.next_delivery(NOW) for store in (bench, other) * 3)), "six takes at once"
+            together(*(store.scheduler.next_delivery(NOW) for store in (bench, other) * 3)),
+            "six takes at once",
         )
         taken = [delivery for delivery in given if delivery is not None]
         same(len(taken), 1, "how many of six takes at once get the one wakeup")
@@ -279,7 +328,11 @@ async def unanswered_it_comes_back_counted(bench: Bench) -> None:
     receipts: list[str] = []
     for number in range(4):
         delivery = await bench.take(workflow)
-        same((delivery.attempt, delivery.lapses), (1 + number, number), f"attempt and lapses after {number} lapses")
+        same(
+            (delivery.attempt, delivery.lapses),
+            (1 + number, number),
+            f"attempt and lapses after {number} lapses",
+        )
         receipts.append(delivery.receipt)
         await lapse(bench)
     same(len(set(receipts)), 4, "how many receipts four deliveries have")
@@ -287,7 +340,9 @@ async def unanswered_it_comes_back_counted(bench: Bench) -> None:
 
 @shows("SCH-NEXT-DEEP", "meter")
 async def a_take_touches_the_same_at_any_depth(bench: Bench) -> None:
-    """What a take touches does not grow with the workflows that sleep, are due, pending or finished."""
+    """What a take touches does not grow with the workflows that sleep, are due, pending or
+    finished.
+    """
     sizes = (1_000, 100_000) if bench.long else (60, 480)
     touched: list[int] = []
     done = 0
@@ -321,12 +376,14 @@ async def _fill(bench: Bench, done: int, size: int) -> None:
         await bench.scheduler.make_due(f"due {number}")
 
 
-# --------------------------------------------------------------------------------------------------------------- renew
+# -------------------------------------------------------------------------------------------- renew
 
 
 @shows("SCH-RENEW-NAME", short=True)
 async def what_it_gives_is_current(bench: Bench) -> None:
-    """The delivery that each renewal gives can be renewed and answered; it is of the same workflow and count."""
+    """The delivery that each renewal gives can be renewed and answered; it is of the same workflow
+    and count.
+    """
     for answer in ("done", "wake_at", "give_up"):
         workflow = bench.workflow()
         await bench.scheduler.make_due(workflow)
@@ -374,13 +431,19 @@ async def it_keeps_the_delivery(bench: Bench) -> None:
         else:
             await bench.elapse(window)
             lapsed = await bench.take(workflow, by=store.scheduler)
-            same((lapsed.attempt, lapsed.lapses), (2, 1), "attempt and lapses when the renewals ended")
+            same(
+                (lapsed.attempt, lapsed.lapses),
+                (2, 1),
+                "attempt and lapses when the renewals ended",
+            )
             return
 
 
 @shows("SCH-RENEW-SILENT", short=True)
 async def on_a_lost_delivery_it_does_nothing(bench: Bench) -> None:
-    """Taken over, answered or cancelled: the delivery comes back as it is, and nobody's lease moves."""
+    """Taken over, answered or cancelled: the delivery comes back as it is, and nobody's lease
+    moves.
+    """
     over, answered, cancelled = (bench.workflow(hint) for hint in ("over", "answered", "cancelled"))
     for workflow in (over, answered, cancelled):
         await bench.scheduler.make_due(workflow)
@@ -391,22 +454,35 @@ async def on_a_lost_delivery_it_does_nothing(bench: Bench) -> None:
     rival = await bench.take(over)
     await bench.elapse(bench.scheduler.lease / 2)
     for delivery in taken.values():
-        given = await answers(bench.scheduler.renew(delivery), f"renew of a delivery that is {delivery.workflow.split('-')[0]}")
-        same(given, delivery, f"what renew gives for a delivery that is {delivery.workflow.split('-')[0]}")
+        given = await answers(
+            bench.scheduler.renew(delivery),
+            f"renew of a delivery that is {delivery.workflow.split('-')[0]}",
+        )
+        same(
+            given,
+            delivery,
+            f"what renew gives for a delivery that is {delivery.workflow.split('-')[0]}",
+        )
     await bench.elapse(bench.scheduler.lease / 2)
     again = await bench.take(over)
-    same(again.lapses, rival.lapses + 1, "the lapses of what was taken over and not renewed by its taker")
+    same(
+        again.lapses,
+        rival.lapses + 1,
+        "the lapses of what was taken over and not renewed by its taker",
+    )
     await bench.scheduler.done(again)
     await lapse(bench)
     await bench.nothing_due("the others were answered and cancelled")
 
 
-# ------------------------------------------------------------------------------------------------------------- wake_at
+# ------------------------------------------------------------------------------------------ wake_at
 
 
 @shows("SCH-WAKE-ANSWERS", short=True)
 async def it_answers_and_sets_the_next(bench: Bench) -> None:
-    """The delivery does not come back when its lease is over, and the workflow does when it is due, once."""
+    """The delivery does not come back when its lease is over, and the workflow does when it is due,
+    once.
+    """
     workflow = bench.workflow()
     await bench.scheduler.make_due(workflow)
     delivery = await bench.take(workflow)
@@ -414,7 +490,11 @@ async def it_answers_and_sets_the_next(bench: Bench) -> None:
     await answers(bench.scheduler.wake_at(delivery, when), "wake_at")
     await bench.elapse(bench.scheduler.lease * 1.2)
     if await bench.scheduler.now() < when:
-        same(await bench.scheduler.next_delivery(NOW), None, "next_delivery when the lease is over and the due time is not")
+        same(
+            await bench.scheduler.next_delivery(NOW),
+            None,
+            "next_delivery when the lease is over and the due time is not",
+        )
     await bench.elapse(bench.scheduler.lease)
     again = await bench.take(workflow)
     same((again.attempt, again.lapses), (1, 0), "attempt and lapses of the next delivery")
@@ -429,20 +509,34 @@ async def the_next_delivery_carries_the_count(bench: Bench) -> None:
     await bench.scheduler.make_due(workflow)
     delivery = await bench.take(workflow)
     for attempt, lapses in ((1, 0), (2, 0), (7, 3), (7, 3), (1, 0), (30, 29)):
-        await bench.scheduler.wake_at(delivery, await bench.scheduler.now(), attempt=attempt, lapses=lapses)
+        await bench.scheduler.wake_at(
+            delivery, await bench.scheduler.now(), attempt=attempt, lapses=lapses
+        )
         delivery = await bench.take(workflow)
-        same((delivery.attempt, delivery.lapses), (attempt, lapses), "attempt and lapses after wake_at with them")
+        same(
+            (delivery.attempt, delivery.lapses),
+            (attempt, lapses),
+            "attempt and lapses after wake_at with them",
+        )
     await lapse(bench)
     delivery = await bench.take(workflow)
-    same((delivery.attempt, delivery.lapses), (31, 30), "attempt and lapses after a lapse of (30, 29)")
+    same(
+        (delivery.attempt, delivery.lapses),
+        (31, 30),
+        "attempt and lapses after a lapse of (30, 29)",
+    )
     await bench.scheduler.wake_at(delivery, await bench.scheduler.now())
     delivery = await bench.take(workflow)
-    same((delivery.attempt, delivery.lapses), (1, 0), "attempt and lapses after wake_at without them")
+    same(
+        (delivery.attempt, delivery.lapses), (1, 0), "attempt and lapses after wake_at without them"
+    )
 
 
 @shows("SCH-WAKE-NOT-BEFORE", short=True)
 async def not_before_it_is_due(bench: Bench) -> None:
-    """A sleeper is not given out before its time by the store's clock; one whose time is past is, at once."""
+    """A sleeper is not given out before its time by the store's clock; one whose time is past is,
+    at once.
+    """
     workflow, past = bench.workflow(), bench.workflow("past")
     await bench.scheduler.make_due(workflow)
     delivery = await bench.take(workflow)
@@ -451,7 +545,11 @@ async def not_before_it_is_due(bench: Bench) -> None:
     for _ in range(3):
         given = await bench.scheduler.next_delivery(NOW)
         after = await bench.scheduler.now()
-        holds(given is None or after >= when, f"not given out before {when}", f"given out at {after} at the latest")
+        holds(
+            given is None or after >= when,
+            f"not given out before {when}",
+            f"given out at {after} at the latest",
+        )
         if given is not None:
             break
         await bench.elapse(bench.window * 0.3)
@@ -478,7 +576,9 @@ async def unless_something_else_makes_it_ready(bench: Bench) -> None:
 
 @shows("SCH-WAKE-NEWER")
 async def a_newer_wakeup_makes_it_due_at_once(bench: Bench) -> None:
-    """It is neither delayed nor dropped by the due time that the pass chose, is one delivery, and the count passed stands."""
+    """It is neither delayed nor dropped by the due time that the pass chose, is one delivery, and
+    the count passed stands.
+    """
     workflow = bench.workflow()
     await bench.scheduler.make_due(workflow)
     delivery = await bench.take(workflow)
@@ -497,7 +597,10 @@ async def wake_at_reinstates_nothing(bench: Bench) -> None:
     await bench.scheduler.make_due(workflow)
     delivery = await bench.take(workflow)
     await bench.scheduler.cancel(workflow)
-    await answers(bench.scheduler.wake_at(delivery, await bench.scheduler.now()), "wake_at of a cancelled workflow")
+    await answers(
+        bench.scheduler.wake_at(delivery, await bench.scheduler.now()),
+        "wake_at of a cancelled workflow",
+    )
     await bench.nothing_due("it was cancelled since its delivery was taken")
     await lapse(bench)
     await bench.nothing_due("it was cancelled since its delivery was taken, and the lease is over")
@@ -512,7 +615,9 @@ async def stale(bench: Bench, workflow: str) -> tuple[Delivery, Delivery]:
 
 
 async def untouched(bench: Bench, new: Delivery, what: str) -> None:
-    """Asks that a delivery is still out, lapses on time, and is still the workflow's only wakeup."""
+    """Asks that a delivery is still out, lapses on time, and is still the workflow's only
+    wakeup.
+    """
     await bench.nothing_due(f"after {what} with a stale receipt the taker still has it")
     await lapse(bench)
     again = await bench.take(new.workflow)
@@ -523,7 +628,11 @@ async def untouched(bench: Bench, new: Delivery, what: str) -> None:
     )
     await bench.scheduler.done(again)
     await bench.nothing_due("it was answered")
-    same(await bench.scheduler.given_up(new.workflow), None, f"the reason why it has failed, after {what} with a stale receipt")
+    same(
+        await bench.scheduler.given_up(new.workflow),
+        None,
+        f"the reason why it has failed, after {what} with a stale receipt",
+    )
 
 
 @shows("SCH-WAKE-STALE", short=True)
@@ -537,26 +646,36 @@ async def wake_at_with_a_stale_receipt_changes_nothing(bench: Bench) -> None:
 
 @shows("SCH-WAKE-STALE")
 async def nor_what_was_answered(bench: Bench) -> None:
-    """After done, a second answer of the same delivery wakes nothing; after wake_at it moves nothing."""
+    """After done, a second answer of the same delivery wakes nothing; after wake_at it moves
+    nothing.
+    """
     workflow = bench.workflow()
     await bench.scheduler.make_due(workflow)
     delivery = await bench.take(workflow)
     await bench.scheduler.done(delivery)
-    await answers(bench.scheduler.wake_at(delivery, await bench.scheduler.now()), "wake_at of an answered delivery")
+    await answers(
+        bench.scheduler.wake_at(delivery, await bench.scheduler.now()),
+        "wake_at of an answered delivery",
+    )
     await bench.nothing_due("it was answered")
     await bench.scheduler.make_due(workflow)
     delivery = await bench.take(workflow)
     await bench.scheduler.wake_at(delivery, await bench.scheduler.now() + LONG, attempt=2)
-    await answers(bench.scheduler.wake_at(delivery, await bench.scheduler.now()), "a second wake_at of one delivery")
+    await answers(
+        bench.scheduler.wake_at(delivery, await bench.scheduler.now()),
+        "a second wake_at of one delivery",
+    )
     await bench.nothing_due("its next wakeup is in an hour, whatever an answered delivery says")
 
 
-# ------------------------------------------------------------------------------------------------------ done, give up, …
+# --------------------------------------------------------------------------------- done, give up, …
 
 
 @shows("SCH-DONE-ANSWERS", short=True)
 async def it_does_not_come_back(bench: Bench) -> None:
-    """An answered delivery is not given out again, not after its lease either; the next wakeup is, as a first."""
+    """An answered delivery is not given out again, not after its lease either; the next wakeup is,
+    as a first.
+    """
     workflow = bench.workflow()
     await bench.scheduler.make_due(workflow)
     await bench.scheduler.done(await bench.take(workflow))
@@ -569,15 +688,23 @@ async def it_does_not_come_back(bench: Bench) -> None:
 
 @shows("SCH-DONE-NEWER")
 async def a_newer_wakeup_outlives_done(bench: Bench) -> None:
-    """What arrived since the take makes it due at once, with attempt one, whatever the attempt was."""
+    """What arrived since the take makes it due at once, with attempt one, whatever the attempt
+    was.
+    """
     workflow = bench.workflow()
     await bench.scheduler.make_due(workflow)
-    await bench.scheduler.wake_at(await bench.take(workflow), await bench.scheduler.now(), attempt=6, lapses=2)
+    await bench.scheduler.wake_at(
+        await bench.take(workflow), await bench.scheduler.now(), attempt=6, lapses=2
+    )
     delivery = await bench.take(workflow)
     await bench.scheduler.make_due(workflow)
     await bench.scheduler.done(delivery)
     again = await bench.take(workflow)
-    same((again.attempt, again.lapses), (1, 0), "attempt and lapses of a wakeup that came before done")
+    same(
+        (again.attempt, again.lapses),
+        (1, 0),
+        "attempt and lapses of a wakeup that came before done",
+    )
 
 
 @shows("SCH-DONE-STALE", short=True)
@@ -604,7 +731,9 @@ async def done_reinstates_nothing(bench: Bench) -> None:
 
 @shows("SCH-BURY-KEEPS", short=True)
 async def it_is_given_up_with_its_reason(bench: Bench) -> None:
-    """Not given out, not after the lease either; the reason is there, for another instance too; others have none."""
+    """Not given out, not after the lease either; the reason is there, for another instance too;
+    others have none.
+    """
     workflow, other = bench.workflow(), await bench.open()
     await bench.scheduler.make_due(workflow)
     reason = "ValueError: \u00e9 " + "x" * 3_900
@@ -614,7 +743,11 @@ async def it_is_given_up_with_its_reason(bench: Bench) -> None:
     await bench.nothing_due("it has failed, and the lease is over")
     for store in (bench, other):
         same(await store.scheduler.given_up(workflow), reason, "the reason why it has failed")
-    same(await bench.scheduler.given_up(bench.workflow()), None, "the reason of a workflow that is not given up")
+    same(
+        await bench.scheduler.given_up(bench.workflow()),
+        None,
+        "the reason of a workflow that is not given up",
+    )
 
 
 @shows("SCH-BURY-KEEPS")
@@ -650,13 +783,19 @@ async def give_up_with_a_stale_receipt_changes_nothing(bench: Bench) -> None:
     """The taker still has its delivery, and nothing has failed."""
     old, new = await stale(bench, bench.workflow())
     await answers(bench.scheduler.give_up(old, "stale"), "give_up with a stale receipt")
-    same(await bench.scheduler.given_up(new.workflow), None, "the reason, after give_up with a stale receipt")
+    same(
+        await bench.scheduler.given_up(new.workflow),
+        None,
+        "the reason, after give_up with a stale receipt",
+    )
     await untouched(bench, new, "give_up")
 
 
 @shows("SCH-CANCEL-ALL", short=True)
 async def every_wakeup_goes(bench: Bench) -> None:
-    """Due, asleep, taken or given up: after cancel it is not given out, and is not given up; others are untouched."""
+    """Due, asleep, taken or given up: after cancel it is not given out, and is not given up; others
+    are untouched.
+    """
     kinds = {hint: bench.workflow(hint) for hint in ("asleep", "taken", "failed", "due")}
     for hint in ("asleep", "taken", "failed"):
         await bench.scheduler.make_due(kinds[hint])
@@ -670,7 +809,9 @@ async def every_wakeup_goes(bench: Bench) -> None:
     await bench.scheduler.make_due(other)
     for hint, workflow in kinds.items():
         await answers(bench.scheduler.cancel(workflow), f"cancel of a workflow that is {hint}")
-    same(await bench.scheduler.given_up(kinds["failed"]), None, "the reason of a cancelled workflow")
+    same(
+        await bench.scheduler.given_up(kinds["failed"]), None, "the reason of a cancelled workflow"
+    )
     await bench.scheduler.done(await bench.take(other))
     await bench.nothing_due("the others are cancelled")
     await lapse(bench)
@@ -679,11 +820,15 @@ async def every_wakeup_goes(bench: Bench) -> None:
 
 @shows("SCH-CANCEL-ALL")
 async def and_a_new_wakeup_is_a_first(bench: Bench) -> None:
-    """What is made due after a cancel runs, with attempt one, at once; an unknown id is cancelled in silence."""
+    """What is made due after a cancel runs, with attempt one, at once; an unknown id is cancelled
+    in silence.
+    """
     workflow = bench.workflow()
     await answers(bench.scheduler.cancel(workflow), "cancel of an unknown id")
     await bench.scheduler.make_due(workflow)
-    await bench.scheduler.wake_at(await bench.take(workflow), await bench.scheduler.now() + LONG, attempt=8, lapses=3)
+    await bench.scheduler.wake_at(
+        await bench.take(workflow), await bench.scheduler.now() + LONG, attempt=8, lapses=3
+    )
     await bench.scheduler.cancel(workflow)
     await bench.scheduler.make_due(workflow)
     again = await bench.take(workflow)
@@ -692,7 +837,9 @@ async def and_a_new_wakeup_is_a_first(bench: Bench) -> None:
 
 @shows("SCH-QUEUE-NAMED", "queues")
 async def queues_do_not_see_each_other(bench: Bench) -> None:
-    """A wakeup is given out in its own queue; cancel, give up and a delivery in one leave the other's."""
+    """A wakeup is given out in its own queue; cancel, give up and a delivery in one leave the
+    other's.
+    """
     other = await bench.open(queue=f"{bench.at.queue}-other")
     both, mine = bench.workflow("both"), bench.workflow("mine")
     await bench.scheduler.make_due(mine)
@@ -703,5 +850,13 @@ async def queues_do_not_see_each_other(bench: Bench) -> None:
     await bench.scheduler.cancel(both)
     await bench.nothing_due("it was cancelled in this queue")
     await other.scheduler.give_up(await bench.take(both, by=other.scheduler), "reason")
-    same(await bench.scheduler.given_up(both), None, "the reason in the queue where it is not given up")
-    same(await other.scheduler.given_up(both), "reason", "the reason in the queue where it has failed")
+    same(
+        await bench.scheduler.given_up(both),
+        None,
+        "the reason in the queue where it is not given up",
+    )
+    same(
+        await other.scheduler.given_up(both),
+        "reason",
+        "the reason in the queue where it has failed",
+    )

@@ -1,4 +1,6 @@
-"""Two stores as one: in which order the writes go, and that asking again heals what a crash left."""
+"""Two stores as one: in which order the writes go, and that asking again heals what a crash
+left.
+"""
 
 from __future__ import annotations
 
@@ -68,7 +70,8 @@ def spied(bench: Bench) -> tuple[Durable[object], Log]:
     Raises: `NotShown` when the store's class is not made of two halves.
     """
     log = Log()
-    made = cast(Callable[[Spied, Spied], Durable[object]], type(bench.durable))  # a spy has every method of the half behind it
+    # a spy has every method of the half behind it
+    made = cast(Callable[[Spied, Spied], Durable[object]], type(bench.durable))
     try:
         return made(Spied(bench.checkpointer, log), Spied(bench.scheduler, log)), log
     except TypeError as error:
@@ -85,13 +88,19 @@ async def begun(bench: Bench, durable: Durable[object]) -> Turn:
 
 def ordered(log: Log, promised: list[str], what: str) -> None:
     """Asks that the writes that matter went in an order, and forgets them."""
-    same([name for name in log.calls if name in promised], promised, f"the writes of {what}, in their order")
+    same(
+        [name for name in log.calls if name in promised],
+        promised,
+        f"the writes of {what}, in their order",
+    )
     log.calls.clear()
 
 
 @shows("DUR-SPLIT-ORDER", when=splits)
 async def every_transition_has_its_order(bench: Bench) -> None:
-    """Record before queue; record, release, answer; release before answer; cancel before discard; take, claim, load."""
+    """Record before queue; record, release, answer; release before answer; cancel before discard;
+    take, claim, load.
+    """
     durable, log = spied(bench)
     workflow = bench.workflow()
     await durable.arrive(workflow, "input", 1)
@@ -104,7 +113,10 @@ async def every_transition_has_its_order(bench: Bench) -> None:
     ordered(log, ["record", "release", "done"], "finish")
     ends: Mapping[str, tuple[Callable[[Turn], Awaitable[None]], list[str]]] = {
         "pause": (lambda turn: durable.pause(turn, None), ["release", "done"]),
-        "pause until": (lambda turn: durable.pause(turn, turn.holder.at + LONG), ["release", "wake_at"]),
+        "pause until": (
+            lambda turn: durable.pause(turn, turn.holder.at + LONG),
+            ["release", "wake_at"],
+        ),
         "fail": (lambda turn: durable.fail(turn, "reason", LONG), ["release", "wake_at"]),
         "give_up": (lambda turn: durable.fail(turn, "reason", None), ["release", "give_up"]),
         "hand_back": (lambda turn: durable.hand_back(turn, LONG), ["release", "wake_at"]),
@@ -121,7 +133,9 @@ async def every_transition_has_its_order(bench: Bench) -> None:
 async def _client(durable: Durable[object], name: str, workflow: str) -> object:
     if name == "arrive":
         return await durable.arrive(workflow, "k", 1)
-    return await (durable.deliver(workflow, 1, once="id") if name == "deliver" else durable.delete(workflow))
+    return await (
+        durable.deliver(workflow, 1, once="id") if name == "deliver" else durable.delete(workflow)
+    )
 
 
 @shows("DUR-SPLIT-ORDER", when=splits)
@@ -140,7 +154,9 @@ async def asking_again_heals_a_client(bench: Bench) -> None:
         await bench.nothing_due(f"{name} died before the queue was told, or after it was cancelled")
         await answers(_client(durable, name, workflow), f"{name}, asked again")
         same(
-            len(await bench.checkpointer.load(workflow)), 0 if name == "delete" else 1, f"how many records there are after {name}"
+            len(await bench.checkpointer.load(workflow)),
+            0 if name == "delete" else 1,
+            f"how many records there are after {name}",
         )
         if name != "delete":
             await bench.scheduler.done(await bench.take(workflow))
@@ -148,7 +164,9 @@ async def asking_again_heals_a_client(bench: Bench) -> None:
 
 @shows("DUR-SPLIT-ORDER", when=splits, short=True)
 async def a_worker_that_died_is_healed_by_the_next(bench: Bench) -> None:
-    """A finish that died before the release is finished: no turn, and the result is there; a pause that did is begun again."""
+    """A finish that died before the release is finished: no turn, and the result is there; a pause
+    that did is begun again.
+    """
     durable, log = spied(bench)
     turn = await begun(bench, durable)
     log.crash_before = "release"
@@ -156,7 +174,11 @@ async def a_worker_that_died_is_healed_by_the_next(bench: Bench) -> None:
         await durable.finish(turn, "done")
     except Crash:
         pass
-    same(await bench.durable.result(turn.holder.workflow), Finished("done"), "result after a finish that died half way")
+    same(
+        await bench.durable.result(turn.holder.workflow),
+        Finished("done"),
+        "result after a finish that died half way",
+    )
     await bench.elapse(bench.scheduler.lease)
     await bench.no_turn("it is finished, though its claim and delivery had to lapse")
     await free(bench, turn.holder.workflow, "it is finished, and its lease is over")

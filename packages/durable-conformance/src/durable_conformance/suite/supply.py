@@ -14,7 +14,9 @@ async def it_needs_no_claim(bench: Bench) -> None:
     """It writes where nobody ever claimed, where a pass is live, and after one released."""
     workflow = bench.workflow()
     same(
-        await answers(bench.checkpointer.supply(workflow, "a", 1), "supply where nobody ever claimed"),
+        await answers(
+            bench.checkpointer.supply(workflow, "a", 1), "supply where nobody ever claimed"
+        ),
         Recorded(1, True),
         "what it gets",
     )
@@ -25,7 +27,11 @@ async def it_needs_no_claim(bench: Bench) -> None:
         "what it gets",
     )
     await bench.checkpointer.release(holder)
-    same(await answers(bench.checkpointer.supply(workflow, "c", 3), "supply after a release"), Recorded(3, True), "what it gets")
+    same(
+        await answers(bench.checkpointer.supply(workflow, "c", 3), "supply after a release"),
+        Recorded(3, True),
+        "what it gets",
+    )
     same(await bench.checkpointer.load(workflow), {"a": 1, "b": 2, "c": 3}, "load")
 
 
@@ -46,7 +52,11 @@ async def it_disturbs_no_pass(bench: Bench) -> None:
         break
     holder = await bench.claim(bench.workflow())
     await bench.checkpointer.supply(holder.workflow, "k", 1)
-    same(await answers(bench.checkpointer.record(holder, "r", 1), "a record after a supply"), Recorded(1, True), "what it gets")
+    same(
+        await answers(bench.checkpointer.record(holder, "r", 1), "a record after a supply"),
+        Recorded(1, True),
+        "what it gets",
+    )
     same(await bench.checkpointer.renew(holder, LONG), True, "renew after a supply")
 
 
@@ -56,7 +66,9 @@ async def a_long_effect_does_not_hold_it_up(bench: Bench) -> None:
     other, holder = await bench.open(), await bench.claim(bench.workflow())
 
     async def supply() -> None:
-        given = await answers(other.checkpointer.supply(holder.workflow, "s", 1), "supply while an effect is at work")
+        given = await answers(
+            other.checkpointer.supply(holder.workflow, "s", 1), "supply while an effect is at work"
+        )
         same(given, Recorded(1, True), "what it gets")
 
     made = bench.effects.meanwhile("c", supply)
@@ -69,8 +81,16 @@ async def a_long_effect_does_not_hold_it_up(bench: Bench) -> None:
 async def the_first_supply_stands(bench: Bench) -> None:
     """A later one gets the stored value and learns that it lost; the same value again is a tie."""
     workflow = bench.workflow()
-    same(await bench.checkpointer.supply(workflow, "k", "first"), Recorded("first", True), "what the first supply gets")
-    same(await bench.checkpointer.supply(workflow, "k", "second"), Recorded("first", False), "what a second supply gets")
+    same(
+        await bench.checkpointer.supply(workflow, "k", "first"),
+        Recorded("first", True),
+        "what the first supply gets",
+    )
+    same(
+        await bench.checkpointer.supply(workflow, "k", "second"),
+        Recorded("first", False),
+        "what a second supply gets",
+    )
     same(
         await bench.checkpointer.supply(workflow, "k", "first"),
         Recorded("first", True),
@@ -91,7 +111,9 @@ async def a_pass_and_a_supply_are_alike(bench: Bench) -> None:
     )
     await bench.checkpointer.supply(holder.workflow, "s", "supplied")
     same(
-        await bench.checkpointer.record(holder, "s", "recorded"), Recorded("supplied", False), "what a record after a supply gets"
+        await bench.checkpointer.record(holder, "s", "recorded"),
+        Recorded("supplied", False),
+        "what a record after a supply gets",
     )
     same(await bench.checkpointer.load(holder.workflow), {"r": "recorded", "s": "supplied"}, "load")
 
@@ -114,8 +136,14 @@ async def of_many_at_once_one_stands(bench: Bench) -> None:
     other, holder = await bench.open(), await bench.claim(bench.workflow())
     for number in range(20):
         stores = (bench.checkpointer, other.checkpointer)
-        calls = [store.supply(holder.workflow, f"k{number}", f"supply {place}") for place, store in enumerate(stores * 2)]
-        calls += [store.record(holder, f"k{number}", f"record {place}") for place, store in enumerate(stores)]
+        calls = [
+            store.supply(holder.workflow, f"k{number}", f"supply {place}")
+            for place, store in enumerate(stores * 2)
+        ]
+        calls += [
+            store.record(holder, f"k{number}", f"record {place}")
+            for place, store in enumerate(stores)
+        ]
         given = await answers(together(*calls), "supplies and records of one key at once")
         stored = (await bench.checkpointer.load(holder.workflow))[f"k{number}"]
         same([one.value for one in given], [stored] * 6, "what six writers of one key at once get")
@@ -128,12 +156,18 @@ async def another_instance_sees_it_when_supply_returns(bench: Bench) -> None:
     other, workflow = await bench.open(), bench.workflow()
     for number in range(20):
         await bench.checkpointer.supply(workflow, f"k{number}", number)
-        same((await other.checkpointer.load(workflow)).get(f"k{number}"), number, "what a second instance loads at once")
+        same(
+            (await other.checkpointer.load(workflow)).get(f"k{number}"),
+            number,
+            "what a second instance loads at once",
+        )
 
 
 @shows("CKP-SUPPLY-DURABLE", "restart")
 async def a_supply_is_there_after_a_restart(bench: Bench) -> None:
-    """What was acknowledged is there when everybody has closed and opened again, and so is the live claim."""
+    """What was acknowledged is there when everybody has closed and opened again, and so is the live
+    claim.
+    """
     holder = await bench.claim(bench.workflow())
     await bench.checkpointer.supply(holder.workflow, "k", "value")
     await bench.reopen()

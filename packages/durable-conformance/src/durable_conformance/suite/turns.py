@@ -32,13 +32,23 @@ async def finish_by_a_superseded_pass_changes_neither_half(bench: Bench) -> None
     await bench.nothing_due("the rival's delivery is out")
     await lapse(bench)
     third = await bench.turn(workflow)
-    same(third.delivery.lapses, new.delivery.lapses + 1, "the lapses when the rival's delivery lapsed in its turn")
-    same((await answers(bench.durable.finish(third, "new"), "finish by the third")).value, "new", "what the third's finish gives")
+    same(
+        third.delivery.lapses,
+        new.delivery.lapses + 1,
+        "the lapses when the rival's delivery lapsed in its turn",
+    )
+    same(
+        (await answers(bench.durable.finish(third, "new"), "finish by the third")).value,
+        "new",
+        "what the third's finish gives",
+    )
 
 
 @shows("DUR-TURN-FENCED", short=True)
 async def the_other_ends_change_nothing_of_the_rivals(bench: Bench) -> None:
-    """pause, fail and hand_back by a superseded pass raise nothing, release nothing and answer nothing."""
+    """pause, fail and hand_back by a superseded pass raise nothing, release nothing and answer
+    nothing.
+    """
     ends: dict[str, Callable[[Turn], Coroutine[object, object, None]]] = {
         "pause": lambda turn: bench.durable.pause(turn, None),
         "fail": lambda turn: bench.durable.fail(turn, "stale", SECOND),
@@ -50,9 +60,15 @@ async def the_other_ends_change_nothing_of_the_rivals(bench: Bench) -> None:
         await answers(end(old), f"{name} by a superseded pass")
         await held(bench, new.holder.workflow, f"{name} by a superseded pass")
         await bench.nothing_due(f"{name} by a superseded pass")
-        same(await bench.durable.result(new.holder.workflow), None, f"result after {name} by a superseded pass")
+        same(
+            await bench.durable.result(new.holder.workflow),
+            None,
+            f"result after {name} by a superseded pass",
+        )
         holds(
-            await bench.durable.renew(new) is not None, f"the rival's turn is renewed after {name} by a superseded pass", "None"
+            await bench.durable.renew(new) is not None,
+            f"the rival's turn is renewed after {name} by a superseded pass",
+            "None",
         )
         await bench.durable.delete(new.holder.workflow)
 
@@ -73,7 +89,9 @@ async def they_answer_while_the_receipt_is_current(bench: Bench) -> None:
 
 @shows("DUR-TURN-FENCED")
 async def a_repeated_finish_is_not_fenced(bench: Bench) -> None:
-    """Repeated after it landed, finish gives the stored outcome; with another value it is told that it was not first."""
+    """Repeated after it landed, finish gives the stored outcome; with another value it is told that
+    it was not first.
+    """
     turn = await begun(bench)
     await bench.durable.finish(turn, "done")
     for _ in range(2):
@@ -108,7 +126,7 @@ async def a_finish_after_another_end_is(bench: Bench) -> None:
         )
 
 
-# -------------------------------------------------------------------------------------------------------------- result
+# ------------------------------------------------------------------------------------------- result
 
 
 @shows("DUR-RESULT")
@@ -124,21 +142,37 @@ async def it_says_how_the_workflow_ended(bench: Bench) -> None:
     failed = await begun(bench)
     await bench.durable.fail(failed, "reason", None)
     for store in (bench.durable, other):
-        same(await store.result(workflow), Finished(None), "result of a workflow that finished with None")
-        same(await store.result(failed.holder.workflow), Failed("reason"), "result of a failed workflow")
+        same(
+            await store.result(workflow),
+            Finished(None),
+            "result of a workflow that finished with None",
+        )
+        same(
+            await store.result(failed.holder.workflow),
+            Failed("reason"),
+            "result of a failed workflow",
+        )
 
 
 @shows("DUR-RESULT", real=True)
 async def watch_returns_when_it_has_one(bench: Bench) -> None:
-    """At once where there is a result, soon where one comes, by whichever instance, and after the wait where none does."""
+    """At once where there is a result, soon where one comes, by whichever instance, and after the
+    wait where none does.
+    """
     other = await bench.open()
     for ending in ("finish", "give_up"):
         turn = await begun(bench)
         waiting = asyncio.create_task(other.watch(turn.holder.workflow, LONG))
         await asyncio.sleep(0.03)
-        await (bench.durable.finish(turn, 1) if ending == "finish" else bench.durable.fail(turn, "reason", None))
+        await (
+            bench.durable.finish(turn, 1)
+            if ending == "finish"
+            else bench.durable.fail(turn, "reason", None)
+        )
         await answers(waiting, f"watch, when a {ending} came during its wait")
-        await answers(other.watch(turn.holder.workflow, LONG), "watch of a workflow that has a result")
+        await answers(
+            other.watch(turn.holder.workflow, LONG), "watch of a workflow that has a result"
+        )
     await answers(other.watch(await started(bench), SECOND / 20), "watch whose wait is over")
 
 
@@ -150,4 +184,8 @@ async def and_does_not_spin(bench: Bench) -> None:
     async with bench.harness.meter(bench.at, bench.durable) as meter:
         await answers(bench.durable.watch(workflow, SECOND * 0.4), "watch")
         asked = meter.asked
-    holds(asked <= allowed, f"at most {allowed:g} requests in 0.4 s, with a poll interval of {poll:g} s", asked)
+    holds(
+        asked <= allowed,
+        f"at most {allowed:g} requests in 0.4 s, with a poll interval of {poll:g} s",
+        asked,
+    )

@@ -1,4 +1,6 @@
-"""Finds what a body changes outside its steps: variables of its closures, its modules and its objects."""
+"""Finds what a body changes outside its steps: variables of its closures, its modules and its
+objects.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +16,13 @@ _MOST_OBJECTS = 10_000
 _MOST_ITEMS = 1_000
 _PLAIN = (bool, int, float, complex, str, bytes, type(None))
 _CONTAINERS = (list, dict, tuple, set, frozenset, deque, bytearray)
-_LIBRARY = ("durable_core", "durable_sqlite", "durable_postgres", "durable_redis", "durable_conformance")
+_LIBRARY = (
+    "durable_core",
+    "durable_sqlite",
+    "durable_postgres",
+    "durable_redis",
+    "durable_conformance",
+)
 _GONE: Final = object()
 
 Named: TypeAlias = tuple[str, object]
@@ -23,8 +31,9 @@ Named: TypeAlias = tuple[str, object]
 class Changes:
     """Remembers everything that a function can reach, and tells which variables changed since.
 
-    It looks only into what the application itself wrote. An object keeps its place in memory for as long as it is remembered, so
-    two looks can compare by identity; only where that fails are values compared, because a body may write the same value again.
+    It looks only into what the application itself wrote. An object keeps its place in memory for as
+    long as it is remembered, so two looks can compare by identity; only where that fails are values
+    compared, because a body may write the same value again.
     """
 
     def __init__(self, function: Callable[..., object], ignore: Sequence[object]) -> None:
@@ -37,7 +46,11 @@ class Changes:
 
     def found(self) -> set[str]:
         """Returns the names of what changed since the last call."""
-        changed = {name for path, value, before in self._seen for name in _differing(before, list(_contents(path, value)))}
+        changed = {
+            name
+            for path, value, before in self._seen
+            for name in _differing(before, list(_contents(path, value)))
+        }
         self._look()
         return changed
 
@@ -56,7 +69,11 @@ class Changes:
 
 def _differing(before: list[Named], now: list[Named]) -> set[str]:
     pairs = zip_longest(before, now, fillvalue=("", _GONE))
-    return {name or other_name for (name, value), (other_name, other) in pairs if not _same(value, other)}
+    return {
+        name or other_name
+        for (name, value), (other_name, other) in pairs
+        if not _same(value, other)
+    }
 
 
 def _same(one: object, other: object) -> bool:
@@ -74,7 +91,9 @@ def _contents(path: str, value: object) -> Iterator[Named]:
         yield from _items(path, cast("Collection[object]", value))
     elif isinstance(value, functools.partial):
         partial = cast("functools.partial[object]", value)
-        yield from ((path, one) for one in (partial.func, *partial.args, *partial.keywords.values()))
+        yield from (
+            (path, one) for one in (partial.func, *partial.args, *partial.keywords.values())
+        )
     elif isinstance(value, MethodType):
         yield from ((path, one) for one in (value.__self__, value.__func__))
     elif isinstance(value, FunctionType):
@@ -83,7 +102,11 @@ def _contents(path: str, value: object) -> Iterator[Named]:
     elif isinstance(value, type):
         if _is_application(value.__module__):
             held = vars(value).items()
-            yield from ((f"{path}.{name}", one) for name, one in held if isinstance(one, _CONTAINERS) and name[:2] != "__")
+            yield from (
+                (f"{path}.{name}", one)
+                for name, one in held
+                if isinstance(one, _CONTAINERS) and name[:2] != "__"
+            )
     elif not isinstance(value, ModuleType) and _is_application(type(value).__module__):
         yield path, type(value)
         yield from ((f"{path}.{name}", one) for name, one in _attributes(value))
@@ -104,8 +127,11 @@ def _items(path: str, value: Collection[object]) -> Iterator[Named]:
 def _attributes(value: object) -> Iterator[Named]:
     yield from getattr(value, "__dict__", {}).items()
     for kind in type(value).__mro__:
-        slots: object = kind.__dict__.get("__slots__", ()) if _is_application(kind.__module__) else ()
-        for slot in (slots,) if isinstance(slots, str) else cast("Sequence[str]", slots):  # what Python takes as slots
+        slots: object = (
+            kind.__dict__.get("__slots__", ()) if _is_application(kind.__module__) else ()
+        )
+        # what Python takes as slots
+        for slot in (slots,) if isinstance(slots, str) else cast("Sequence[str]", slots):
             if hasattr(value, slot):
                 yield slot, getattr(value, slot)
 
@@ -121,7 +147,10 @@ def _variables(function: FunctionType) -> Iterator[Named]:
         value: object = function.__globals__[name]
         if isinstance(value, ModuleType):
             if _is_application(value.__name__):
-                yield from ((f"{name}.{inner}", vars(value)[inner]) for inner in sorted(used & vars(value).keys()))
+                yield from (
+                    (f"{name}.{inner}", vars(value)[inner])
+                    for inner in sorted(used & vars(value).keys())
+                )
         else:
             yield name, value
 
@@ -132,7 +161,9 @@ def _names(code: CodeType) -> set[str]:
 
 
 def _is_application(module: str | None) -> bool:
-    """Says whether the application wrote a module: what a library keeps for itself is no effect of the body."""
+    """Says whether the application wrote a module: what a library keeps for itself is no effect of
+    the body.
+    """
     if module == "unittest.mock":  # a call that a mock has counted is an effect
         return True
     top = (module or "").partition(".")[0]

@@ -1,4 +1,6 @@
-"""Runs a workflow in a test to its end: answers what it waits for, and lets the time pass for which it sleeps."""
+"""Runs a workflow in a test to its end: answers what it waits for, and lets the time pass for which
+it sleeps.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +30,9 @@ _VARIED_PASSES = 100
 
 
 class Messages:
-    """Among the answers: what arrives in the inbox, in order, when the workflow waits to receive under the key."""
+    """Among the answers: what arrives in the inbox, in order, when the workflow waits to receive
+    under the key.
+    """
 
     def __init__(self, *values: object) -> None:
         self.values = values
@@ -60,18 +64,22 @@ def answer_for(key: str, value: object, records: Mapping[str, object]) -> tuple[
     """Returns the record that answers a call: for a child it says how that one ended."""
     if CHILD + key not in records:
         return key, value
-    return f"{ENDED}{records[CHILD + key]}", as_record(value if isinstance(value, Failed) else Finished(value))
+    return f"{ENDED}{records[CHILD + key]}", as_record(
+        value if isinstance(value, Failed) else Finished(value)
+    )
 
 
 class Driver(Generic[T]):
     """Drives one workflow.
 
-    `delivered` says for which keys messages came, and how many records there were then. `together` are the numbers of records
-    after which no crash can come, because they were written at once with the next one. `expected` are the keys for which
-    messages came without a crash: those are delivered first, so that every run finds the same ones.
+    `delivered` says for which keys messages came, and how many records there were then. `together`
+    are the numbers of records after which no crash can come, because they were written at once with
+    the next one. `expected` are the keys for which messages came without a crash: those are
+    delivered first, so that every run finds the same ones.
 
-    With `is_late` the next deadline passes before each answer comes; `delayed` says for which keys that has happened, and how
-    many records there were then. With `is_varied` the workflow is on a path for which `answers` was not made: it may get stuck.
+    With `is_late` the next deadline passes before each answer comes; `delayed` says for which keys
+    that has happened, and how many records there were then. With `is_varied` the workflow is on a
+    path for which `answers` was not made: it may get stuck.
     """
 
     def __init__(
@@ -101,7 +109,10 @@ class Driver(Generic[T]):
         return len(self.durable.memory.see(self.workflow).ledger.records)
 
     async def run(self) -> Ending[T]:
-        """Returns how the workflow ends. Raises: `AssertionError` when it waits for something that nobody answers."""
+        """Returns how the workflow ends.
+
+        Raises: `AssertionError` when it waits for something that nobody answers.
+        """
         idle, before = 0, -1
         passes = 0
         while idle < _IDLE_PASSES:
@@ -111,30 +122,43 @@ class Driver(Generic[T]):
             before = self.records
             self._effects.begin_pass()
             try:
-                outcome = await one_pass(self.durable, self.workflow, self._body, budget=_LONG, alive=_LONG)
+                outcome = await one_pass(
+                    self.durable, self.workflow, self._body, budget=_LONG, alive=_LONG
+                )
             except (Exception, Cancelled) as error:
                 return Raised(error)
             if isinstance(outcome, Completed):
                 return outcome
             if not await self._answer(outcome):
                 waits = ", ".join(map(repr, (*outcome.waiting, *outcome.listening)))
-                stuck = AssertionError(f"the workflow waits for {waits}, and `answers` has nothing there")
+                stuck = AssertionError(
+                    f"the workflow waits for {waits}, and `answers` has nothing there"
+                )
                 if self.is_varied:
                     return Raised(stuck)
                 raise stuck
         raise AssertionError(f"the workflow made {idle} passes without recording anything")
 
     async def _answer(self, outcome: Sleeping | Waiting) -> bool:
-        """Answers all that can be answered; if that is nothing, lets the time pass. Returns whether it could do either."""
+        """Answers all that can be answered; if that is nothing, lets the time pass.
+
+        Returns whether it could do either.
+        """
         before = self.records
         records = await self.durable.checkpointer.load(self.workflow)
         asked = [key for key in (*outcome.waiting, *outcome.listening) if key in self._answers]
-        if self.is_late and isinstance(outcome, Sleeping) and (not_delayed := set(asked) - self.delayed.keys()):
+        if (
+            self.is_late
+            and isinstance(outcome, Sleeping)
+            and (not_delayed := set(asked) - self.delayed.keys())
+        ):
             self.delayed |= dict.fromkeys(sorted(not_delayed), before)
         else:
             for key in (*outcome.waiting, *self.delayed):
                 if key in self._answers and not isinstance(self._answers[key], Messages):
-                    await self.durable.checkpointer.supply(self.workflow, *answer_for(key, self._answers[key], records))
+                    await self.durable.checkpointer.supply(
+                        self.workflow, *answer_for(key, self._answers[key], records)
+                    )
             await self._deliver(outcome.listening)
         if self.records > before:
             self.together.update(range(before + 1, self.records))
@@ -144,7 +168,11 @@ class Driver(Generic[T]):
         return self.records > before or isinstance(outcome, Sleeping)
 
     async def _deliver(self, listening: tuple[str, ...]) -> None:
-        due = {key: one for key in listening if isinstance(one := self._answers.get(key), Messages) and key not in self.delivered}
+        due = {
+            key: one
+            for key in listening
+            if isinstance(one := self._answers.get(key), Messages) and key not in self.delivered
+        }
         for key in (due.keys() & self.expected) or due.keys():
             for value in due[key].values:
                 await self.durable.checkpointer.append(self.workflow, value)

@@ -21,7 +21,8 @@ class Branch:
     __slots__ = ("_task", "above")
 
     def __init__(self, task: asyncio.Task[object] | None, above: Branch | None) -> None:
-        self._task = None if task is None else ref(task)  # weak, as a task leads to the body's events and locks
+        # weak, as a task leads to the body's events and locks
+        self._task = None if task is None else ref(task)
         self.above = above
 
     @property
@@ -38,9 +39,11 @@ class Branch:
 
 @dataclass(slots=True, eq=False)
 class Attempt:
-    """One call of an effect: in which pass, what it gave, and how many records there were when it began and when it ended.
+    """One call of an effect: in which pass, what it gave, and how many records there were when it
+    began and when it ended.
 
-    `passed_over` is that number when the body, after the effect had failed, went on with another name instead.
+    `passed_over` is that number when the body, after the effect had failed, went on with another
+    name instead.
     """
 
     key: str
@@ -55,7 +58,9 @@ class Attempt:
     passed_over: int | None = None
 
     def was_passed_over(self, records: int) -> bool:
-        """Says whether the body had gone on and recorded something after the failure, when there were so many records."""
+        """Says whether the body had gone on and recorded something after the failure, when there
+        were so many records.
+        """
         return self.passed_over is not None and self.passed_over < records
 
 
@@ -65,7 +70,8 @@ class Effects:
     def __init__(self) -> None:
         self.asked: dict[str, None] = {}  # in the latest pass
         self.is_concurrent = False
-        self.losers: set[str] = set()  # calls that the body has cancelled: it is chance how much they had recorded by then
+        # calls that the body has cancelled: it is chance how much they had recorded by then
+        self.losers: set[str] = set()
         self._root: Branch | None = None
 
     def begin_pass(self) -> None:
@@ -92,7 +98,10 @@ class Effects:
 
 
 class RealEffects(Effects):
-    """Runs the effects, and remembers what each call gave. `count` returns how many records there are."""
+    """Runs the effects, and remembers what each call gave.
+
+    `count` returns how many records there are.
+    """
 
     def __init__(self) -> None:
         super().__init__()
@@ -104,7 +113,9 @@ class RealEffects(Effects):
         self._branches: dict[str, Branch] = {}
 
     def __repr__(self) -> str:
-        return f"<RealEffects, {sum(map(len, self.attempts.values()))} calls in {self._passes} passes>"
+        return (
+            f"<RealEffects, {sum(map(len, self.attempts.values()))} calls in {self._passes} passes>"
+        )
 
     def begin_pass(self) -> None:
         """A pass begins."""
@@ -112,12 +123,23 @@ class RealEffects(Effects):
         self._passes += 1
 
     def ask(self, key: str, branch: Branch) -> None:
-        """The body asks for a name: what failed before in its branch, and recorded nothing, is passed over."""
+        """The body asks for a name: what failed before in its branch, and recorded nothing, is
+        passed over.
+        """
         super().ask(key, branch)
         self._branches[key] = branch
         for attempt in (made[-1] for made in self.attempts.values()):
-            has_failed = attempt.in_pass == self._passes and attempt.ended is not None and attempt.kind != "value"
-            if has_failed and attempt.passed_over is None and attempt.key != key and branch.contains(attempt.branch):
+            has_failed = (
+                attempt.in_pass == self._passes
+                and attempt.ended is not None
+                and attempt.kind != "value"
+            )
+            if (
+                has_failed
+                and attempt.passed_over is None
+                and attempt.key != key
+                and branch.contains(attempt.branch)
+            ):
                 attempt.passed_over = self.count()
 
     async def run(self, key: str, effect: Callable[[], Awaitable[object]]) -> object:
@@ -133,16 +155,22 @@ class RealEffects(Effects):
         return attempt.value
 
     @contextmanager
-    def _attempt(self, key: str, effect: Callable[[], Awaitable[object]] | None) -> Generator[Attempt]:
+    def _attempt(
+        self, key: str, effect: Callable[[], Awaitable[object]] | None
+    ) -> Generator[Attempt]:
         attempt = Attempt(key, self._branches.get(key), self._passes, self.count(), effect)
         made = self.attempts.setdefault(key, [])
-        if any(earlier.was_passed_over(attempt.began) and earlier.in_pass != self._passes for earlier in made):
+        if any(
+            earlier.was_passed_over(attempt.began) and earlier.in_pass != self._passes
+            for earlier in made
+        ):
             self.ran_again[key] = None
         made.append(attempt)
         try:
             yield attempt
             attempt.kind = "value"
-            attempt.effect = None  # it refers to the body's events and locks, which the engine would take for shared
+            # it refers to the body's events and locks, which the engine would take for shared
+            attempt.effect = None
         except asyncio.CancelledError:
             raise
         except BaseException as error:
@@ -182,11 +210,14 @@ def _given(attempt: Attempt) -> object:
 
 
 class RepeatedEffects(Effects):
-    """Runs no effect after a crash: each call gives what it gave at the same point without the crash."""
+    """Runs no effect after a crash: each call gives what it gave at the same point without the
+    crash.
+    """
 
     def __init__(self, real: RealEffects, crashed_at: int, records: Sequence[str]) -> None:
         super().__init__()
-        self._kept: dict[str, int] = {}  # how many failed attempts of a step with `retry` were recorded before the crash
+        # how many failed attempts of a step with `retry` were recorded before the crash
+        self._kept: dict[str, int] = {}
         for number, record in enumerate(records):
             if record.startswith(AGAIN):
                 key = record.split(":", 2)[2]
@@ -215,7 +246,11 @@ class RepeatedEffects(Effects):
         if made is None:
             self.faults.append(f"it ran the step {key!r}, which it did not without the crash")
             raise DurableError(f"step {key!r} did not run without the crash")
-        past = [attempt for attempt in made if attempt.ended is not None and attempt.ended < self._crashed_at]
+        past = [
+            attempt
+            for attempt in made
+            if attempt.ended is not None and attempt.ended < self._crashed_at
+        ]
         past = past[: self._kept.get(key)]
         if any(attempt.was_passed_over(self._crashed_at) for attempt in past):
             self.faults.append(failure_not_kept(key))
@@ -225,8 +260,11 @@ class RepeatedEffects(Effects):
 
 
 def failure_not_kept(key: str) -> str:
-    """Says what is wrong with a failure that decides what the body does and that no record keeps."""
+    """Says what is wrong with a failure that decides what the body does and that no record
+    keeps.
+    """
     return (
-        f"the effect of step {key!r} failed, the body went on to something else, and on a later pass the effect ran again: "
-        f"declare what it raises, step({key!r}, …, failures=(…,)), or do not go on"
+        f"the effect of step {key!r} failed, the body went on to something else, and on a later "
+        f"pass the effect ran again: declare what it raises, step({key!r}, …, failures=(…,)), or "
+        "do not go on"
     )

@@ -11,7 +11,8 @@ from contextlib import contextmanager
 from types import FunctionType, MethodType, ModuleType
 from typing import Final
 
-# How far the clock is off, and a seed: the first random numbers after one are small, and after the other large.
+# How far the clock is off, and a seed: the first random numbers after one are small, and after the
+# other large.
 FAKES: Final = (
     (real.timedelta(days=400, hours=8), 8916),
     (real.timedelta(days=801, hours=16), 12024),
@@ -20,7 +21,9 @@ FAKES: Final = (
 
 @contextmanager
 def fake_clock(body: Callable[..., object], number: int) -> Generator[None]:
-    """Shifts `time.time` and what the body's module knows of datetime, and seeds `random`; puts everything back afterwards."""
+    """Shifts `time.time` and what the body's module knows of datetime, and seeds `random`; puts
+    everything back afterwards.
+    """
     shift, seed = FAKES[number]
     state, clocks = random.getstate(), (time.time, time.time_ns)  # noqa: TID251 - what is faked
     fakes: dict[object, object] = {
@@ -70,7 +73,9 @@ def _module(fakes: dict[object, object]) -> ModuleType:
 
 
 class _AsReal(type):
-    """Makes a fake class pass for the real one, which it is derived from: to `isinstance`, as an annotation, and to pydantic."""
+    """Makes a fake class pass for the real one, which it is derived from: to `isinstance`, as an
+    annotation, and to pydantic.
+    """
 
     def __instancecheck__(cls, instance: object) -> bool:
         return isinstance(instance, cls.__mro__[1])
@@ -81,7 +86,9 @@ class _AsReal(type):
     def __hash__(cls) -> int:
         return hash(cls.__mro__[1])
 
-    def __get_pydantic_core_schema__(cls, _source: object, handler: Callable[[object], object]) -> object:
+    def __get_pydantic_core_schema__(
+        cls, _source: object, handler: Callable[[object], object]
+    ) -> object:
         return handler(cls.__mro__[1])
 
 

@@ -35,30 +35,47 @@ class ObservedRun(Run[MemoryEffect]):
         self.__dict__ = run.__dict__  # it shares all state with the engine's own run
         self._effects = effects
 
-    def _doing(self, key: str, effect: Callable[[], Awaitable[object]]) -> Callable[[], Awaitable[object]]:
+    def _doing(
+        self, key: str, effect: Callable[[], Awaitable[object]]
+    ) -> Callable[[], Awaitable[object]]:
         async def observed() -> object:
             return await self._effects.run(key, functools.partial(_in_time, effect))
 
         return observed
 
-    async def transact(self, key: str, effect: MemoryEffect, returns: Parser[T], *, within: timedelta | None = None) -> T:
+    async def transact(
+        self, key: str, effect: MemoryEffect, returns: Parser[T], *, within: timedelta | None = None
+    ) -> T:
         """As `Run.transact`."""
-        return await super().transact(key, lambda data: self._effects.apply(key, effect, data), returns, within=within)
+        return await super().transact(
+            key, lambda data: self._effects.apply(key, effect, data), returns, within=within
+        )
 
-    async def _with_ticket(self, ticket: Ticket | None, key: str, work: Coroutine[object, object, T]) -> T:
+    async def _with_ticket(
+        self, ticket: Ticket | None, key: str, work: Coroutine[object, object, T]
+    ) -> T:
         try:
             return await super()._with_ticket(ticket, key, work)
         except asyncio.CancelledError:
-            self._effects.losers.update((key, *(part for part in self._calls.together if self._calls.whole_of(part) == key)))
+            self._effects.losers.update(
+                (key, *(part for part in self._calls.together if self._calls.whole_of(part) == key))
+            )
             raise
 
     async def _stepped(
-        self, call: Call, function: Effect[*Ts, object], args: tuple[*Ts], options: Options, parse: Parser[object]
+        self,
+        call: Call,
+        function: Effect[*Ts, object],
+        args: tuple[*Ts],
+        options: Options,
+        parse: Parser[object],
     ) -> Recorded:
         await self._stop_unless_allowed(call)
         return await super()._stepped(call, function, args, options, parse)
 
-    async def _transacted(self, call: Call, effect: MemoryEffect, within: timedelta | None) -> Recorded:
+    async def _transacted(
+        self, call: Call, effect: MemoryEffect, within: timedelta | None
+    ) -> Recorded:
         await self._stop_unless_allowed(call)
         return await super()._transacted(call, effect, within)
 
@@ -66,12 +83,16 @@ class ObservedRun(Run[MemoryEffect]):
         if not self._effects.may_run(call.key):
             await self._calls.hold(call, Wait("value", call.key, None))
 
-    def _take(self, key: str, what: object = None, given: object = None, allow_input: bool = False) -> bool:
+    def _take(
+        self, key: str, what: object = None, given: object = None, allow_input: bool = False
+    ) -> bool:
         self._effects.ask(key, _current_branch())
         return super()._take(key, what, given, allow_input=allow_input)
 
 
-def observed(body: Callable[[Run[MemoryEffect]], Awaitable[T]], effects: Effects) -> Callable[[Run[MemoryEffect]], Awaitable[T]]:
+def observed(
+    body: Callable[[Run[MemoryEffect]], Awaitable[T]], effects: Effects
+) -> Callable[[Run[MemoryEffect]], Awaitable[T]]:
     """Returns the body, called with an `ObservedRun`."""
 
     async def called(run: Run[MemoryEffect]) -> T:

@@ -39,7 +39,13 @@ async def one_pass(
         raise DurableError(f"workflow {workflow!r} is held by another pass")
     try:
         return await resume(
-            checkpointer, holder, body, budget=budget, alive=alive, durable=durable, monotonic=monotonic_of(store)
+            checkpointer,
+            holder,
+            body,
+            budget=budget,
+            alive=alive,
+            durable=durable,
+            monotonic=monotonic_of(store),
         )
     finally:
         await checkpointer.release(holder)

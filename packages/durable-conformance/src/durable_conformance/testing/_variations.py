@@ -1,4 +1,6 @@
-"""Other ways in which the world could have treated a workflow: late answers, early answers, and effects that end in reverse."""
+"""Other ways in which the world could have treated a workflow: late answers, early answers, and
+effects that end in reverse.
+"""
 
 from __future__ import annotations
 
@@ -21,19 +23,28 @@ class Variation(Enum):
 
 
 class VariedEffects(KnownEffects):
-    """The effects on another path. `late` are the results of those that the first run did not wait for.
+    """The effects on another path.
 
-    One that has never run does so only with `explores`: the test that calls `crash_everywhere` may count what effects did.
+    `late` are the results of those that the first run did not wait for.
+
+    One that has never run does so only with `explores`: the test that calls `crash_everywhere` may
+    count what effects did.
     """
 
-    def __init__(self, before: RealEffects, late: Mapping[str, object], *, is_reversed: bool, explores: bool) -> None:
+    def __init__(
+        self, before: RealEffects, late: Mapping[str, object], *, is_reversed: bool, explores: bool
+    ) -> None:
         super().__init__(before)
         self._late, self._is_reversed, self._explores = late, is_reversed, explores
 
     def may_run(self, key: str) -> bool:
         """Says whether the effect has a known result, or may be run to get one."""
         made = self._before.attempts.get(key)
-        return self._explores or key in self._late or (made is not None and made[-1].kind != "unfinished")
+        return (
+            self._explores
+            or key in self._late
+            or (made is not None and made[-1].kind != "unfinished")
+        )
 
     async def _result(self, key: str, effect: Callable[[], Awaitable[object]]) -> object:
         if self._is_reversed:
@@ -42,10 +53,16 @@ class VariedEffects(KnownEffects):
         return self._late[key] if key in self._late else await super()._result(key, effect)
 
     def _overtaken_by(self, key: str) -> int:
-        """Returns how many effects are to end first: those that were recorded later, and had begun by then."""
+        """Returns how many effects are to end first: those that were recorded later, and had begun
+        by then.
+        """
         ended = self._before.ended
         if key not in ended:
             return 0
         records = self._before.attempts[key][-1].ended or 0
-        others = (made[-1] for other, made in self._before.attempts.items() if ended.get(other, len(ended)) > ended[key])
+        others = (
+            made[-1]
+            for other, made in self._before.attempts.items()
+            if ended.get(other, len(ended)) > ended[key]
+        )
         return sum(attempt.began <= records for attempt in others)

@@ -15,7 +15,15 @@ from durable_core.errors import Fenced, Misconfigured
 from mutants.harness import HandEffects, LabHarness, NeverHarness, TearingHarness
 from mutants.records import after_the_effect, at_work, ignores_the_nonce, lifts_the_budget, no_sign
 from mutants.registry import as_current, claimed, ledger, moved, mutant, then, without
-from mutants.store import RULES, Checkpointer, Datastore, Hand, Link, NeverCheckpointer, TearingCheckpointer
+from mutants.store import (
+    RULES,
+    Checkpointer,
+    Datastore,
+    Hand,
+    Link,
+    NeverCheckpointer,
+    TearingCheckpointer,
+)
 
 HOUR, DAY = timedelta(hours=1), timedelta(days=1)
 
@@ -37,14 +45,21 @@ async def own_instance_goes_through(old, self, workflow, budget, alive, **worker
     return holder
 
 
-mutant("CKP-CLAIM-ONE", "looks, lets the loop turn, then takes", Checkpointer, claim=looks_then_takes)
+mutant(
+    "CKP-CLAIM-ONE", "looks, lets the loop turn, then takes", Checkpointer, claim=looks_then_takes
+)
 mutant(
     "CKP-CLAIM-ONE",
     "granted while another pass is live",
     RULES,
     claim=lambda old, state, *rest: old(ledger(state, claim=None), *rest),
 )
-mutant("CKP-CLAIM-ONE", "a pass keeps out other instances only", Checkpointer, claim=own_instance_goes_through)
+mutant(
+    "CKP-CLAIM-ONE",
+    "a pass keeps out other instances only",
+    Checkpointer,
+    claim=own_instance_goes_through,
+)
 
 
 def tokens(draw):
@@ -77,17 +92,31 @@ async def restarts_counting(old, self, at, *workflow):
     self.store(at)._token = 0
 
 
-mutant("CKP-CLAIM-RISING", "the token comes from the claimant's own counter", Link, claim=own_counter)
 mutant(
-    "CKP-CLAIM-RISING", "the same token again after a release", RULES, claim=tokens(lambda state, _: max(state.ledger.issued, 1))
+    "CKP-CLAIM-RISING", "the token comes from the claimant's own counter", Link, claim=own_counter
+)
+mutant(
+    "CKP-CLAIM-RISING",
+    "the same token again after a release",
+    RULES,
+    claim=tokens(lambda state, _: max(state.ledger.issued, 1)),
 )
 mutant(
     "CKP-CLAIM-RISING",
     "the counter restarts when the claim lapses",
     RULES,
-    claim=tokens(lambda state, _: 1 if state.ledger.claim and state.ledger.claim.held else state.ledger.issued + 1),
+    claim=tokens(
+        lambda state, _: (
+            1 if state.ledger.claim and state.ledger.claim.held else state.ledger.issued + 1
+        )
+    ),
 )
-mutant("CKP-CLAIM-RISING", "the token is the wall clock, in ticks", RULES, claim=tokens(lambda _, now: int(now.timestamp())))
+mutant(
+    "CKP-CLAIM-RISING",
+    "the token is the wall clock, in ticks",
+    RULES,
+    claim=tokens(lambda _, now: int(now.timestamp())),
+)
 mutant(
     "CKP-CLAIM-RISING",
     "release deletes the claim's row",
@@ -96,8 +125,15 @@ mutant(
     release=lambda _, state, *__: replace(state, ledger=Ledger(state.ledger.records)),
 )
 mutant("CKP-CLAIM-RISING", "the counter goes with a discard", RULES, claim=tokens(per_workflow))
-mutant("CKP-CLAIM-RISING", "the counter lives in the process", LabHarness, restart=restarts_counting)
-mutant("CKP-CLAIM-RISING", "the counter is lost with the claim's storage", LabHarness, lose_claim=restarts_counting)
+mutant(
+    "CKP-CLAIM-RISING", "the counter lives in the process", LabHarness, restart=restarts_counting
+)
+mutant(
+    "CKP-CLAIM-RISING",
+    "the counter is lost with the claim's storage",
+    LabHarness,
+    lose_claim=restarts_counting,
+)
 
 
 async def refusal_raises(old, self, workflow, *rest, **worker):
@@ -128,23 +164,40 @@ mutant(
     RULES,
     claim=refusing(lambda state, now, _: claimed(state, seen=now)),
 )
-mutant("CKP-CLAIM-REFUSED", "a refused claim fences the holder", RULES, claim=refusing(fences_the_holder))
+mutant(
+    "CKP-CLAIM-REFUSED",
+    "a refused claim fences the holder",
+    RULES,
+    claim=refusing(fences_the_holder),
+)
 mutant(
     "CKP-CLAIM-REFUSED",
     "a refused claim leaves its own window in force",
     RULES,
-    claim=refusing(lambda state, _, alive: claimed(state, alive=min(alive, state.ledger.claim.alive))),
+    claim=refusing(
+        lambda state, _, alive: claimed(state, alive=min(alive, state.ledger.claim.alive))
+    ),
 )
-mutant("CKP-CLAIM-REFUSED", "a claim waits for the holder's effect", Checkpointer, apply=at_work, claim=after_the_effect)
+mutant(
+    "CKP-CLAIM-REFUSED",
+    "a claim waits for the holder's effect",
+    Checkpointer,
+    apply=at_work,
+    claim=after_the_effect,
+)
 
 
 def granting(**change):
-    """claim that grants another window: each change is a function of the claim, the time and the budget."""
+    """claim that grants another window: each change is a function of the claim, the time and the
+    budget.
+    """
 
     def claim(old, state, now, budget, *rest):
         after, holder = old(state, now, budget, *rest)
         claim = after.ledger.claim
-        return claimed(after, **{name: do(claim, now, budget) for name, do in change.items()}) if holder else after, holder
+        return claimed(
+            after, **{name: do(claim, now, budget) for name, do in change.items()}
+        ) if holder else after, holder
 
     return claim
 
@@ -155,7 +208,12 @@ mutant(
     RULES,
     claim=granting(until=lambda claim, now, _: max(claim.until, now + claim.alive)),
 )
-mutant("CKP-CLAIM-LAPSE", "only the budget frees it", RULES, claim=granting(alive=lambda _, __, budget: budget))
+mutant(
+    "CKP-CLAIM-LAPSE",
+    "only the budget frees it",
+    RULES,
+    claim=granting(alive=lambda _, __, budget: budget),
+)
 mutant(
     "CKP-CLAIM-LAPSE",
     "a lapsed claim needs a release",
@@ -166,7 +224,9 @@ mutant(
     "CKP-CLAIM-LAPSE",
     "granted slightly early",
     RULES,
-    claim=granting(alive=lambda claim, *_: claim.alive * 0.9, until=lambda _, now, budget: now + budget * 0.9),
+    claim=granting(
+        alive=lambda claim, *_: claim.alive * 0.9, until=lambda _, now, budget: now + budget * 0.9
+    ),
 )
 mutant(
     "CKP-CLAIM-CLOCK",
@@ -181,7 +241,11 @@ async def time_read_early(old, self, workflow, budget, alive, *, worker=""):
     while workflow in store.staged:  # noqa: ASYNC110 - nothing tells
         await asyncio.sleep(0.001)
     store._token += 1
-    return store.change(workflow, None, lambda state, _: RULES.claim(state, began, budget, alive, store._token, worker))
+    return store.change(
+        workflow,
+        None,
+        lambda state, _: RULES.claim(state, began, budget, alive, store._token, worker),
+    )
 
 
 def back(old, state, *rest):
@@ -216,31 +280,59 @@ async def repeated_refusal(old, self, workflow, budget, alive, **worker):
     return holder
 
 
-mutant("CKP-CLAIM-CLOCK", "the time is read before the wait for another's commit", Checkpointer, claim=time_read_early)
-mutant("CKP-CLAIM-BACK", "a claim of the future lapses when the clock has caught up", RULES, claim=back)
-mutant("CKP-CLAIM-BACK", "a claim of the future is taken for a lapsed one", RULES, claim=lapsed_in_the_future)
+mutant(
+    "CKP-CLAIM-CLOCK",
+    "the time is read before the wait for another's commit",
+    Checkpointer,
+    claim=time_read_early,
+)
+mutant(
+    "CKP-CLAIM-BACK", "a claim of the future lapses when the clock has caught up", RULES, claim=back
+)
+mutant(
+    "CKP-CLAIM-BACK",
+    "a claim of the future is taken for a lapsed one",
+    RULES,
+    claim=lapsed_in_the_future,
+)
 mutant(
     "CKP-CLAIM-BACK",
     "a renewal is refused until the clock has caught up",
     RULES,
     renew=lambda old, state, now, *rest: (
-        (state, False) if state.ledger.claim and state.ledger.claim.seen > now else old(state, now, *rest)
+        (state, False)
+        if state.ledger.claim and state.ledger.claim.seen > now
+        else old(state, now, *rest)
     ),
 )
-mutant("CKP-CLAIM-KEPT", "a claim leaves the old time to live in force", Datastore, _keep_expiry=kept_expiry)
+mutant(
+    "CKP-CLAIM-KEPT",
+    "a claim leaves the old time to live in force",
+    Datastore,
+    _keep_expiry=kept_expiry,
+)
 mutant("CKP-CLAIM-REPEAT", "a repeated claim is refused", Checkpointer, claim=ignores_the_nonce)
-mutant("CKP-CLAIM-REPEAT", "a repeat of a refused claim is granted", Checkpointer, claim=repeated_refusal)
+mutant(
+    "CKP-CLAIM-REPEAT",
+    "a repeat of a refused claim is granted",
+    Checkpointer,
+    claim=repeated_refusal,
+)
 
-# ---------------------------------------------------------------------------------------------- extend, renew, release
+# --------------------------------------------------------------------------- extend, renew, release
 
 
 def extending(**change):
-    """extend with another end: each change is a function of the claim before, the time and the budget."""
+    """extend with another end: each change is a function of the claim before, the time and the
+    budget.
+    """
 
     def extend(old, state, now, holder, budget, alive):
         after, given = old(state, now, holder, budget, alive)
         before = state.ledger.claim
-        return claimed(after, **{name: do(before, now, budget) for name, do in change.items()}) if given else after, given
+        return claimed(
+            after, **{name: do(before, now, budget) for name, do in change.items()}
+        ) if given else after, given
 
     return extend
 
@@ -268,7 +360,9 @@ async def lost_raises(old, self, holder, *rest):
 
 def past_the_budget(old, state, now, holder, alive):
     after, given = old(state, now, holder, alive)
-    return claimed(after, until=max(after.ledger.claim.until, now + alive)) if given else after, given
+    return claimed(
+        after, until=max(after.ledger.claim.until, now + alive)
+    ) if given else after, given
 
 
 def true_though_spent(old, state, now, holder, alive):
@@ -290,7 +384,11 @@ def write_takes_back(old, state, now, *rest):
 def says_it_landed(old, state, now, holder, key, encoded, *rest):
     claim = state.ledger.claim
     released = claim is not None and claim.token == holder.token and not claim.held
-    return (state, Recorded(encoded, True)) if released else old(state, now, holder, key, encoded, *rest)
+    return (
+        (state, Recorded(encoded, True))
+        if released
+        else old(state, now, holder, key, encoded, *rest)
+    )
 
 
 def released_writes(old, state, now, holder, *rest):
@@ -304,7 +402,12 @@ mutant(
     RULES,
     extend=extending(until=lambda _, now, budget: now + budget),
 )
-mutant("CKP-EXTEND-GRANT", "an extension is no sign of life", RULES, extend=extending(seen=lambda claim, *_: claim.seen))
+mutant(
+    "CKP-EXTEND-GRANT",
+    "an extension is no sign of life",
+    RULES,
+    extend=extending(seen=lambda claim, *_: claim.seen),
+)
 mutant(
     "CKP-EXTEND-GRANT",
     "the budget is added to the old end",
@@ -315,11 +418,20 @@ mutant(
     "CKP-EXTEND-LAPSED",
     "a lapsed claim cannot be extended",
     RULES,
-    extend=lambda old, state, now, *rest: old(state, now, *rest) if RULES.held_until(state, now) else (state, False),
+    extend=lambda old, state, now, *rest: (
+        old(state, now, *rest) if RULES.held_until(state, now) else (state, False)
+    ),
 )
 mutant("CKP-HOLD-LOST", "a superseded pass renews", RULES, renew=by_anybody)
-mutant("CKP-HOLD-LOST", "renew revives a claim that a rival has taken and released", RULES, renew=revives)
-mutant("CKP-HOLD-LOST", "a superseded pass moves the rival's budget", RULES, extend=moves_the_rivals)
+mutant(
+    "CKP-HOLD-LOST",
+    "renew revives a claim that a rival has taken and released",
+    RULES,
+    renew=revives,
+)
+mutant(
+    "CKP-HOLD-LOST", "a superseded pass moves the rival's budget", RULES, extend=moves_the_rivals
+)
 mutant("CKP-HOLD-LOST", "a superseded pass gets an exception", Checkpointer, renew=lost_raises)
 mutant("CKP-RENEW-LIVE", "a renewal is no sign of life", RULES, renew=no_sign)
 mutant("CKP-RENEW-LIVE", "a renewal keeps the claim past its budget", RULES, renew=past_the_budget)
@@ -337,12 +449,32 @@ mutant(
     release=lambda old, state, now, holder: old(state, now, as_current(state, holder)),
 )
 mutant("CKP-RELEASE-FREE", "release does nothing", RULES, release=lambda _, state, *__: state)
-mutant("CKP-RELEASE-FINAL", "renew after the release makes the claim live again", RULES, renew=takes_back)
-mutant("CKP-RELEASE-FINAL", "a write after the release takes the workflow back", RULES, record=write_takes_back)
-mutant("CKP-RELEASE-FINAL", "a write after the release says that it landed, and did not", RULES, record=says_it_landed)
-mutant("CKP-RELEASE-FINAL", "a released pass writes though somebody has claimed since", RULES, record=released_writes)
+mutant(
+    "CKP-RELEASE-FINAL",
+    "renew after the release makes the claim live again",
+    RULES,
+    renew=takes_back,
+)
+mutant(
+    "CKP-RELEASE-FINAL",
+    "a write after the release takes the workflow back",
+    RULES,
+    record=write_takes_back,
+)
+mutant(
+    "CKP-RELEASE-FINAL",
+    "a write after the release says that it landed, and did not",
+    RULES,
+    record=says_it_landed,
+)
+mutant(
+    "CKP-RELEASE-FINAL",
+    "a released pass writes though somebody has claimed since",
+    RULES,
+    record=released_writes,
+)
 
-# ------------------------------------------------------------------------------------------------------------ transact
+# ----------------------------------------------------------------------------------------- transact
 
 
 async def again(self, effect):
@@ -430,7 +562,13 @@ async def effect_follows(old, self, holder, key, effect):
 
 
 def through_doubles(value, *_):
-    return int(float(value)) if isinstance(value, int) and abs(value) > 2**53 else [] if value == {} else value
+    return (
+        int(float(value))
+        if isinstance(value, int) and abs(value) > 2**53
+        else []
+        if value == {}
+        else value
+    )
 
 
 mutant(
@@ -440,21 +578,55 @@ mutant(
     commit=keeps_the_losers,
     apply=slowly,
 )
-mutant("CKP-TRANSACT-ONCE", "applied again by every pass", Checkpointer, transact=twice(lambda _, holder: holder.token > 1))
-mutant("CKP-TRANSACT-ONCE", "a restart forgets effects and keeps records", LabHarness, restart=forgets_effects)
-mutant("CKP-TRANSACT-ATOMIC", "the effect runs on another connection", Checkpointer, apply=applying(lambda _: True, True))
+mutant(
+    "CKP-TRANSACT-ONCE",
+    "applied again by every pass",
+    Checkpointer,
+    transact=twice(lambda _, holder: holder.token > 1),
+)
+mutant(
+    "CKP-TRANSACT-ONCE",
+    "a restart forgets effects and keeps records",
+    LabHarness,
+    restart=forgets_effects,
+)
+mutant(
+    "CKP-TRANSACT-ATOMIC",
+    "the effect runs on another connection",
+    Checkpointer,
+    apply=applying(lambda _: True, True),
+)
 mutant(
     "CKP-TRANSACT-ATOMIC",
     "what an effect wrote before it raised is committed",
     Checkpointer,
     apply=applying(lambda _: False, True),
 )
-mutant("CKP-TRANSACT-ATOMIC", "an effect whose result is refused stays applied", Checkpointer, apply=applying(no_json, False))
-mutant("CKP-TRANSACT-ATOMIC", "an effect's exception is recorded as its result", Checkpointer, transact=records_the_exception)
 mutant(
-    "CKP-TRANSACT-ATOMIC", "the record follows in a second commit", Checkpointer, commit=only_the_effect, transact=record_follows
+    "CKP-TRANSACT-ATOMIC",
+    "an effect whose result is refused stays applied",
+    Checkpointer,
+    apply=applying(no_json, False),
 )
-mutant("CKP-TRANSACT-ATOMIC", "the effect follows in a second commit", Checkpointer, transact=effect_follows)
+mutant(
+    "CKP-TRANSACT-ATOMIC",
+    "an effect's exception is recorded as its result",
+    Checkpointer,
+    transact=records_the_exception,
+)
+mutant(
+    "CKP-TRANSACT-ATOMIC",
+    "the record follows in a second commit",
+    Checkpointer,
+    commit=only_the_effect,
+    transact=record_follows,
+)
+mutant(
+    "CKP-TRANSACT-ATOMIC",
+    "the effect follows in a second commit",
+    Checkpointer,
+    transact=effect_follows,
+)
 mutant(
     "CKP-TRANSACT-ATOMIC",
     "a result goes through numbers that are doubles and tables without a type",
@@ -470,7 +642,9 @@ mutant(
 
 
 def stale_gets_the_record(old, state, now, holder, key):
-    return old(state, now, as_current(state, holder) if key in state.ledger.records else holder, key)
+    return old(
+        state, now, as_current(state, holder) if key in state.ledger.records else holder, key
+    )
 
 
 async def effect_then_fence(old, self, holder, key, effect):
@@ -502,10 +676,25 @@ async def hides_the_error(old, self, effect, hand):
     return value
 
 
-mutant("CKP-TRANSACT-RECORDED", "a superseded pass gets the recorded value", RULES, recall=stale_gets_the_record)
-mutant("CKP-TRANSACT-FENCED", "effect first, fence second", Checkpointer, transact=effect_then_fence)
-mutant("CKP-TRANSACT-FENCED", "record asks the fence, transact does not", RULES, recall=by_anybody, transact=by_anybody)
-mutant("CKP-TRANSACT-FENCED", "the fence is asked before the effect only", RULES, transact=by_anybody)
+mutant(
+    "CKP-TRANSACT-RECORDED",
+    "a superseded pass gets the recorded value",
+    RULES,
+    recall=stale_gets_the_record,
+)
+mutant(
+    "CKP-TRANSACT-FENCED", "effect first, fence second", Checkpointer, transact=effect_then_fence
+)
+mutant(
+    "CKP-TRANSACT-FENCED",
+    "record asks the fence, transact does not",
+    RULES,
+    recall=by_anybody,
+    transact=by_anybody,
+)
+mutant(
+    "CKP-TRANSACT-FENCED", "the fence is asked before the effect only", RULES, transact=by_anybody
+)
 mutant(
     "CKP-TRANSACT-FENCED",
     "the store is locked while an effect is at work",
@@ -514,12 +703,30 @@ mutant(
     claim=after_the_effect,
     record=after_the_effect,
 )
-mutant("CKP-TRANSACT-SUPPLIED", "the effect stands although a supply was first", Checkpointer, commit=keeps_the_losers)
 mutant(
-    "CKP-TRANSACT-SUPPLIED", "a value supplied before is overruled by the effect's", Checkpointer, transact=without_effects_result
+    "CKP-TRANSACT-SUPPLIED",
+    "the effect stands although a supply was first",
+    Checkpointer,
+    commit=keeps_the_losers,
 )
-mutant("CKP-TRANSACT-OWN", "a raw commit inside the effect goes through", HandEffects, commit=goes_through)
-mutant("CKP-TRANSACT-OWN", "a database error that the effect swallowed becomes a record", Checkpointer, apply=hides_the_error)
+mutant(
+    "CKP-TRANSACT-SUPPLIED",
+    "a value supplied before is overruled by the effect's",
+    Checkpointer,
+    transact=without_effects_result,
+)
+mutant(
+    "CKP-TRANSACT-OWN",
+    "a raw commit inside the effect goes through",
+    HandEffects,
+    commit=goes_through,
+)
+mutant(
+    "CKP-TRANSACT-OWN",
+    "a database error that the effect swallowed becomes a record",
+    Checkpointer,
+    apply=hides_the_error,
+)
 mutant("CKP-TRANSACT-LIVE", "an effect is no sign of life", RULES, transact=no_sign, recall=no_sign)
 mutant("CKP-TRANSACT-LIVE", "an effect lifts the budget", RULES, transact=lifts_the_budget)
 
@@ -548,7 +755,9 @@ def mend_moves(old, state, key, encoded):
 
 
 def torn_is_done(old, self, holder, key, reason, hand):
-    self.memory.change(holder.workflow, None, lambda state, now: RULES.supply(state, now, key, "null"))
+    self.memory.change(
+        holder.workflow, None, lambda state, now: RULES.supply(state, now, key, "null")
+    )
     self.keep(hand)
 
 
@@ -573,9 +782,31 @@ mutant(
     on=TearingHarness,
     torn=lambda _, self, *rest: self.keep(rest[-1]),
 )
-mutant("CKP-TRANSACT-TORN", "a torn key is reported as done", TearingCheckpointer, on=TearingHarness, torn=torn_is_done)
 mutant(
-    "CKP-TRANSACT-TORN", "a failure before the first write tears as well", Checkpointer, on=TearingHarness, apply=tears_too_early
+    "CKP-TRANSACT-TORN",
+    "a torn key is reported as done",
+    TearingCheckpointer,
+    on=TearingHarness,
+    torn=torn_is_done,
 )
-mutant("CKP-TRANSACT-TORN", "mend replaces whatever is there", TearingCheckpointer, on=TearingHarness, mend=then(lambda *_: True))
-mutant("CKP-TRANSACT-TORN", "the mark goes to the end when it is mended", RULES, on=TearingHarness, mend=mend_moves)
+mutant(
+    "CKP-TRANSACT-TORN",
+    "a failure before the first write tears as well",
+    Checkpointer,
+    on=TearingHarness,
+    apply=tears_too_early,
+)
+mutant(
+    "CKP-TRANSACT-TORN",
+    "mend replaces whatever is there",
+    TearingCheckpointer,
+    on=TearingHarness,
+    mend=then(lambda *_: True),
+)
+mutant(
+    "CKP-TRANSACT-TORN",
+    "the mark goes to the end when it is mended",
+    RULES,
+    on=TearingHarness,
+    mend=mend_moves,
+)

@@ -1,4 +1,6 @@
-"""How the kit opens the store that mutants are made of: in memory with every hook, and in a file for what takes processes."""
+"""How the kit opens the store that mutants are made of: in memory with every hook, and in a file
+for what takes processes.
+"""
 # mypy: ignore-errors
 
 from __future__ import annotations
@@ -85,7 +87,9 @@ class HandEffects(Effects[Effect]):
 
 
 class Transaction:
-    """A transaction of an application that lives in the datastore: what its client writes is staged until the commit."""
+    """A transaction of an application that lives in the datastore: what its client writes is staged
+    until the commit.
+    """
 
     def __init__(self, durable: Durable) -> None:
         self.durable, self.store, self.staged = durable, durable.memory, dict[str, State]()
@@ -103,13 +107,19 @@ class Transaction:
         check_open_key(workflow, key, allow_input=True)
         halves = self.durable.checkpointer
         encoded = halves.encoded(workflow, key, value)
-        self.staged[workflow], answer = RULES.arrive(self.state(workflow), self.store.clock.now(), key, encoded)
+        self.staged[workflow], answer = RULES.arrive(
+            self.state(workflow), self.store.clock.now(), key, encoded
+        )
         return halves.recorded(workflow, key, answer)
 
-    async def deliver(self, workflow: str, value: object, /, *, once: str | None = None, **_: object) -> Entry[object]:
+    async def deliver(
+        self, workflow: str, value: object, /, *, once: str | None = None, **_: object
+    ) -> Entry[object]:
         halves = self.durable.checkpointer
         encoded = halves.encoded(workflow, "inbox:", value)
-        self.staged[workflow], entry = RULES.deliver(self.state(workflow), self.store.clock.now(), encoded, once)
+        self.staged[workflow], entry = RULES.deliver(
+            self.state(workflow), self.store.clock.now(), encoded, once
+        )
         return halves.entry(workflow, entry)
 
     async def delete(self, workflow: str, /) -> int:
@@ -174,7 +184,8 @@ class LabHarness(Harness[Effect]):
     def store(self, at: Opening) -> Datastore:
         """Give the datastore of a case."""
         if at.name not in self.stores:
-            self.stores = {at.name: Datastore(at.clock or SystemClock())}  # a case's is gone when the next begins
+            # a case's is gone when the next begins
+            self.stores = {at.name: Datastore(at.clock or SystemClock())}
         return self.stores[at.name]
 
     def built(self, at: Opening, link: Link | None = None) -> Durable:
@@ -250,7 +261,9 @@ class SplitHarness(LabHarness):
     offers = LabHarness.offers - {"joined", "halves"}
 
     def given(self, durable: Durable) -> object:
-        return SplitDurable(durable.checkpointer, durable.scheduler, monotonic=durable.memory.clock.monotonic)
+        return SplitDurable(
+            durable.checkpointer, durable.scheduler, monotonic=durable.memory.clock.monotonic
+        )
 
 
 class FileHarness(LabHarness):

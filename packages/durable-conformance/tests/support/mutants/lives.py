@@ -18,7 +18,7 @@ from mutants.store import RULES, Checkpointer, Durable
 
 HOUR = timedelta(hours=1)
 
-# ------------------------------------------------------------------------------------------------------------- restart
+# ------------------------------------------------------------------------------------------ restart
 
 
 def restarting(change):
@@ -38,7 +38,9 @@ def forgets_parent(old, state, *rest):
 
 def keeps_its_life(old, state, now, holder, first, *rest):
     before = state.ledger.records
-    return old(state, now, holder, {**first, LIFE: before[LIFE]} if LIFE in before else first, *rest)
+    return old(
+        state, now, holder, {**first, LIFE: before[LIFE]} if LIFE in before else first, *rest
+    )
 
 
 async def refused_releases(old, self, turn, value, **after):
@@ -80,22 +82,52 @@ mutant(
     restart=lambda old, state, now, holder, first, _: old(state, now, holder, first, "inbox:~"),
     restart_turn=of_a_turn,
 )
-mutant("DUR-RESTART", "read messages stay", RULES, restart=lambda old, *rest: old(*rest[:4]), restart_turn=of_a_turn)
+mutant(
+    "DUR-RESTART",
+    "read messages stay",
+    RULES,
+    restart=lambda old, *rest: old(*rest[:4]),
+    restart_turn=of_a_turn,
+)
 mutant(
     "DUR-RESTART",
     "the attempts of the old life count",
     RULES,
     restart_turn=restarting(lambda before, after: woken(after, attempt=before.wakeup.attempt)),
 )
-mutant("DUR-RESTART", "forgets who waits for the end", RULES, restart=forgets_parent, restart_turn=of_a_turn)
-mutant("DUR-RESTART", "all lives but the first are the same one", RULES, restart=keeps_its_life, restart_turn=of_a_turn)
-mutant("DUR-RESTART", "wakes nobody", RULES, restart_turn=restarting(lambda _, after: replace(after, wakeup=None)))
-mutant("DUR-RESTART", "an input that is refused leaves the claim released", Durable, restart=refused_releases)
+mutant(
+    "DUR-RESTART",
+    "forgets who waits for the end",
+    RULES,
+    restart=forgets_parent,
+    restart_turn=of_a_turn,
+)
+mutant(
+    "DUR-RESTART",
+    "all lives but the first are the same one",
+    RULES,
+    restart=keeps_its_life,
+    restart_turn=of_a_turn,
+)
+mutant(
+    "DUR-RESTART",
+    "wakes nobody",
+    RULES,
+    restart_turn=restarting(lambda _, after: replace(after, wakeup=None)),
+)
+mutant(
+    "DUR-RESTART",
+    "an input that is refused leaves the claim released",
+    Durable,
+    restart=refused_releases,
+)
 mutant(
     "DUR-RESTART-FENCED",
     "a superseded pass begins again",
     RULES,
-    restart=lambda old, state, now, holder, *rest: old(state, now, as_current(state, holder), *rest),
+    restart=lambda old, state, now, holder, *rest: old(
+        state, now, as_current(state, holder), *rest
+    ),
     restart_turn=of_a_turn,
 )
 mutant(
@@ -112,7 +144,13 @@ mutant(
     restart=lambda old, state, *rest: old(without(state, OUTCOME), *rest),
     restart_turn=of_a_turn,
 )
-mutant("DUR-RESTART-FENCED", "a repeated restart is fenced", RULES, restart=repeated_is_fenced, restart_turn=of_a_turn)
+mutant(
+    "DUR-RESTART-FENCED",
+    "a repeated restart is fenced",
+    RULES,
+    restart=repeated_is_fenced,
+    restart_turn=of_a_turn,
+)
 mutant(
     "DUR-RESTART-ONCE",
     "forgets who sent what",
@@ -124,21 +162,41 @@ mutant(
     "DUR-RESTART-ONCE",
     "knows the messages of one life only",
     RULES,
-    restart=restarting(lambda before, after: ledger(after, sent=after.ledger.sent[len(before.ledger.sent) :])),
+    restart=restarting(
+        lambda before, after: ledger(after, sent=after.ledger.sent[len(before.ledger.sent) :])
+    ),
     restart_turn=of_a_turn,
 )
-mutant("CKP-RESTART", "forgets first, and writes the new input a little later", Checkpointer, restart=in_two_commits)
-mutant("CKP-RESTART", "keeps the claim", RULES, restart=restarting(lambda _, after: claimed(after, held=True)))
+mutant(
+    "CKP-RESTART",
+    "forgets first, and writes the new input a little later",
+    Checkpointer,
+    restart=in_two_commits,
+)
+mutant(
+    "CKP-RESTART",
+    "keeps the claim",
+    RULES,
+    restart=restarting(lambda _, after: claimed(after, held=True)),
+)
 
-# --------------------------------------------------------------------------------------------------------------- asked
+# -------------------------------------------------------------------------------------------- asked
 
 
 def any_kind(old, state, now, key, *rest):
-    return None if key in [wait.key for wait in state.ledger.said.waiting] else old(state, now, key, *rest)
+    return (
+        None
+        if key in [wait.key for wait in state.ledger.said.waiting]
+        else old(state, now, key, *rest)
+    )
 
 
 def answered_is_refused(old, state, now, key, *rest):
-    return old(without(state, key), now, key, *rest) if key in state.ledger.records else old(state, now, key, *rest)
+    return (
+        old(without(state, key), now, key, *rest)
+        if key in state.ledger.records
+        else old(state, now, key, *rest)
+    )
 
 
 def forgets_what_went(old, state, *rest):
@@ -164,21 +222,53 @@ async def asks_nobody(old, self, workflow, key, value, *, asked=False, **ahead):
 
 
 mutant("DUR-ARRIVE-ASKED", "takes what nobody asked for", RULES, unasked=lambda *_: None)
-mutant("DUR-ARRIVE-ASKED", "takes the name of a message for that of a value", RULES, unasked=any_kind)
+mutant(
+    "DUR-ARRIVE-ASKED", "takes the name of a message for that of a value", RULES, unasked=any_kind
+)
 mutant("DUR-ARRIVE-ASKED", "refuses what is answered already", RULES, unasked=answered_is_refused)
-mutant("DUR-ARRIVE-ASKED", "makes a workflow of an unknown id", RULES, unasked=strangers_are_welcome)
-mutant("DUR-ARRIVE-ASKED", "a pair takes what it cannot know to be asked for", SplitDurable, on=SplitHarness, arrive=asks_nobody)
+mutant(
+    "DUR-ARRIVE-ASKED", "makes a workflow of an unknown id", RULES, unasked=strangers_are_welcome
+)
+mutant(
+    "DUR-ARRIVE-ASKED",
+    "a pair takes what it cannot know to be asked for",
+    SplitDurable,
+    on=SplitHarness,
+    arrive=asks_nobody,
+)
 mutant("DUR-ARRIVE-ASKED", "a failure forgets the question", RULES, fail=forgets_the_question)
 mutant("DUR-ARRIVE-ENGINE", "a failed workflow cannot be cancelled", RULES, unasked=like_a_message)
-mutant("DUR-ARRIVE-QUEUE", "wakes it where nobody knows it", RULES, pause=lambda old, *rest: old(*rest[:-1]))
+mutant(
+    "DUR-ARRIVE-QUEUE",
+    "wakes it where nobody knows it",
+    RULES,
+    pause=lambda old, *rest: old(*rest[:-1]),
+)
 mutant("DUR-REVIVE", "revives nothing", Durable, revive=lambda old, self, _: old(self, "nobody"))
-mutant("DUR-ARRIVE-AHEAD", "goes behind all others", RULES, arrive=lambda old, *rest: old(*rest[:4]))
-mutant("DUR-ARRIVE-AHEAD", "goes to the very front", RULES, arrive=lambda old, *rest: old(*rest[:4], HOUR))
+mutant(
+    "DUR-ARRIVE-AHEAD", "goes behind all others", RULES, arrive=lambda old, *rest: old(*rest[:4])
+)
+mutant(
+    "DUR-ARRIVE-AHEAD",
+    "goes to the very front",
+    RULES,
+    arrive=lambda old, *rest: old(*rest[:4], HOUR),
+)
 mutant("DUR-DELIVER-ASKED", "takes a message that nobody will read", RULES, unasked=lambda *_: None)
-mutant("DUR-DELIVER-ASKED", "refuses a repeat after the end", RULES, unasked=lambda old, *rest: old(*rest[:3]))
-mutant("DUR-DELIVER-ASKED", "refuses a repeat of what went with a restart", RULES, unasked=forgets_what_went)
+mutant(
+    "DUR-DELIVER-ASKED",
+    "refuses a repeat after the end",
+    RULES,
+    unasked=lambda old, *rest: old(*rest[:3]),
+)
+mutant(
+    "DUR-DELIVER-ASKED",
+    "refuses a repeat of what went with a restart",
+    RULES,
+    unasked=forgets_what_went,
+)
 
-# --------------------------------------------------------------------------------------------------------------- views
+# -------------------------------------------------------------------------------------------- views
 
 
 def never_retrying(page, *_):
@@ -206,25 +296,42 @@ mutant(
     Durable,
     counts=then(lambda found, *_: {**found, "waiting": found["waiting"] + found["finished"]}),
 )
-mutant("CAT-RECENT", "the first to move comes first", Durable, recent=then(lambda page, *_: page[::-1]))
+mutant(
+    "CAT-RECENT", "the first to move comes first", Durable, recent=then(lambda page, *_: page[::-1])
+)
 mutant(
     "CAT-RECENT",
     "a page begins with the last line of the one before",
     RULES,
-    recent=lambda old, states, now, before, limit: old(states, now, before and (before[0], before[1] + "~"), limit),
+    recent=lambda old, states, now, before, limit: old(
+        states, now, before and (before[0], before[1] + "~"), limit
+    ),
 )
 mutant(
-    "CAT-DUE", "in the order of their ids", Durable, due=then(lambda page, *_: sorted(page, key=lambda one: one.workflow)[::-1])
+    "CAT-DUE",
+    "in the order of their ids",
+    Durable,
+    due=then(lambda page, *_: sorted(page, key=lambda one: one.workflow)[::-1]),
 )
-mutant("CAT-DUE", "whatever is due by now", RULES, due=lambda old, states, now, _, limit: old(states, now, now, limit))
+mutant(
+    "CAT-DUE",
+    "whatever is due by now",
+    RULES,
+    due=lambda old, states, now, _, limit: old(states, now, now, limit),
+)
 mutant("CAT-ENDED", "counts from the beginning of time", RULES, ended=since_ever)
 mutant(
     "CAT-ENDED",
     "who was given up has finished",
     Durable,
-    ended=then(lambda minutes, *_: [Minute(one.at, one.finished + one.failed, 0) for one in minutes]),
+    ended=then(
+        lambda minutes, *_: [Minute(one.at, one.finished + one.failed, 0) for one in minutes]
+    ),
 )
 mutant(
-    "CAT-WORKERS", "only those that hold a workflow", Durable, workers=then(lambda seen, *_: [one for one in seen if one.holds])
+    "CAT-WORKERS",
+    "only those that hold a workflow",
+    Durable,
+    workers=then(lambda seen, *_: [one for one in seen if one.holds]),
 )
 mutant("CAT-WORKERS", "whoever asked once", RULES, workers=forgets_nobody)

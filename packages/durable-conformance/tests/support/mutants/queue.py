@@ -52,13 +52,17 @@ def only(when, otherwise):
 
 
 def woken_then(when, **change):
-    """A rule after which the wakeup is another one, `when(state before)`: each change is a function of both wakeups."""
+    """A rule after which the wakeup is another one, `when(state before)`: each change is a function
+    of both wakeups.
+    """
 
     def rule(old, state, *rest):
         after = old(state, *rest)
         if after.wakeup is None or not when(state, *rest):
             return after
-        return woken(after, **{name: do(state.wakeup, after.wakeup, *rest) for name, do in change.items()})
+        return woken(
+            after, **{name: do(state.wakeup, after.wakeup, *rest) for name, do in change.items()}
+        )
 
     return rule
 
@@ -90,13 +94,18 @@ mutant(
 )
 mutant("SCH-READY-EVENTUALLY", "a restart loses a timer", LabHarness, restart=each(late))
 mutant(
-    "SCH-READY-EVENTUALLY", "revives what has failed, unasked", RULES, make_due=lambda old, state, now, *_: old(state, now, True)
+    "SCH-READY-EVENTUALLY",
+    "revives what has failed, unasked",
+    RULES,
+    make_due=lambda old, state, now, *_: old(state, now, True),
 )
 mutant(
     "SCH-READY-EVENTUALLY",
     "a revived workflow keeps its attempt",
     RULES,
-    make_due=woken_then(lambda state, *_: has_failed(state), attempt=lambda before, *_: before.attempt),
+    make_due=woken_then(
+        lambda state, *_: has_failed(state), attempt=lambda before, *_: before.attempt
+    ),
 )
 mutant(
     "SCH-READY-EVENTUALLY",
@@ -111,7 +120,10 @@ mutant(
     make_due=woken_then(lambda state, *_: sleeps(state), due=lambda _, __, now, ___: now),
 )
 mutant(
-    "SCH-READY-EVENTUALLY", "a later due time stays as it was", RULES, make_due=only(lambda state: not sleeps(state), unchanged)
+    "SCH-READY-EVENTUALLY",
+    "a later due time stays as it was",
+    RULES,
+    make_due=only(lambda state: not sleeps(state), unchanged),
 )
 mutant(
     "SCH-READY-EVENTUALLY",
@@ -140,7 +152,11 @@ def given_again(when):
     async def next_delivery(old, self, wait):
         delivery = await old(self, wait)
         if delivery is not None and when(self.memory.data, delivery.workflow):
-            self.memory.change(delivery.workflow, self.queue, lambda state, now: (replace(state, wakeup=Wakeup(now)), None))
+            self.memory.change(
+                delivery.workflow,
+                self.queue,
+                lambda state, now: (replace(state, wakeup=Wakeup(now)), None),
+            )
         return delivery
 
     return next_delivery
@@ -152,14 +168,18 @@ def took_one_of_the_pile(data, workflow):
 
 
 def once(data, workflow):
-    return data.setdefault(f"once {workflow}", 0) == 0 and data.update({f"once {workflow}": 1}) is None
+    return (
+        data.setdefault(f"once {workflow}", 0) == 0 and data.update({f"once {workflow}": 1}) is None
+    )
 
 
 mutant(
     "SCH-READY-COALESCE",
     "a wakeup during a pass is given out beside the running delivery",
     RULES,
-    make_due=only(lambda state: not is_out(state), lambda state, now, *_: replace(state, wakeup=Wakeup(now))),
+    make_due=only(
+        lambda state: not is_out(state), lambda state, now, *_: replace(state, wakeup=Wakeup(now))
+    ),
 )
 mutant(
     "SCH-READY-COALESCE",
@@ -179,13 +199,21 @@ async def sleeps_its_wait(old, self, wait):
 
 
 def last_first(old, self, now):
-    due = [(wakeup.due, name) for name, wakeup in self.wakeups.items() if wakeup.due <= now and not wakeup.reason]
+    due = [
+        (wakeup.due, name)
+        for name, wakeup in self.wakeups.items()
+        if wakeup.due <= now and not wakeup.reason
+    ]
     return max(due)[1] if due else None
 
 
 async def looks_then_takes(old, self, wait):
     now = self.memory.clock.now()
-    due = [state for state in self.memory.states(self.queue) if sleeps(state) and state.wakeup.due <= now]
+    due = [
+        state
+        for state in self.memory.states(self.queue)
+        if sleeps(state) and state.wakeup.due <= now
+    ]
     await asyncio.sleep(0)
     for state in due[:1]:
         self.memory.store.put(state, self.queue)
@@ -207,10 +235,22 @@ async def lookers_lease(old, self, wait):
     return delivery
 
 
-mutant("SCH-NEXT-WAIT", "sleeps all of its wait although something became due", Scheduler, next_delivery=sleeps_its_wait)
-mutant("SCH-NEXT-WAIT", "None at once", Scheduler, next_delivery=lambda old, self, _: old(self, ZERO))
+mutant(
+    "SCH-NEXT-WAIT",
+    "sleeps all of its wait although something became due",
+    Scheduler,
+    next_delivery=sleeps_its_wait,
+)
+mutant(
+    "SCH-NEXT-WAIT", "None at once", Scheduler, next_delivery=lambda old, self, _: old(self, ZERO)
+)
 mutant("SCH-NEXT-WAIT", "spins", Sleeper, sleep=lambda *_: asyncio.sleep(0))
-mutant("SCH-NEXT-WAIT", "is woken by what is made due, and not by what becomes due", Queue, next_due=lambda *_: None)
+mutant(
+    "SCH-NEXT-WAIT",
+    "is woken by what is made due, and not by what becomes due",
+    Queue,
+    next_due=lambda *_: None,
+)
 mutant(
     "SCH-NEXT-WAIT",
     "waits longer than it was told",
@@ -218,10 +258,24 @@ mutant(
     next_delivery=lambda old, self, wait: old(self, max(wait, timedelta(seconds=3))),
 )
 mutant("SCH-NEXT-OLDEST", "last in, first out", Queue, pop=last_first)
-mutant("SCH-NEXT-ONE", "looks, lets the loop turn, then takes", Scheduler, next_delivery=looks_then_takes)
-mutant("SCH-NEXT-ONE", "the same wakeup is queued twice", Scheduler, next_delivery=given_again(once))
-mutant("SCH-NEXT-ONE", "taken over before the lease is over", RULES, next_delivery=with_lease(lambda lease: lease * 0.9))
-mutant("SCH-NEXT-ONE", "taken over by the lease of who looks", Scheduler, next_delivery=lookers_lease)
+mutant(
+    "SCH-NEXT-ONE",
+    "looks, lets the loop turn, then takes",
+    Scheduler,
+    next_delivery=looks_then_takes,
+)
+mutant(
+    "SCH-NEXT-ONE", "the same wakeup is queued twice", Scheduler, next_delivery=given_again(once)
+)
+mutant(
+    "SCH-NEXT-ONE",
+    "taken over before the lease is over",
+    RULES,
+    next_delivery=with_lease(lambda lease: lease * 0.9),
+)
+mutant(
+    "SCH-NEXT-ONE", "taken over by the lease of who looks", Scheduler, next_delivery=lookers_lease
+)
 
 
 async def removed_when_taken(old, self, wait):
@@ -232,7 +286,11 @@ async def removed_when_taken(old, self, wait):
 
 
 def lapse_not_counted(old, state, now, *rest):
-    return old(woken(state, receipt=None) if is_out(state) and state.wakeup.due <= now else state, now, *rest)
+    return old(
+        woken(state, receipt=None) if is_out(state) and state.wakeup.due <= now else state,
+        now,
+        *rest,
+    )
 
 
 def same_receipt(old, state, now, lease, _):
@@ -254,10 +312,20 @@ def looks_through_all(old, self, queue, wait, lease):
 mutant("SCH-NEXT-LAPSED", "removed when it is taken", Scheduler, next_delivery=removed_when_taken)
 mutant("SCH-NEXT-LAPSED", "a lapse is not counted", RULES, next_delivery=lapse_not_counted)
 mutant("SCH-NEXT-LAPSED", "the same receipt after a lapse", RULES, next_delivery=same_receipt)
-mutant("SCH-NEXT-REPEAT", "a repeated take gives nothing, and the first lapses", Scheduler, next_delivery=ignores_the_nonce)
-mutant("SCH-NEXT-DEEP", "looks through all sleepers to find one that is due", Datastore, next_delivery=looks_through_all)
+mutant(
+    "SCH-NEXT-REPEAT",
+    "a repeated take gives nothing, and the first lapses",
+    Scheduler,
+    next_delivery=ignores_the_nonce,
+)
+mutant(
+    "SCH-NEXT-DEEP",
+    "looks through all sleepers to find one that is due",
+    Datastore,
+    next_delivery=looks_through_all,
+)
 
-# --------------------------------------------------------------------------------------------------------------- renew
+# -------------------------------------------------------------------------------------------- renew
 
 
 def new_name(old, state, now, delivery, lease):
@@ -282,29 +350,52 @@ def brings_back(old, state, now, delivery, lease):
     return old(state, now, delivery, lease)
 
 
-mutant("SCH-RENEW-NAME", "a new receipt at each renewal, and the old delivery is given back", RULES, renew_delivery=new_name)
-mutant("SCH-RENEW-NAME", "a renewal keeps nothing", RULES, renew_delivery=lambda _, state, __, delivery, ___: (state, delivery))
+mutant(
+    "SCH-RENEW-NAME",
+    "a new receipt at each renewal, and the old delivery is given back",
+    RULES,
+    renew_delivery=new_name,
+)
+mutant(
+    "SCH-RENEW-NAME",
+    "a renewal keeps nothing",
+    RULES,
+    renew_delivery=lambda _, state, __, delivery, ___: (state, delivery),
+)
 mutant("SCH-RENEW-NAME", "a renewal counts as an attempt", RULES, renew_delivery=renewal_counts)
 mutant(
     "SCH-RENEW-SILENT",
     "a stale receipt renews what its taker has",
     RULES,
-    renew_delivery=lambda old, state, now, delivery, lease: (old(state, now, as_taken(state, delivery), lease)[0], delivery),
+    renew_delivery=lambda old, state, now, delivery, lease: (
+        old(state, now, as_taken(state, delivery), lease)[0],
+        delivery,
+    ),
 )
 mutant("SCH-RENEW-SILENT", "on a lost delivery it raises", Scheduler, renew=lost_raises)
-mutant("SCH-RENEW-SILENT", "on a cancelled workflow it brings the delivery back", RULES, renew_delivery=brings_back)
+mutant(
+    "SCH-RENEW-SILENT",
+    "on a cancelled workflow it brings the delivery back",
+    RULES,
+    renew_delivery=brings_back,
+)
 
-# ------------------------------------------------------------------------------------------------- wake_at, done, give up
+# --------------------------------------------------------------------------- wake_at, done, give up
 
 
 def waking(**change):
-    """wake_at that sets another wakeup: each change is a function of the wakeups before and after, the time, and `when`."""
+    """wake_at that sets another wakeup: each change is a function of the wakeups before and after,
+    the time, and `when`.
+    """
 
     def wake_at(old, state, now, delivery, when, attempt=1, lapses=0):
         after = old(state, now, delivery, when, attempt, lapses)
         if not names(state, delivery):
             return after
-        return woken(after, **{name: do(state.wakeup, after.wakeup, now, when) for name, do in change.items()})
+        return woken(
+            after,
+            **{name: do(state.wakeup, after.wakeup, now, when) for name, do in change.items()},
+        )
 
     return wake_at
 
@@ -320,23 +411,42 @@ def at_the_latest(old, self, delivery, when, **counts):
 def reinstates(when):
     def wake_at(old, state, now, delivery, at, attempt=1, lapses=0):
         return (
-            replace(state, wakeup=Wakeup(at, attempt, lapses)) if when(state) else old(state, now, delivery, at, attempt, lapses)
+            replace(state, wakeup=Wakeup(at, attempt, lapses))
+            if when(state)
+            else old(state, now, delivery, at, attempt, lapses)
         )
 
     return wake_at
 
 
-mutant("SCH-WAKE-ANSWERS", "the delivery is left to lapse as well", Scheduler, wake_at=at_the_latest)
+mutant(
+    "SCH-WAKE-ANSWERS", "the delivery is left to lapse as well", Scheduler, wake_at=at_the_latest
+)
 mutant(
     "SCH-WAKE-ANSWERS",
     "answers, and sets nothing",
     RULES,
     wake_at=lambda _, state, now, delivery, *__: RULES.done(state, now, delivery),
 )
-mutant("SCH-WAKE-COUNT", "always at attempt one", RULES, wake_at=waking(attempt=lambda *_: 1, lapses=lambda *_: 0))
-mutant("SCH-WAKE-COUNT", "always one more", RULES, wake_at=waking(attempt=lambda before, *_: before.attempt + 1))
+mutant(
+    "SCH-WAKE-COUNT",
+    "always at attempt one",
+    RULES,
+    wake_at=waking(attempt=lambda *_: 1, lapses=lambda *_: 0),
+)
+mutant(
+    "SCH-WAKE-COUNT",
+    "always one more",
+    RULES,
+    wake_at=waking(attempt=lambda before, *_: before.attempt + 1),
+)
 mutant("SCH-WAKE-COUNT", "a lapse adds to the attempt only", RULES, next_delivery=lapse_adds_one)
-mutant("SCH-WAKE-NOT-BEFORE", "given out early", RULES, wake_at=waking(due=lambda _, after, now, __: now + (after.due - now) / 2))
+mutant(
+    "SCH-WAKE-NOT-BEFORE",
+    "given out early",
+    RULES,
+    wake_at=waking(due=lambda _, after, now, __: now + (after.due - now) / 2),
+)
 mutant(
     "SCH-WAKE-NOT-BEFORE",
     "a sleeper is woken by nothing but its time",
@@ -349,16 +459,31 @@ mutant(
     RULES,
     wake_at=waking(due=lambda _, after, *__: after.due.replace(second=0, microsecond=0)),
 )
-mutant("SCH-WAKE-NEWER", "overwrites a wakeup that arrived since", RULES, wake_at=waking(due=lambda _, __, ___, when: when))
+mutant(
+    "SCH-WAKE-NEWER",
+    "overwrites a wakeup that arrived since",
+    RULES,
+    wake_at=waking(due=lambda _, __, ___, when: when),
+)
 mutant(
     "SCH-WAKE-NEWER",
     "a newer wakeup loses the count that was passed",
     RULES,
     wake_at=waking(attempt=lambda before, after, *_: 1 if before.newer else after.attempt),
 )
-mutant("SCH-WAKE-CANCELLED", "reinstates a cancelled workflow", RULES, wake_at=reinstates(lambda state: state.wakeup is None))
+mutant(
+    "SCH-WAKE-CANCELLED",
+    "reinstates a cancelled workflow",
+    RULES,
+    wake_at=reinstates(lambda state: state.wakeup is None),
+)
 mutant("SCH-WAKE-STALE", "a stale receipt moves the new taker's wakeup", RULES, wake_at=for_anybody)
-mutant("SCH-WAKE-STALE", "an answered delivery moves what was set since", RULES, wake_at=reinstates(sleeps))
+mutant(
+    "SCH-WAKE-STALE",
+    "an answered delivery moves what was set since",
+    RULES,
+    wake_at=reinstates(sleeps),
+)
 
 
 def newer_keeps_the_count(old, state, now, delivery):
@@ -373,7 +498,11 @@ def newer_revives(old, state, delivery, reason):
 
 
 def gives_up_the_cancelled(old, state, delivery, reason):
-    return replace(state, wakeup=Wakeup(delivery.due, reason=reason)) if state.wakeup is None else old(state, delivery, reason)
+    return (
+        replace(state, wakeup=Wakeup(delivery.due, reason=reason))
+        if state.wakeup is None
+        else old(state, delivery, reason)
+    )
 
 
 mutant("SCH-DONE-ANSWERS", "the delivery is left to lapse", RULES, done=lambda _, state, *__: state)
@@ -391,9 +520,17 @@ mutant(
     RULES,
     cancel=only(lambda state: not (is_out(state) and state.wakeup.newer), unchanged),
 )
-mutant("SCH-BURY-KEEPS", "given out again when the lease is over", RULES, give_up=lambda _, state, *__: state)
 mutant(
-    "SCH-BURY-KEEPS", "the reason is cut", RULES, give_up=lambda old, state, delivery, reason: old(state, delivery, reason[:255])
+    "SCH-BURY-KEEPS",
+    "given out again when the lease is over",
+    RULES,
+    give_up=lambda _, state, *__: state,
+)
+mutant(
+    "SCH-BURY-KEEPS",
+    "the reason is cut",
+    RULES,
+    give_up=lambda old, state, delivery, reason: old(state, delivery, reason[:255]),
 )
 mutant("SCH-BURY-KEEPS", "a wakeup that came since brings it back", RULES, give_up=newer_revives)
 mutant("SCH-BURY-CANCELLED", "gives up what was cancelled", RULES, give_up=gives_up_the_cancelled)
@@ -404,7 +541,7 @@ mutant(
     give_up=lambda old, state, delivery, reason: old(state, as_taken(state, delivery), reason),
 )
 
-# -------------------------------------------------------------------------------------------------------------- cancel
+# ------------------------------------------------------------------------------------------- cancel
 
 
 async def remembers_the_count(old, self, workflow):
@@ -416,7 +553,11 @@ async def remembers_the_count(old, self, workflow):
 async def takes_up_the_count(old, self, workflow, **revive):
     await old(self, workflow, **revive)
     attempt = self.memory.data.pop(f"count {workflow}", 1)
-    self.memory.change(workflow, self.queue, lambda state, _: (woken(state, attempt=max(attempt, state.wakeup.attempt)), None))
+    self.memory.change(
+        workflow,
+        self.queue,
+        lambda state, _: (woken(state, attempt=max(attempt, state.wakeup.attempt)), None),
+    )
 
 
 async def reaches_all(old, self, workflow):
@@ -424,9 +565,35 @@ async def reaches_all(old, self, workflow):
         self.memory.change(workflow, name, lambda state, _: (gone(state), None))
 
 
-mutant("SCH-CANCEL-ALL", "misses timers", RULES, cancel=only(lambda state: not sleeps(state), unchanged))
-mutant("SCH-CANCEL-ALL", "misses the failed", RULES, cancel=only(lambda state: not has_failed(state), unchanged))
-mutant("SCH-CANCEL-ALL", "misses what is taken", RULES, cancel=only(lambda state: not is_out(state), unchanged))
-mutant("SCH-CANCEL-ALL", "the count outlives it", Scheduler, cancel=remembers_the_count, make_due=takes_up_the_count)
-mutant("SCH-QUEUE-NAMED", "one queue for all names", Datastore, _queue=lambda old, self, _: old(self, "one"))
+mutant(
+    "SCH-CANCEL-ALL",
+    "misses timers",
+    RULES,
+    cancel=only(lambda state: not sleeps(state), unchanged),
+)
+mutant(
+    "SCH-CANCEL-ALL",
+    "misses the failed",
+    RULES,
+    cancel=only(lambda state: not has_failed(state), unchanged),
+)
+mutant(
+    "SCH-CANCEL-ALL",
+    "misses what is taken",
+    RULES,
+    cancel=only(lambda state: not is_out(state), unchanged),
+)
+mutant(
+    "SCH-CANCEL-ALL",
+    "the count outlives it",
+    Scheduler,
+    cancel=remembers_the_count,
+    make_due=takes_up_the_count,
+)
+mutant(
+    "SCH-QUEUE-NAMED",
+    "one queue for all names",
+    Datastore,
+    _queue=lambda old, self, _: old(self, "one"),
+)
 mutant("SCH-QUEUE-NAMED", "cancel reaches every queue", Scheduler, cancel=reaches_all)

@@ -14,7 +14,17 @@ from durable_core.contract import Entry, Pass, Recorded
 from durable_core.errors import Fenced, NotEncodable
 from durable_core.keys import inbox_key
 from mutants.harness import LabHarness
-from mutants.registry import as_current, claimed, ledger, listed, moved, mutant, records, then, without
+from mutants.registry import (
+    as_current,
+    claimed,
+    ledger,
+    listed,
+    moved,
+    mutant,
+    records,
+    then,
+    without,
+)
 from mutants.store import RULES, Checkpointer, Datastore, Scheduler
 
 HOUR, DAY = timedelta(hours=1), timedelta(days=1)
@@ -34,7 +44,7 @@ def sorted_by(place):
     return load
 
 
-# ---------------------------------------------------------------------------------------------------------------- load
+# --------------------------------------------------------------------------------------------- load
 
 
 async def leaves_a_row(old, self, workflow, **skip):
@@ -54,7 +64,13 @@ async def unknown_raises(old, self, workflow, **skip):
     return await old(self, workflow, **skip)
 
 
-mutant("CKP-LOAD-EMPTY", "a load leaves a row, which discard counts", Checkpointer, load=leaves_a_row, discard=counts_rows)
+mutant(
+    "CKP-LOAD-EMPTY",
+    "a load leaves a row, which discard counts",
+    Checkpointer,
+    load=leaves_a_row,
+    discard=counts_rows,
+)
 mutant("CKP-LOAD-EMPTY", "an unknown id is a KeyError", Checkpointer, load=unknown_raises)
 
 
@@ -75,7 +91,11 @@ async def entries_apart(old, self, workflow, **skip):
     for key, value in (await old(self, workflow)).items():
         places[key.startswith("inbox:")] += 1
         order.append((places[key.startswith("inbox:")], key.startswith("inbox:"), key, value))
-    return dict([(key, value) for *_, key, value in sorted(order, key=lambda one: one[:2])][skip.get("skip", 0) :])
+    return dict(
+        [(key, value) for *_, key, value in sorted(order, key=lambda one: one[:2])][
+            skip.get("skip", 0) :
+        ]
+    )
 
 
 async def remembers_its_load(old, self, workflow, **skip):
@@ -107,10 +127,25 @@ def effect_to_the_front(old, state, now, holder, key, *rest):
 
 
 mutant("CKP-LOAD-ORDER", "by key", Checkpointer, load=sorted_by(lambda one: one[0]))
-mutant("CKP-LOAD-ORDER", "left to a hash, once it is large or has a long value", Checkpointer, load=by_hash_when_large)
+mutant(
+    "CKP-LOAD-ORDER",
+    "left to a hash, once it is large or has a long value",
+    Checkpointer,
+    load=by_hash_when_large,
+)
 mutant("CKP-LOAD-ORDER", "a record that is written again moves", RULES, record=loser_moves)
-mutant("CKP-LOAD-ORDER", "by a timestamp with ties", Checkpointer, load=sorted_by(lambda one: (len(one[0]), one[0])))
-mutant("CKP-LOAD-ORDER", "entries and other records are ordered apart", Checkpointer, load=entries_apart)
+mutant(
+    "CKP-LOAD-ORDER",
+    "by a timestamp with ties",
+    Checkpointer,
+    load=sorted_by(lambda one: (len(one[0]), one[0])),
+)
+mutant(
+    "CKP-LOAD-ORDER",
+    "entries and other records are ordered apart",
+    Checkpointer,
+    load=entries_apart,
+)
 mutant(
     "CKP-LOAD-ORDER",
     "position taken from what the pass had loaded",
@@ -119,7 +154,9 @@ mutant(
     record=at_the_place_of_its_load,
 )
 mutant("CKP-LOAD-ORDER", "skip leaves out from the end", Checkpointer, load=skips_the_end)
-mutant("CKP-LOAD-ORDER", "an effect's record goes to the front", RULES, transact=effect_to_the_front)
+mutant(
+    "CKP-LOAD-ORDER", "an effect's record goes to the front", RULES, transact=effect_to_the_front
+)
 
 
 async def place_drawn_early(old, self, workflow, key, value):
@@ -141,8 +178,18 @@ def losing_supply_moves(old, state, now, key, encoded):
     return moved(state, key, first=True) if known else state, answer
 
 
-mutant("CKP-LOAD-PREFIX", "a place drawn before the commit can be seen", Checkpointer, supply=place_drawn_early)
-mutant("CKP-LOAD-PREFIX", "a losing write moves the record to the front", RULES, supply=losing_supply_moves)
+mutant(
+    "CKP-LOAD-PREFIX",
+    "a place drawn before the commit can be seen",
+    Checkpointer,
+    supply=place_drawn_early,
+)
+mutant(
+    "CKP-LOAD-PREFIX",
+    "a losing write moves the record to the front",
+    RULES,
+    supply=losing_supply_moves,
+)
 
 
 async def decodes_all(old, self, workflow, /, *, skip=0):
@@ -167,12 +214,17 @@ async def keeps_the_object(old, self, holder, key, value, **took):
 
 async def gives_the_object(old, self, workflow, **skip):
     objects = vars(self).get("objects", {})
-    return {key: objects.get((workflow, key), value) for key, value in (await old(self, workflow, **skip)).items()}
+    return {
+        key: objects.get((workflow, key), value)
+        for key, value in (await old(self, workflow, **skip)).items()
+    }
 
 
 async def hands_out_its_own(old, self, workflow, **skip):
     loaded, kept = await old(self, workflow, **skip), self.__dict__.setdefault("kept", {})
-    kept[workflow] = loaded | {key: value for key, value in kept.get(workflow, {}).items() if key in loaded}
+    kept[workflow] = loaded | {
+        key: value for key, value in kept.get(workflow, {}).items() if key in loaded
+    }
     return kept[workflow]
 
 
@@ -181,9 +233,25 @@ async def record_gives_it_back(old, self, holder, key, value, **took):
     return Recorded(value, True) if recorded.first else recorded
 
 
-mutant("CKP-LOAD-CODEC", "objects kept by identity", Checkpointer, record=keeps_the_object, load=gives_the_object)
-mutant("CKP-LOAD-CODEC", "load hands out the object that it keeps", Checkpointer, load=hands_out_its_own)
-mutant("CKP-LOAD-CODEC", "record gives back the value that it was handed", Checkpointer, record=record_gives_it_back)
+mutant(
+    "CKP-LOAD-CODEC",
+    "objects kept by identity",
+    Checkpointer,
+    record=keeps_the_object,
+    load=gives_the_object,
+)
+mutant(
+    "CKP-LOAD-CODEC",
+    "load hands out the object that it keeps",
+    Checkpointer,
+    load=hands_out_its_own,
+)
+mutant(
+    "CKP-LOAD-CODEC",
+    "record gives back the value that it was handed",
+    Checkpointer,
+    record=record_gives_it_back,
+)
 mutant(
     "CKP-LOAD-CODEC",
     "an entry comes back as it was handed in",
@@ -194,7 +262,11 @@ mutant(
 
 def one_for_all(old, self, workflow, *rest):
     now = self.clock.now()
-    return None if any(RULES.held_until(state, now) for state in self.states("")) else old(self, workflow, *rest)
+    return (
+        None
+        if any(RULES.held_until(state, now) for state in self.states(""))
+        else old(self, workflow, *rest)
+    )
 
 
 async def by_prefix(old, self, workflow):
@@ -218,11 +290,17 @@ async def together_supply(old, self, workflow, key, value):
 async def together_load(old, self, workflow, **skip):
     owner, _, rest = workflow.partition(":")
     front = f"{rest}:" if rest else ""
-    return {key[len(front) :]: value for key, value in (await old(self, owner)).items() if key.startswith(front)}
+    return {
+        key[len(front) :]: value
+        for key, value in (await old(self, owner)).items()
+        if key.startswith(front)
+    }
 
 
 def folded(old, self, workflow, *rest, **options):
-    return old(self, unicodedata.normalize("NFKC", workflow).casefold().rstrip() or "x", *rest, **options)
+    return old(
+        self, unicodedata.normalize("NFKC", workflow).casefold().rstrip() or "x", *rest, **options
+    )
 
 
 async def cancels_by_pattern(old, self, workflow):
@@ -236,10 +314,32 @@ async def cancels_by_pattern(old, self, workflow):
 
 mutant("CKP-LOAD-ISOLATED", "one claim for all workflows", Datastore, claim=one_for_all)
 mutant("CKP-LOAD-ISOLATED", "discard by prefix", Checkpointer, discard=by_prefix)
-mutant("CKP-LOAD-ISOLATED", "braces in an id break the store's own tag", Checkpointer, supply=braces_break)
-mutant("CKP-LOAD-ISOLATED", "a:b and c is a and b:c", Checkpointer, supply=together_supply, load=together_load)
-mutant("CKP-LOAD-ISOLATED", "ids folded: case, trailing space, Unicode", Checkpointer, supply=folded, load=folded)
-mutant("CKP-LOAD-ISOLATED", "ids are patterns where one is cancelled", Scheduler, cancel=cancels_by_pattern)
+mutant(
+    "CKP-LOAD-ISOLATED",
+    "braces in an id break the store's own tag",
+    Checkpointer,
+    supply=braces_break,
+)
+mutant(
+    "CKP-LOAD-ISOLATED",
+    "a:b and c is a and b:c",
+    Checkpointer,
+    supply=together_supply,
+    load=together_load,
+)
+mutant(
+    "CKP-LOAD-ISOLATED",
+    "ids folded: case, trailing space, Unicode",
+    Checkpointer,
+    supply=folded,
+    load=folded,
+)
+mutant(
+    "CKP-LOAD-ISOLATED",
+    "ids are patterns where one is cancelled",
+    Scheduler,
+    cancel=cancels_by_pattern,
+)
 
 
 async def cached(old, self, workflow, /, *, skip=0):
@@ -268,10 +368,16 @@ def by_key(state):
     return records(state, sorted(listed(state), key=lambda one: one.key))
 
 
-mutant("CKP-LOAD-SHARED", "a cache for each instance", Checkpointer, load=cached, record=forgets_its_cache)
+mutant(
+    "CKP-LOAD-SHARED",
+    "a cache for each instance",
+    Checkpointer,
+    load=cached,
+    record=forgets_its_cache,
+)
 mutant("CKP-LOAD-SHARED", "a restart loses the order", LabHarness, restart=each(by_key))
 
-# -------------------------------------------------------------------------------------------------------------- record
+# ------------------------------------------------------------------------------------------- record
 
 
 def early(old, self, owner, key, value, **took):
@@ -314,9 +420,15 @@ async def looks_then_writes(old, self, owner, key, value, **took):
 
     def write(state, now):
         free = without(state, key)
-        return RULES.record(free, now, owner, key, encoded) if by_pass else RULES.supply(free, now, key, encoded)
+        return (
+            RULES.record(free, now, owner, key, encoded)
+            if by_pass
+            else RULES.supply(free, now, key, encoded)
+        )
 
-    return self.recorded(workflow, key, self.memory.change(workflow, None, write), owner if by_pass else None)
+    return self.recorded(
+        workflow, key, self.memory.change(workflow, None, write), owner if by_pass else None
+    )
 
 
 async def loser_gets_an_error(old, self, *rest, **took):
@@ -327,7 +439,9 @@ async def loser_gets_an_error(old, self, *rest, **took):
 
 
 def answering(change):
-    """A rule whose answer is changed, when it is a record: `change(answer, encoded, whether the key was free)`."""
+    """A rule whose answer is changed, when it is a record:
+    `change(answer, encoded, whether the key was free)`.
+    """
 
     def rule(old, state, now, *rest):
         key, encoded = rest[1:3] if len(rest) > 2 else rest
@@ -346,26 +460,56 @@ mutant(
     "CKP-RECORD-ONCE",
     "last writer wins",
     RULES,
-    record=lambda old, state, now, holder, key, *rest: old(without(state, key), now, holder, key, *rest),
+    record=lambda old, state, now, holder, key, *rest: old(
+        without(state, key), now, holder, key, *rest
+    ),
 )
 mutant("CKP-RECORD-ONCE", "the loser gets its own value back", RULES, record=answering(its_own))
-mutant("CKP-RECORD-ONCE", "looks, lets the loop turn, then writes", Checkpointer, record=looks_then_writes)
-mutant("CKP-RECORD-ONCE", "the loser gets the driver's error", Checkpointer, record=loser_gets_an_error)
+mutant(
+    "CKP-RECORD-ONCE",
+    "looks, lets the loop turn, then writes",
+    Checkpointer,
+    record=looks_then_writes,
+)
+mutant(
+    "CKP-RECORD-ONCE", "the loser gets the driver's error", Checkpointer, record=loser_gets_an_error
+)
 
-mutant("CKP-RECORD-FIRST", "always", RULES, record=answering(lambda answer, *_: replace(answer, first=True)))
-mutant("CKP-RECORD-FIRST", "never", RULES, record=answering(lambda answer, *_: replace(answer, first=False)))
-mutant("CKP-RECORD-FIRST", "a tie is a loss", RULES, record=answering(lambda answer, _, free: replace(answer, first=free)))
+mutant(
+    "CKP-RECORD-FIRST",
+    "always",
+    RULES,
+    record=answering(lambda answer, *_: replace(answer, first=True)),
+)
+mutant(
+    "CKP-RECORD-FIRST",
+    "never",
+    RULES,
+    record=answering(lambda answer, *_: replace(answer, first=False)),
+)
+mutant(
+    "CKP-RECORD-FIRST",
+    "a tie is a loss",
+    RULES,
+    record=answering(lambda answer, _, free: replace(answer, first=free)),
+)
 mutant(
     "CKP-RECORD-FIRST",
     "compares what was handed in with what is decoded",
     Checkpointer,
-    record=then(lambda recorded, _, __, ___, value: replace(recorded, first=recorded.value == value)),
+    record=then(
+        lambda recorded, _, __, ___, value: replace(recorded, first=recorded.value == value)
+    ),
 )
 mutant(
     "CKP-RECORD-FIRST",
     "compares decoded values, so that 1, True and 1.0 are one",
     Checkpointer,
-    record=then(lambda recorded, self, _, __, value: replace(recorded, first=recorded.value == self.roundtrip(value))),
+    record=then(
+        lambda recorded, self, _, __, value: replace(
+            recorded, first=recorded.value == self.roundtrip(value)
+        )
+    ),
 )
 
 
@@ -373,7 +517,13 @@ def accepted(when):
     """record that accepts a pass as the current one: `when(state, now, holder, key)`."""
 
     def record(old, state, now, holder, key, *rest):
-        return old(state, now, as_current(state, holder) if when(state, now, holder, key) else holder, key, *rest)
+        return old(
+            state,
+            now,
+            as_current(state, holder) if when(state, now, holder, key) else holder,
+            key,
+            *rest,
+        )
 
     return record
 
@@ -399,7 +549,11 @@ mutant(
     "CKP-RECORD-FENCED",
     "tokens compared as text",
     RULES,
-    record=accepted(lambda state, _, holder, __: state.ledger.claim and str(holder.token) >= str(state.ledger.claim.token)),
+    record=accepted(
+        lambda state, _, holder, __: (
+            state.ledger.claim and str(holder.token) >= str(state.ledger.claim.token)
+        )
+    ),
 )
 mutant(
     "CKP-RECORD-FENCED",
@@ -411,7 +565,9 @@ mutant(
     "CKP-RECORD-FENCED",
     "refuses the current pass as well",
     RULES,
-    record=lambda old, state, now, holder, *rest: (state, FENCED) if holder.token > 1 else old(state, now, holder, *rest),
+    record=lambda old, state, now, holder, *rest: (
+        (state, FENCED) if holder.token > 1 else old(state, now, holder, *rest)
+    ),
 )
 mutant(
     "CKP-RECORD-FENCED",
@@ -425,7 +581,12 @@ mutant(
     RULES,
     record=accepted(lambda state, _, holder, __: holder.token > state.ledger.issued),
 )
-mutant("CKP-RECORD-FENCED", "accepts whoever comes when the claim is lost", RULES, record=accepts_without_a_claim)
+mutant(
+    "CKP-RECORD-FENCED",
+    "accepts whoever comes when the claim is lost",
+    RULES,
+    record=accepts_without_a_claim,
+)
 mutant(
     "CKP-RECORD-FENCED",
     "the fence is asked only for new keys",
@@ -454,7 +615,11 @@ mutant(
     "CKP-RECORD-FENCED",
     "a fenced write moves the entries to the front",
     RULES,
-    record=refused(lambda state, *_: records(state, sorted(listed(state), key=lambda one: one.key[:6] != "inbox:"))),
+    record=refused(
+        lambda state, *_: records(
+            state, sorted(listed(state), key=lambda one: one.key[:6] != "inbox:")
+        )
+    ),
 )
 mutant(
     "CKP-RECORD-FENCED",
@@ -485,7 +650,12 @@ def lifts_the_budget(old, state, now, *rest):
     return claimed(after, until=max(claim.until, now + claim.alive * 2)) if claim else after, answer
 
 
-mutant("CKP-RECORD-LAPSED", "lapse alone fences, though nobody has claimed since", RULES, record=lapse_fences)
+mutant(
+    "CKP-RECORD-LAPSED",
+    "lapse alone fences, though nobody has claimed since",
+    RULES,
+    record=lapse_fences,
+)
 mutant("CKP-RECORD-LIVE", "a record is no sign of life", RULES, record=no_sign)
 mutant("CKP-RECORD-LIVE", "a losing record is no sign of life", RULES, record=losing_is_no_sign)
 mutant("CKP-RECORD-LIVE", "a record lifts the budget", RULES, record=lifts_the_budget)
@@ -493,7 +663,9 @@ mutant("CKP-RECORD-LIVE", "a record lifts the budget", RULES, record=lifts_the_b
 
 def stamps_again(old, state, now, holder, key, *rest):
     after, answer = old(state, now, holder, key, *rest)
-    return records(after, [replace(one, at=now) if one.key == key else one for one in listed(after)]), answer
+    return records(
+        after, [replace(one, at=now) if one.key == key else one for one in listed(after)]
+    ), answer
 
 
 def losing_supply_ends(old, state, now, key, encoded):
@@ -501,7 +673,9 @@ def losing_supply_ends(old, state, now, key, encoded):
     return moved(after, key), answer
 
 
-mutant("CKP-RECORD-STILL", "a losing write moves the key to the end", RULES, supply=losing_supply_ends)
+mutant(
+    "CKP-RECORD-STILL", "a losing write moves the key to the end", RULES, supply=losing_supply_ends
+)
 mutant("CKP-RECORD-STILL", "a losing write moves the time", RULES, record=stamps_again)
 
 
@@ -542,13 +716,27 @@ async def held_by_any_transaction(old, self, *rest, **took):
 async def drops_some(old, self, holder, key, value, **took):
     self.at_work = vars(self).get("at_work", 0) + 1
     try:
-        return Recorded(self.roundtrip(value), True) if self.at_work > 20 else await old(self, holder, key, value, **took)
+        return (
+            Recorded(self.roundtrip(value), True)
+            if self.at_work > 20
+            else await old(self, holder, key, value, **took)
+        )
     finally:
         self.at_work -= 1
 
 
-mutant("CKP-RECORD-CONCURRENT", "one refused item fails the group", Checkpointer, record=one_fails_the_group)
-mutant("CKP-RECORD-CONCURRENT", "a cancelled caller cancels the flush that it shares", Checkpointer, record=shared_flush)
+mutant(
+    "CKP-RECORD-CONCURRENT",
+    "one refused item fails the group",
+    Checkpointer,
+    record=one_fails_the_group,
+)
+mutant(
+    "CKP-RECORD-CONCURRENT",
+    "a cancelled caller cancels the flush that it shares",
+    Checkpointer,
+    record=shared_flush,
+)
 mutant(
     "CKP-RECORD-CONCURRENT",
     "an open transaction of the application holds every workflow",
@@ -595,12 +783,32 @@ mutant(
     Checkpointer,
     encoded=lambda _, self, workflow, key, value: self._coding.codec.encode(value),
 )
-mutant("CKP-RECORD-REFUSED", "the row is written before the value is encoded", Checkpointer, record=on_refusal(writes_none))
-mutant("CKP-RECORD-REFUSED", "the error names neither workflow nor key", Checkpointer, record=on_refusal(names_nothing))
-mutant("CKP-RECORD-REFUSED", "the claim is released when a value is refused", Checkpointer, record=on_refusal(releases))
-mutant("CKP-RECORD-REFUSED", "what the codec refuses is its repr", Checkpointer, record=on_refusal(records_the_repr))
+mutant(
+    "CKP-RECORD-REFUSED",
+    "the row is written before the value is encoded",
+    Checkpointer,
+    record=on_refusal(writes_none),
+)
+mutant(
+    "CKP-RECORD-REFUSED",
+    "the error names neither workflow nor key",
+    Checkpointer,
+    record=on_refusal(names_nothing),
+)
+mutant(
+    "CKP-RECORD-REFUSED",
+    "the claim is released when a value is refused",
+    Checkpointer,
+    record=on_refusal(releases),
+)
+mutant(
+    "CKP-RECORD-REFUSED",
+    "what the codec refuses is its repr",
+    Checkpointer,
+    record=on_refusal(records_the_repr),
+)
 
-# ------------------------------------------------------------------------------------------------------------- history
+# ------------------------------------------------------------------------------------------ history
 
 
 def by_the_client(old, state, now, key, encoded):
@@ -609,30 +817,57 @@ def by_the_client(old, state, now, key, encoded):
 
 def stamped_with_the_beginning(old, state, now, holder, key, encoded, took=None):
     after, answer = old(state, now, holder, key, encoded, took)
-    return records(after, [replace(one, at=now - took) if one.key == key else one for one in listed(after)]), answer
+    return records(
+        after, [replace(one, at=now - took) if one.key == key else one for one in listed(after)]
+    ), answer
 
 
 def written(**change):
     """history with each record changed."""
 
     def changed(history, *_):
-        return {key: replace(one, **{name: do(one) for name, do in change.items()}) for key, one in history.items()}
+        return {
+            key: replace(one, **{name: do(one) for name, do in change.items()})
+            for key, one in history.items()
+        }
 
     return then(changed)
 
 
-mutant("CKP-HISTORY-SAME", "in another order", Checkpointer, history=then(lambda given, *_: dict(sorted(given.items()))))
+mutant(
+    "CKP-HISTORY-SAME",
+    "in another order",
+    Checkpointer,
+    history=then(lambda given, *_: dict(sorted(given.items()))),
+)
 mutant(
     "CKP-HISTORY-SAME",
     "what was appended is missing",
     Checkpointer,
-    history=then(lambda given, *_: {key: one for key, one in given.items() if not key.startswith("inbox:")}),
+    history=then(
+        lambda given, *_: {key: one for key, one in given.items() if not key.startswith("inbox:")}
+    ),
 )
 mutant("CKP-HISTORY-TIME", "a losing write stamps again", RULES, record=stamps_again)
-mutant("CKP-HISTORY-TIME", "stamped when it is read", Checkpointer, history=written(at=lambda one: datetime.now(UTC)))
+mutant(
+    "CKP-HISTORY-TIME",
+    "stamped when it is read",
+    Checkpointer,
+    history=written(at=lambda one: datetime.now(UTC)),
+)
 mutant("CKP-HISTORY-TIME", "stamped by the client's clock", RULES, supply=by_the_client)
-mutant("CKP-HISTORY-TIME", "an effect's record is stamped with its beginning", RULES, transact=stamped_with_the_beginning)
-mutant("CKP-HISTORY-TIME", "times without a zone", Checkpointer, history=written(at=lambda one: one.at.replace(tzinfo=None)))
+mutant(
+    "CKP-HISTORY-TIME",
+    "an effect's record is stamped with its beginning",
+    RULES,
+    transact=stamped_with_the_beginning,
+)
+mutant(
+    "CKP-HISTORY-TIME",
+    "times without a zone",
+    Checkpointer,
+    history=written(at=lambda one: one.at.replace(tzinfo=None)),
+)
 mutant(
     "CKP-HISTORY-TIME",
     "times in another zone than UTC",
@@ -645,26 +880,49 @@ async def time_taken_early(old, self, workflow, key, value):
     began = self.memory.clock.now()
     await turns(hash(key) % 7)
     answer = self.memory.change(
-        workflow, None, lambda state, _: RULES.supply(state, began, key, self.encoded(workflow, key, value))
+        workflow,
+        None,
+        lambda state, _: RULES.supply(state, began, key, self.encoded(workflow, key, value)),
     )
     return self.recorded(workflow, key, answer)
 
 
 def loser_signs(old, state, now, holder, key, encoded, took=None):
     after, answer = old(state, now, holder, key, encoded, took)
-    signed = [replace(one, token=holder.token, took=took) if one.key == key else one for one in listed(after)]
+    signed = [
+        replace(one, token=holder.token, took=took) if one.key == key else one
+        for one in listed(after)
+    ]
     return records(after, signed) if answer is not FENCED else after, answer
 
 
-mutant("CKP-HISTORY-RISING", "the time is taken before the wait for the order", Checkpointer, supply=time_taken_early)
-mutant("CKP-HISTORY-MAKER", "nobody signs", Checkpointer, history=written(token=lambda _: None, worker=lambda _: ""))
+mutant(
+    "CKP-HISTORY-RISING",
+    "the time is taken before the wait for the order",
+    Checkpointer,
+    supply=time_taken_early,
+)
+mutant(
+    "CKP-HISTORY-MAKER",
+    "nobody signs",
+    Checkpointer,
+    history=written(token=lambda _: None, worker=lambda _: ""),
+)
 mutant("CKP-HISTORY-MAKER", "a losing write signs", RULES, record=loser_signs)
 mutant(
-    "CKP-HISTORY-MAKER", "a supply is signed by the last pass", Checkpointer, history=written(token=lambda one: one.token or 1)
+    "CKP-HISTORY-MAKER",
+    "a supply is signed by the last pass",
+    Checkpointer,
+    history=written(token=lambda one: one.token or 1),
 )
-mutant("CKP-HISTORY-MAKER", "an effect takes no time", RULES, transact=lambda old, *rest: old(*rest[:5], timedelta(0)))
+mutant(
+    "CKP-HISTORY-MAKER",
+    "an effect takes no time",
+    RULES,
+    transact=lambda old, *rest: old(*rest[:5], timedelta(0)),
+)
 
-# ------------------------------------------------------------------------------------------------------------- discard
+# ------------------------------------------------------------------------------------------ discard
 
 
 def keeps_entries(old, state):
@@ -686,7 +944,9 @@ async def ids_outlive(old, self, workflow, value, /, *, once=None):
 
 
 async def two_steps(old, self, workflow):
-    count = self.memory.change(workflow, None, lambda state, _: (records(state, []), len(state.ledger.records)))
+    count = self.memory.change(
+        workflow, None, lambda state, _: (records(state, []), len(state.ledger.records))
+    )
     await asyncio.sleep(0)
     return await old(self, workflow) * 0 + count
 
@@ -706,7 +966,9 @@ def leaves_a_claim(old, state):
     if state.ledger.records:
         return old(state)
     late = datetime.max.replace(tzinfo=UTC)
-    return RULES.claim(ledger(state, claim=None), late - 2 * DAY, DAY, DAY, state.ledger.issued + 1)[0], 0
+    return RULES.claim(
+        ledger(state, claim=None), late - 2 * DAY, DAY, DAY, state.ledger.issued + 1
+    )[0], 0
 
 
 mutant("CKP-DISCARD-ALL", "entries are kept", RULES, discard=keeps_entries)
@@ -715,9 +977,13 @@ mutant(
     "history is kept",
     Checkpointer,
     discard=keeps_history,
-    history=then(lambda given, self, workflow: {**vars(self).get("old", {}).get(workflow, {}), **given}),
+    history=then(
+        lambda given, self, workflow: {**vars(self).get("old", {}).get(workflow, {}), **given}
+    ),
 )
-mutant("CKP-DISCARD-ALL", "counts wrongly", Checkpointer, discard=then(lambda count, *_: min(count, 1)))
+mutant(
+    "CKP-DISCARD-ALL", "counts wrongly", Checkpointer, discard=then(lambda count, *_: min(count, 1))
+)
 mutant("CKP-DISCARD-ALL", "the senders' ids outlive the entries", Checkpointer, append=ids_outlive)
 mutant(
     "CKP-DISCARD-FENCE",
@@ -725,7 +991,12 @@ mutant(
     RULES,
     discard=lambda _, state: (records(state, []), len(state.ledger.records)),
 )
-mutant("CKP-DISCARD-FENCE", "in two steps: delete, then raise the fence", Checkpointer, discard=two_steps)
+mutant(
+    "CKP-DISCARD-FENCE",
+    "in two steps: delete, then raise the fence",
+    Checkpointer,
+    discard=two_steps,
+)
 mutant("CKP-DISCARD-FENCE", "a discarded pass still renews", RULES, renew=discarded_renews)
 mutant(
     "CKP-DISCARD-FREE",
@@ -733,7 +1004,9 @@ mutant(
     RULES,
     discard=lambda _, state: (claimed(records(state, []), token=-1), len(state.ledger.records)),
 )
-mutant("CKP-DISCARD-UNKNOWN", "an unknown id is an error", Checkpointer, discard=unknown_is_an_error)
+mutant(
+    "CKP-DISCARD-UNKNOWN", "an unknown id is an error", Checkpointer, discard=unknown_is_an_error
+)
 mutant(
     "CKP-DISCARD-UNKNOWN",
     "without records nothing is fenced",
@@ -742,14 +1015,16 @@ mutant(
 )
 mutant("CKP-DISCARD-UNKNOWN", "leaves a claim behind", RULES, discard=leaves_a_claim)
 
-# -------------------------------------------------------------------------------------------------------------- supply
+# ------------------------------------------------------------------------------------------- supply
 
 
 def needs(claim):
     """A method that needs a claim of somebody's, or that there is none."""
 
     async def method(old, self, workflow, *rest, **options):
-        if (RULES.held_until(self.memory.see(workflow), self.memory.clock.now()) is not None) is not claim:
+        if (
+            RULES.held_until(self.memory.see(workflow), self.memory.clock.now()) is not None
+        ) is not claim:
             raise Fenced(workflow, 0)
         return await old(self, workflow, *rest, **options)
 
@@ -761,7 +1036,9 @@ def claim_after(**change):
 
     def rule(old, state, now, *rest):
         after, answer = old(state, now, *rest)
-        return claimed(after, **{name: now if value is None else value for name, value in change.items()}), answer
+        return claimed(
+            after, **{name: now if value is None else value for name, value in change.items()}
+        ), answer
 
     return rule
 
@@ -782,7 +1059,12 @@ async def after_the_effect(old, self, *rest, **options):
 
 def overwrites(old, state, now, key, encoded):
     return old(
-        records(state, [replace(one, value=encoded) if one.key == key else one for one in listed(state)]), now, key, encoded
+        records(
+            state, [replace(one, value=encoded) if one.key == key else one for one in listed(state)]
+        ),
+        now,
+        key,
+        encoded,
     )
 
 
@@ -798,18 +1080,39 @@ async def marks_effects(old, self, holder, key, effect):
 
 
 async def overrules_an_effect(old, self, workflow, key, value):
-    return Recorded(value, True) if self.data.pop(f"effect {workflow} {key}", 0) else await old(self, workflow, key, value)
+    return (
+        Recorded(value, True)
+        if self.data.pop(f"effect {workflow} {key}", 0)
+        else await old(self, workflow, key, value)
+    )
 
 
 mutant("CKP-SUPPLY-FREE", "refused while a pass is live", Checkpointer, supply=needs(False))
 mutant("CKP-SUPPLY-FREE", "renews the claim", RULES, supply=claim_after(seen=None))
 mutant("CKP-SUPPLY-FREE", "ends the claim", RULES, supply=claim_after(held=False))
-mutant("CKP-SUPPLY-FREE", "held up by a long effect", Checkpointer, apply=at_work, supply=after_the_effect)
+mutant(
+    "CKP-SUPPLY-FREE",
+    "held up by a long effect",
+    Checkpointer,
+    apply=at_work,
+    supply=after_the_effect,
+)
 mutant("CKP-SUPPLY-ONCE", "overwrites", RULES, supply=overwrites)
 mutant("CKP-SUPPLY-ONCE", "overwrites what a pass recorded", RULES, supply=overwrites_a_pass)
 mutant("CKP-SUPPLY-ONCE", "loses in silence: gives its own value", RULES, supply=answering(its_own))
-mutant("CKP-SUPPLY-ONCE", "looks, lets the loop turn, then writes", Checkpointer, supply=looks_then_writes)
-mutant("CKP-SUPPLY-ONCE", "overrules an effect's record", Checkpointer, transact=marks_effects, supply=overrules_an_effect)
+mutant(
+    "CKP-SUPPLY-ONCE",
+    "looks, lets the loop turn, then writes",
+    Checkpointer,
+    supply=looks_then_writes,
+)
+mutant(
+    "CKP-SUPPLY-ONCE",
+    "overrules an effect's record",
+    Checkpointer,
+    transact=marks_effects,
+    supply=overrules_an_effect,
+)
 mutant("CKP-SUPPLY-DURABLE", "answers before its commit", Checkpointer, supply=early)
 mutant(
     "CKP-SUPPLY-DURABLE",
@@ -818,7 +1121,7 @@ mutant(
     restart=each(lambda state: replace(state, ledger=Ledger())),
 )
 
-# -------------------------------------------------------------------------------------------------------------- append
+# ------------------------------------------------------------------------------------------- append
 
 
 def named(name):
@@ -830,7 +1133,9 @@ def named(name):
         with self.memory._lock:
             ledgers = self.memory._ledgers
             log = ledgers[workflow].records._log
-            log.items[:] = [replace(one, key=key) if one.key == entry.key else one for one in log.items]
+            log.items[:] = [
+                replace(one, key=key) if one.key == entry.key else one for one in log.items
+            ]
             log.index = {one.key: place for place, one in enumerate(log.items)}
         return Entry(key, entry.value)
 
@@ -900,11 +1205,27 @@ def equal_neighbours(old, state, now, encoded, *rest):
     )
 
 
-mutant("CKP-APPEND-KEY", "nineteen digits", Checkpointer, append=named(lambda number: f"inbox:{number:019d}"))
-mutant("CKP-APPEND-KEY", "numbers at and above 2^53", Checkpointer, append=named(lambda number: f"inbox:{2**53 + number:020d}"))
+mutant(
+    "CKP-APPEND-KEY",
+    "nineteen digits",
+    Checkpointer,
+    append=named(lambda number: f"inbox:{number:019d}"),
+)
+mutant(
+    "CKP-APPEND-KEY",
+    "numbers at and above 2^53",
+    Checkpointer,
+    append=named(lambda number: f"inbox:{2**53 + number:020d}"),
+)
 mutant("CKP-APPEND-FREE", "needs a claim", Checkpointer, append=needs(True))
 mutant("CKP-APPEND-FREE", "renews the claim", RULES, append=claim_after(seen=None))
-mutant("CKP-APPEND-FREE", "held up by a long effect", Checkpointer, apply=at_work, append=after_the_effect)
+mutant(
+    "CKP-APPEND-FREE",
+    "held up by a long effect",
+    Checkpointer,
+    apply=at_work,
+    append=after_the_effect,
+)
 mutant(
     "CKP-APPEND-FREE",
     "an id that was discarded takes no message",
@@ -916,24 +1237,52 @@ mutant(
     "CKP-APPEND-DISTINCT",
     "the key is max+1, read outside the write",
     Checkpointer,
-    append=drawn(lambda _, __, loaded: 1 + sum(key.startswith("inbox:") for key in loaded), lambda _: 1),
+    append=drawn(
+        lambda _, __, loaded: 1 + sum(key.startswith("inbox:") for key in loaded), lambda _: 1
+    ),
 )
 mutant(
     "CKP-APPEND-DISTINCT",
     "the key comes from the value",
     Checkpointer,
-    append=lambda old, self, workflow, value, /, *, once=None: old(self, workflow, value, once=once or json.dumps(value)),
+    append=lambda old, self, workflow, value, /, *, once=None: old(
+        self, workflow, value, once=once or json.dumps(value)
+    ),
 )
 mutant("CKP-APPEND-DISTINCT", "equal neighbours are one", RULES, append=equal_neighbours)
-mutant("CKP-APPEND-SORTED", "numbers without padding", Checkpointer, append=named(lambda number: f"inbox:{number}"))
-mutant("CKP-APPEND-SORTED", "a counter for each instance", Checkpointer, append=drawn(by_instance, lambda _: 0))
-mutant("CKP-APPEND-SORTED", "key and position from separate counters", Checkpointer, append=drawn(counted, lambda one: one % 3))
-mutant("CKP-APPEND-ABOVE", "numbers entries by counting records", Checkpointer, append=numbered(lambda kept: len(kept) + 1))
+mutant(
+    "CKP-APPEND-SORTED",
+    "numbers without padding",
+    Checkpointer,
+    append=named(lambda number: f"inbox:{number}"),
+)
+mutant(
+    "CKP-APPEND-SORTED",
+    "a counter for each instance",
+    Checkpointer,
+    append=drawn(by_instance, lambda _: 0),
+)
+mutant(
+    "CKP-APPEND-SORTED",
+    "key and position from separate counters",
+    Checkpointer,
+    append=drawn(counted, lambda one: one % 3),
+)
+mutant(
+    "CKP-APPEND-ABOVE",
+    "numbers entries by counting records",
+    Checkpointer,
+    append=numbered(lambda kept: len(kept) + 1),
+)
 mutant(
     "CKP-APPEND-ABOVE",
     "goes by the entry that was written last",
     Checkpointer,
-    append=numbered(lambda kept: int([f"inbox:{0:020}", *(one.key for one in kept if is_entry(one))][-1][6:]) + 1),
+    append=numbered(
+        lambda kept: (
+            int([f"inbox:{0:020}", *(one.key for one in kept if is_entry(one))][-1][6:]) + 1
+        )
+    ),
 )
 mutant(
     "CKP-APPEND-CURSOR",
@@ -982,7 +1331,12 @@ def ignores_the_nonce(old, self, *rest, **options):
     return old(self, *rest, **options)
 
 
-mutant("CKP-APPEND-ONCE", "a repeat adds an entry", RULES, append=lambda old, state, now, encoded, *_: old(state, now, encoded))
+mutant(
+    "CKP-APPEND-ONCE",
+    "a repeat adds an entry",
+    RULES,
+    append=lambda old, state, now, encoded, *_: old(state, now, encoded),
+)
 mutant(
     "CKP-APPEND-ONCE",
     "a repeat gives the second value",
@@ -990,16 +1344,36 @@ mutant(
     append=then(lambda entry, self, _, value: replace(entry, value=self.roundtrip(value))),
 )
 mutant("CKP-APPEND-ONCE", "the id is kept as a record", Checkpointer, append=id_is_a_record)
-mutant("CKP-APPEND-ONCE", "the id is asked for outside the write", Checkpointer, append=once_by(lambda *names: f"sent {names}"))
-mutant("CKP-APPEND-ONCE", "the id is one for all workflows", Checkpointer, append=once_by(lambda _, once: f"sent {once}"))
+mutant(
+    "CKP-APPEND-ONCE",
+    "the id is asked for outside the write",
+    Checkpointer,
+    append=once_by(lambda *names: f"sent {names}"),
+)
+mutant(
+    "CKP-APPEND-ONCE",
+    "the id is one for all workflows",
+    Checkpointer,
+    append=once_by(lambda _, once: f"sent {once}"),
+)
 mutant("CKP-APPEND-REPEAT", "the nonce is ignored", Checkpointer, append=ignores_the_nonce)
-mutant("CKP-APPEND-REPEAT", "the nonce is forgotten after eight appends", Checkpointer, append=forgets_after_eight)
+mutant(
+    "CKP-APPEND-REPEAT",
+    "the nonce is forgotten after eight appends",
+    Checkpointer,
+    append=forgets_after_eight,
+)
 
 
 async def load_consumes(old, self, workflow, **skip):
     loaded = await old(self, workflow, **skip)
     self.memory.change(
-        workflow, None, lambda state, _: (records(state, [one for one in listed(state) if not is_entry(one)]), None)
+        workflow,
+        None,
+        lambda state, _: (
+            records(state, [one for one in listed(state) if not is_entry(one)]),
+            None,
+        ),
     )
     return loaded
 
@@ -1008,6 +1382,10 @@ mutant(
     "CKP-APPEND-RECORD",
     "entries are kept outside load",
     Checkpointer,
-    load=then(lambda loaded, *_: {key: value for key, value in loaded.items() if not key.startswith("inbox:")}),
+    load=then(
+        lambda loaded, *_: {
+            key: value for key, value in loaded.items() if not key.startswith("inbox:")
+        }
+    ),
 )
 mutant("CKP-APPEND-RECORD", "load consumes entries", Checkpointer, load=load_consumes)

@@ -18,7 +18,9 @@ MUTANTS: list[Mutant] = []
 
 @dataclass
 class Mutant:
-    """A store that breaks a clause: functions by their owners and names, each of which gets the old one before its arguments."""
+    """A store that breaks a clause: functions by their owners and names, each of which gets the old
+    one before its arguments.
+    """
 
     clause: Clause
     text: str
@@ -29,10 +31,17 @@ class Mutant:
         return f"{self.clause.id}: {self.text}"
 
     def cases(self) -> list[Case]:
-        """Give the cases of its clause, those that ask for one thing first: they take less time than random programs."""
+        """Give the cases of its clause, those that ask for one thing first: they take less time
+        than random programs.
+        """
         ours = [case for case in cases() if case.clause == self.clause]
         return sorted(
-            ours, key=lambda case: (bool(case.apart), case.body.__module__.endswith("histories"), "processes" in case.needs)
+            ours,
+            key=lambda case: (
+                bool(case.apart),
+                case.body.__module__.endswith("histories"),
+                "processes" in case.needs,
+            ),
         )
 
     def also(self, owner: object, **functions: Callable[..., object]) -> Mutant:
@@ -46,7 +55,11 @@ class Mutant:
         before = [(owner, name, vars(owner).get(name)) for owner, name, _ in self.changes]
         self.apply()
         try:
-            yield type("Mutated", (self.on,), {"importable": classmethod(lambda _: f"{__name__}:mutant_{MUTANTS.index(self)}")})
+            yield type(
+                "Mutated",
+                (self.on,),
+                {"importable": classmethod(lambda _: f"{__name__}:mutant_{MUTANTS.index(self)}")},
+            )
         finally:
             for owner, name, old in before:
                 delattr(owner, name) if old is None else setattr(owner, name, old)
@@ -76,7 +89,12 @@ def _replaced(old: Callable[..., object], function: Callable[..., object]) -> Ca
 
 
 def mutant(
-    name: str, text: str, owner: object = None, *, on: type[LabHarness] = LabHarness, **functions: Callable[..., object]
+    name: str,
+    text: str,
+    owner: object = None,
+    *,
+    on: type[LabHarness] = LabHarness,
+    **functions: Callable[..., object],
 ) -> Mutant:
     """Add a mutant to the list."""
     MUTANTS.append(Mutant(clause(name), text, on).also(owner, **functions))
@@ -99,7 +117,7 @@ def __getattr__(name: str) -> type[LabHarness]:
     return Permanent
 
 
-# ------------------------------------------------------------------------------------------- what mutants do to a state
+# ----------------------------------------------------------------------- what mutants do to a state
 
 
 def listed(state: State) -> list[Record]:
@@ -132,12 +150,18 @@ def moved(state: State, key: str, first: bool = False) -> State:
 
 def claimed(state: State, **changes: object) -> State:
     """Give the state with another claim, if it has one."""
-    return state if state.ledger.claim is None else ledger(state, claim=replace(state.ledger.claim, **changes))
+    return (
+        state
+        if state.ledger.claim is None
+        else ledger(state, claim=replace(state.ledger.claim, **changes))
+    )
 
 
 def woken(state: State, **changes: object) -> State:
     """Give the state with another wakeup, if it has one."""
-    return state if state.wakeup is None else replace(state, wakeup=replace(state.wakeup, **changes))
+    return (
+        state if state.wakeup is None else replace(state, wakeup=replace(state.wakeup, **changes))
+    )
 
 
 def as_current(state: State, holder: object) -> object:

@@ -1,4 +1,6 @@
-"""Mutants of the rules that hold everywhere, of the codec, of what a store says of itself, of split, and of several processes."""
+"""Mutants of the rules that hold everywhere, of the codec, of what a store says of itself, of
+split, and of several processes.
+"""
 # mypy: ignore-errors
 
 from __future__ import annotations
@@ -17,14 +19,32 @@ from durable_core.contract import Pass, Recorded
 from durable_core.errors import Fenced, NotEncodable
 from durable_core.home import Home
 from durable_split import SplitDurable
-from mutants.harness import Codec, FileHarness, LabHarness, LocalClockHarness, NeverHarness, SplitHarness, Transaction
+from mutants.harness import (
+    Codec,
+    FileHarness,
+    LabHarness,
+    LocalClockHarness,
+    NeverHarness,
+    SplitHarness,
+    Transaction,
+)
 from mutants.records import ignores_the_nonce
 from mutants.registry import Whole, ledger, mutant, then, woken
-from mutants.store import RULES, Checkpointer, Durable, FileDatastore, FileLock, Link, MachineClock, NeverCheckpointer, Scheduler
+from mutants.store import (
+    RULES,
+    Checkpointer,
+    Durable,
+    FileDatastore,
+    FileLock,
+    Link,
+    MachineClock,
+    NeverCheckpointer,
+    Scheduler,
+)
 
 SECOND, HOUR = timedelta(seconds=1), timedelta(hours=1)
 
-# --------------------------------------------------------------------------------------------- clock, home, ends, repeat
+# ------------------------------------------------------------------------ clock, home, ends, repeat
 
 
 def is_answered(old, self, *rest, **options):
@@ -53,8 +73,16 @@ async def granted_again(old, self, workflow, *rest, **worker):
 
 
 def second_wake_adds(old, state, now, delivery, *rest):
-    stale = state.wakeup is not None and state.wakeup.receipt != delivery.receipt and state.wakeup.reason is None
-    return woken(state, attempt=state.wakeup.attempt + 1) if stale else old(state, now, delivery, *rest)
+    stale = (
+        state.wakeup is not None
+        and state.wakeup.receipt != delivery.receipt
+        and state.wakeup.reason is None
+    )
+    return (
+        woken(state, attempt=state.wakeup.attempt + 1)
+        if stale
+        else old(state, now, delivery, *rest)
+    )
 
 
 def repeated_end_answers(old, state, now, *rest):
@@ -83,7 +111,11 @@ mutant(
     "ANY-CLOCK",
     "a turn begins before its delivery was due",
     Durable,
-    begin=then(lambda turns, *_: [replace(turn, holder=replace(turn.holder, at=turn.holder.at - HOUR)) for turn in turns]),
+    begin=then(
+        lambda turns, *_: [
+            replace(turn, holder=replace(turn.holder, at=turn.holder.at - HOUR)) for turn in turns
+        ]
+    ),
 )
 mutant("ANY-HOME", "serves every thread and every fork", Home, check=lambda *_: None)
 mutant(
@@ -94,15 +126,32 @@ mutant(
 )
 mutant("ANY-ENDS", "waits for its server for ever", Checkpointer, load=hangs)
 mutant("ANY-REPEAT", "a second release is an error", Checkpointer, release=second_release_raises)
-mutant("ANY-REPEAT", "a repeated claim is granted to the same instance", Checkpointer, claim=granted_again)
+mutant(
+    "ANY-REPEAT",
+    "a repeated claim is granted to the same instance",
+    Checkpointer,
+    claim=granted_again,
+)
 mutant("ANY-REPEAT", "a second wake_at counts", RULES, wake_at=second_wake_adds)
-mutant("ANY-REPEAT", "a repeated end answers for what came after it", RULES, pause=repeated_end_answers)
+mutant(
+    "ANY-REPEAT", "a repeated end answers for what came after it", RULES, pause=repeated_end_answers
+)
 mutant("ANY-REPEAT", "the nonce is ignored by the pair", Durable, begin=ignores_the_nonce)
-mutant("ANY-REPEAT", "an answer whose reply was lost is counted twice", Scheduler, wake_at=counted_twice)
-mutant("ANY-REPEAT", "an effect whose reply was lost is applied again", Checkpointer, transact=applied_again)
+mutant(
+    "ANY-REPEAT",
+    "an answer whose reply was lost is counted twice",
+    Scheduler,
+    wake_at=counted_twice,
+)
+mutant(
+    "ANY-REPEAT",
+    "an effect whose reply was lost is applied again",
+    Checkpointer,
+    transact=applied_again,
+)
 PROCESS = os.getpid()
 
-# --------------------------------------------------------------------------------------------------- valid, positional
+# -------------------------------------------------------------------------------- valid, positional
 
 
 def refuses(when):
@@ -121,7 +170,11 @@ def naive_is_utc(old, self, delivery, when, **counts):
 
 
 def hides(*prefixes):
-    return then(lambda loaded, *_: {key: value for key, value in loaded.items() if not key.startswith(prefixes)})
+    return then(
+        lambda loaded, *_: {
+            key: value for key, value in loaded.items() if not key.startswith(prefixes)
+        }
+    )
 
 
 async def by_name_only(self, holder, *, alive=HOUR):
@@ -129,7 +182,13 @@ async def by_name_only(self, holder, *, alive=HOUR):
 
 
 def any_inbox_key(old, self, holder, key, *rest, **took):
-    return old(self, holder, key if key[:6] != "inbox:" or len(key) == 26 else f"inbox:{1:020}", *rest, **took)
+    return old(
+        self,
+        holder,
+        key if key[:6] != "inbox:" or len(key) == 26 else f"inbox:{1:020}",
+        *rest,
+        **took,
+    )
 
 
 mutant(
@@ -144,17 +203,29 @@ mutant(
     Scheduler,
     make_due=lambda old, self, workflow, **revive: old(self, workflow or "default", **revive),
 )
-mutant("ANY-VALID", "an id with a slash is refused", Durable, arrive=refuses(lambda key: "/" in key))
 mutant(
-    "ANY-VALID", "a reserved key of more than 1 000 bytes is refused", Checkpointer, supply=refuses(lambda key: len(key) > 1_000)
+    "ANY-VALID", "an id with a slash is refused", Durable, arrive=refuses(lambda key: "/" in key)
 )
-mutant("ANY-VALID", "a reason with NUL is refused", Durable, fail=refuses(lambda reason: "\0" in reason))
+mutant(
+    "ANY-VALID",
+    "a reserved key of more than 1 000 bytes is refused",
+    Checkpointer,
+    supply=refuses(lambda key: len(key) > 1_000),
+)
+mutant(
+    "ANY-VALID",
+    "a reason with NUL is refused",
+    Durable,
+    fail=refuses(lambda reason: "\0" in reason),
+)
 mutant("ANY-VALID", "a naive instant is taken for UTC", Scheduler, wake_at=naive_is_utc)
 mutant(
     "ANY-VALID",
     "a budget of zero is taken",
     Checkpointer,
-    claim=lambda old, self, workflow, budget, *rest, **worker: old(self, workflow, max(budget, SECOND), *rest, **worker),
+    claim=lambda old, self, workflow, budget, *rest, **worker: old(
+        self, workflow, max(budget, SECOND), *rest, **worker
+    ),
 )
 mutant(
     "ANY-POSITIONAL",
@@ -162,16 +233,30 @@ mutant(
     Checkpointer,
     extend=Whole(contract.Checkpointer.extend),
 )
-mutant("ANY-POSITIONAL", "a parameter must be given by name", Checkpointer, renew=Whole(by_name_only))
-mutant("CKP-KEY-RESERVED", "an inbox key that is no twenty digits is taken", Checkpointer, record=any_inbox_key)
-mutant("CKP-KEY-RESERVED", "reserved keys are refused by record", Checkpointer, record=refuses(lambda key: ":" in key))
+mutant(
+    "ANY-POSITIONAL", "a parameter must be given by name", Checkpointer, renew=Whole(by_name_only)
+)
+mutant(
+    "CKP-KEY-RESERVED",
+    "an inbox key that is no twenty digits is taken",
+    Checkpointer,
+    record=any_inbox_key,
+)
+mutant(
+    "CKP-KEY-RESERVED",
+    "reserved keys are refused by record",
+    Checkpointer,
+    record=refuses(lambda key: ":" in key),
+)
 mutant("CKP-KEY-RESERVED", "load hides reserved keys", Checkpointer, load=hides("start:", "until:"))
 
-# --------------------------------------------------------------------------------------------------------------- codec
+# -------------------------------------------------------------------------------------------- codec
 
 
 def floats_become_ints(_, __, text):
-    return json.loads(text, parse_float=lambda part: int(float(part)) if float(part).is_integer() else float(part))
+    return json.loads(
+        text, parse_float=lambda part: int(float(part)) if float(part).is_integer() else float(part)
+    )
 
 
 def order_matters(old, self, value):
@@ -195,19 +280,30 @@ def names_no_part(old, self, value):
         raise NotEncodable("this value cannot be encoded") from None
 
 
-mutant("CDC-ROUND", "a float without a fraction comes back an int", Codec, decode=floats_become_ints)
-mutant("CDC-ROUND", "True comes back 1", Codec, decode=lambda old, self, text: 1 if text == "true" else old(self, text))
+mutant(
+    "CDC-ROUND", "a float without a fraction comes back an int", Codec, decode=floats_become_ints
+)
+mutant(
+    "CDC-ROUND",
+    "True comes back 1",
+    Codec,
+    decode=lambda old, self, text: 1 if text == "true" else old(self, text),
+)
 mutant(
     "CDC-ROUND",
     "large integers come back as doubles do",
     Codec,
-    decode=lambda _, __, text: json.loads(text, parse_int=lambda part: int(float(part)) if len(part) < 300 else int(part)),
+    decode=lambda _, __, text: json.loads(
+        text, parse_int=lambda part: int(float(part)) if len(part) < 300 else int(part)
+    ),
 )
 mutant(
     "CDC-PLAIN",
     "a moment comes back as a number",
     Codec,
-    encode=lambda old, self, value: old(self, value.timestamp() if isinstance(value, datetime) else value),
+    encode=lambda old, self, value: old(
+        self, value.timestamp() if isinstance(value, datetime) else value
+    ),
 )
 mutant("CDC-SAME", "what comes back depends on the order of a mapping", Codec, encode=order_matters)
 mutant("CDC-REFUSE", "lossy encodings are accepted", Codec, encode=lossy)
@@ -215,8 +311,12 @@ mutant(
     "CDC-REFUSE",
     "NaN and infinities are encoded, and come back None",
     Codec,
-    encode=lambda old, self, value: json.dumps(value) if isinstance(value, float) else old(self, value),
-    decode=lambda old, self, text: None if text.strip("-") in ("NaN", "Infinity") else old(self, text),
+    encode=lambda old, self, value: (
+        json.dumps(value) if isinstance(value, float) else old(self, value)
+    ),
+    decode=lambda old, self, text: (
+        None if text.strip("-") in ("NaN", "Infinity") else old(self, text)
+    ),
 )
 mutant("CDC-REFUSE", "a refusal does not say which part", Codec, encode=names_no_part)
 mutant(
@@ -226,7 +326,7 @@ mutant(
     encode=lambda _, __, value: json.dumps(value, allow_nan=False, sort_keys=True),
 )
 
-# ------------------------------------------------------------------------------------------------------------ describe
+# ----------------------------------------------------------------------------------------- describe
 
 
 def saying(**change):
@@ -246,7 +346,12 @@ async def ran(_, self, holder, key, __):
     return (await self.record(holder, key, "ran")).value
 
 
-mutant("DUR-DESCRIBE", "says that a failed effect is undone, and it stays", Checkpointer, apply=commits_on_error)
+mutant(
+    "DUR-DESCRIBE",
+    "says that a failed effect is undone, and it stays",
+    Checkpointer,
+    apply=commits_on_error,
+)
 mutant(
     "DUR-DESCRIBE",
     "says that it has effects, and refuses them",
@@ -254,20 +359,38 @@ mutant(
     on=type("Says", (LabHarness,), {"checkpointer": NeverCheckpointer}),
     said=saying(transacts=True),
 )
-mutant("DUR-DESCRIBE", "says that it has no effects, and runs them", NeverCheckpointer, on=NeverHarness, transact=ran)
+mutant(
+    "DUR-DESCRIBE",
+    "says that it has no effects, and runs them",
+    NeverCheckpointer,
+    on=NeverHarness,
+    transact=ran,
+)
 mutant("DUR-DESCRIBE", "lists, and says that it does not", Durable, said=saying(lists=False))
 mutant("DUR-DESCRIBE", "says that it lists, and does not", Durable, workflows=then(lambda *_: []))
-mutant("DUR-DESCRIBE", "says that it joins, and loses what was joined", Transaction, commit=lambda _, self: self.rollback())
-mutant("DUR-DESCRIBE", "a word that is none of the three", Checkpointer, said=saying(survives_kill="maybe", version=""))
+mutant(
+    "DUR-DESCRIBE",
+    "says that it joins, and loses what was joined",
+    Transaction,
+    commit=lambda _, self: self.rollback(),
+)
+mutant(
+    "DUR-DESCRIBE",
+    "a word that is none of the three",
+    Checkpointer,
+    said=saying(survives_kill="maybe", version=""),
+)
 mutant(
     "DUR-DESCRIBE",
     "a pair promises what only one of its halves does",
     SplitDurable,
     on=SplitHarness,
-    describe=then(lambda said, *_: replace(said, survives_kill="yes", poll=timedelta(0), product="pair")),
+    describe=then(
+        lambda said, *_: replace(said, survives_kill="yes", poll=timedelta(0), product="pair")
+    ),
 )
 
-# --------------------------------------------------------------------------------------------------------------- split
+# -------------------------------------------------------------------------------------------- split
 
 
 async def wakes_first(_, self, workflow, key, value):
@@ -298,13 +421,29 @@ async def not_healed(_, self, workflow, key, value):
     return recorded
 
 
-mutant("DUR-SPLIT-ORDER", "wakes first and records second", SplitDurable, on=SplitHarness, arrive=wakes_first)
 mutant(
-    "DUR-SPLIT-ORDER", "answers first, and records and releases afterwards", SplitDurable, on=SplitHarness, finish=answers_first
+    "DUR-SPLIT-ORDER",
+    "wakes first and records second",
+    SplitDurable,
+    on=SplitHarness,
+    arrive=wakes_first,
 )
-mutant("DUR-SPLIT-ORDER", "what died half way is not healed by asking again", SplitDurable, on=SplitHarness, arrive=not_healed)
+mutant(
+    "DUR-SPLIT-ORDER",
+    "answers first, and records and releases afterwards",
+    SplitDurable,
+    on=SplitHarness,
+    finish=answers_first,
+)
+mutant(
+    "DUR-SPLIT-ORDER",
+    "what died half way is not healed by asking again",
+    SplitDurable,
+    on=SplitHarness,
+    arrive=not_healed,
+)
 
-# ----------------------------------------------------------------------------------------------------- several processes
+# -------------------------------------------------------------------------------- several processes
 
 
 def buffered(old, self):
@@ -359,7 +498,11 @@ for name, text in {
 def of_the_process(old, self, workflow, budget, alive, worker):
     drawn = DRAWN[0] = DRAWN[0] + 1
     return self.store.change(
-        workflow, None, lambda state, now: RULES.claim(ledger(state, issued=drawn - 1), now, budget, alive, drawn, worker)
+        workflow,
+        None,
+        lambda state, now: RULES.claim(
+            ledger(state, issued=drawn - 1), now, budget, alive, drawn, worker
+        ),
     )
 
 
@@ -368,12 +511,18 @@ DRAWN = [0]
 
 def believes_it_holds(old, state, now, holder, key, encoded, took=None):
     current = state.ledger.claim is None or state.ledger.claim.token == holder.token
-    return old(state, now, holder, key, encoded, took) if current else RULES.supply(state, now, key, encoded)
+    return (
+        old(state, now, holder, key, encoded, took)
+        if current
+        else RULES.supply(state, now, key, encoded)
+    )
 
 
 async def record_first(old, self, effect, hand):
     for state in self.memory.states("default"):
-        self.memory.change(state.workflow, None, lambda state, now: RULES.supply(state, now, "k", '"done"'))
+        self.memory.change(
+            state.workflow, None, lambda state, now: RULES.supply(state, now, "k", '"done"')
+        )
     return await old(self, effect, hand)
 
 
@@ -415,28 +564,58 @@ def clients_time(*_):
     return datetime.fromtimestamp(time.time(), UTC)
 
 
-mutant("CKP-CLAIM-RISING", "each process counts its own tokens", Link, on=FileHarness, claim=of_the_process)
 mutant(
-    "CKP-RECORD-FENCED", "the fence is a lock that the process believes it holds", RULES, on=FileHarness, record=believes_it_holds
+    "CKP-CLAIM-RISING",
+    "each process counts its own tokens",
+    Link,
+    on=FileHarness,
+    claim=of_the_process,
+)
+mutant(
+    "CKP-RECORD-FENCED",
+    "the fence is a lock that the process believes it holds",
+    RULES,
+    on=FileHarness,
+    record=believes_it_holds,
 )
 mutant(
     "CKP-CLAIM-LAPSE",
     "a claim lasts an hour, though its process has died",
     RULES,
     on=FileHarness,
-    claim=lambda old, state, now, budget, alive, *rest: old(state, now, max(budget, HOUR), max(alive, HOUR), *rest),
+    claim=lambda old, state, now, budget, alive, *rest: old(
+        state, now, max(budget, HOUR), max(alive, HOUR), *rest
+    ),
 )
-mutant("CKP-CLAIM-CLOCK", "lapse is decided by the clock of who claims", MachineClock, on=FileHarness, now=clients_time)
-mutant("CKP-HISTORY-TIME", "records are stamped by the clock of who writes", MachineClock, on=FileHarness, now=clients_time)
 mutant(
-    "SCH-WAKE-NOT-BEFORE", "due times are compared with the clock of who takes", MachineClock, on=FileHarness, now=clients_time
+    "CKP-CLAIM-CLOCK",
+    "lapse is decided by the clock of who claims",
+    MachineClock,
+    on=FileHarness,
+    now=clients_time,
+)
+mutant(
+    "CKP-HISTORY-TIME",
+    "records are stamped by the clock of who writes",
+    MachineClock,
+    on=FileHarness,
+    now=clients_time,
+)
+mutant(
+    "SCH-WAKE-NOT-BEFORE",
+    "due times are compared with the clock of who takes",
+    MachineClock,
+    on=FileHarness,
+    now=clients_time,
 )
 mutant(
     "CKP-CLAIM-BACK",
     "a claim of an hour ahead lapses in an hour",
     RULES,
     on=LocalClockHarness,
-    claim=lambda old, state, *rest: (lambda after, holder: (after if holder else state, holder))(*old(state, *rest)),
+    claim=lambda old, state, *rest: (lambda after, holder: (after if holder else state, holder))(
+        *old(state, *rest)
+    ),
 ).also(MachineClock, now=clients_time)
 mutant(
     "CKP-TRANSACT-ATOMIC",
@@ -454,7 +633,11 @@ mutant(
     transact=a_little_later(0.05),
 )
 mutant(
-    "SCH-READY-EVENTUALLY", "what a process has taken dies with it", Scheduler, on=FileHarness, next_delivery=dies_with_its_taker
+    "SCH-READY-EVENTUALLY",
+    "what a process has taken dies with it",
+    Scheduler,
+    on=FileHarness,
+    next_delivery=dies_with_its_taker,
 )
 mutant(
     "SCH-DONE-STALE",
@@ -470,7 +653,13 @@ mutant(
     on=FileHarness,
     timer=lambda _, __, seconds: seconds,
 )
-mutant("DUR-RESULT", "a watch does not see another process", MachineClock, on=FileHarness, timer=lambda _, __, seconds: seconds)
+mutant(
+    "DUR-RESULT",
+    "a watch does not see another process",
+    MachineClock,
+    on=FileHarness,
+    timer=lambda _, __, seconds: seconds,
+)
 mutant(
     "DUR-CO-COMMIT",
     "a client's value and its wakeup are two commits, and it may die in between",
@@ -478,4 +667,10 @@ mutant(
     on=FileHarness,
     arrive=client_in_two,
 )
-mutant("DUR-CO-COMMIT", "a worker answers first, and records a little later", Durable, on=FileHarness, finish=worker_in_two)
+mutant(
+    "DUR-CO-COMMIT",
+    "a worker answers first, and records a little later",
+    Durable,
+    on=FileHarness,
+    finish=worker_in_two,
+)

@@ -1,7 +1,9 @@
-"""The store that mutants are made of: the memory store, with everything beside it that a harness can offer.
+"""The store that mutants are made of: the memory store, with everything beside it that a harness
+can offer.
 
-It calls the reference machine through `RULES`, so that a mutant can replace a rule there, and not in the reference that the suite
-compares it with. Types are not checked here: a mutant breaks what they promise.
+It calls the reference machine through `RULES`, so that a mutant can replace a rule there, and not
+in the reference that the suite compares it with. Types are not checked here: a mutant breaks what
+they promise.
 """
 # mypy: ignore-errors
 
@@ -155,23 +157,37 @@ class FileDatastore(Datastore):
     def read(self) -> None:
         """Take over what the file holds."""
         if self.path.exists():
-            self._ledgers, queues, self._token, self._receipt, data = pickle.loads(self.path.read_bytes())
+            self._ledgers, queues, self._token, self._receipt, data = pickle.loads(
+                self.path.read_bytes()
+            )
             self.data.clear()
             self.data.update(data)
             for name, (wakeups, hints, parked, drawn) in queues.items():
                 queue = self._queue(name)
-                queue.wakeups, queue._hints, queue._parked, queue._drawn = wakeups, hints, parked, drawn
+                queue.wakeups, queue._hints, queue._parked, queue._drawn = (
+                    wakeups,
+                    hints,
+                    parked,
+                    drawn,
+                )
 
     def write(self) -> None:
         """Replace what the file holds, in one step."""
-        queues = {name: (one.wakeups, one._hints, one._parked, one._drawn) for name, one in self._queues.items()}
+        queues = {
+            name: (one.wakeups, one._hints, one._parked, one._drawn)
+            for name, one in self._queues.items()
+        }
         fresh = self.path.with_suffix(f".{threading.get_native_id()}")
-        fresh.write_bytes(pickle.dumps((self._ledgers, queues, self._token, self._receipt, self.data)))
+        fresh.write_bytes(
+            pickle.dumps((self._ledgers, queues, self._token, self._receipt, self.data))
+        )
         fresh.replace(self.path)
 
 
 class MachineClock:
-    """The machine's clock, read past what a child process does to its own `time` module; who sleeps looks every few ms."""
+    """The machine's clock, read past what a child process does to its own `time` module; who sleeps
+    looks every few ms.
+    """
 
     poll = 0.005
 
@@ -193,7 +209,9 @@ class MachineClock:
 
 
 class Link:
-    """A connection to a datastore, whose client repeats a request when it got no reply; the store then gives the same answer."""
+    """A connection to a datastore, whose client repeats a request when it got no reply; the store
+    then gives the same answer.
+    """
 
     def __init__(self, store: Datastore) -> None:
         self.store, self.losing, self.lost, self.remembers = store, 0, 0, True
@@ -206,13 +224,17 @@ class Link:
         self.losing += 1
 
     def again(self) -> bool:
-        """Say whether the request that just ended has to be repeated, and is then carried out again."""
+        """Say whether the request that just ended has to be repeated, and is then carried out
+        again.
+        """
         if not self.losing:
             return False
         self.losing, self.lost = self.losing - 1, self.lost + 1
         return not self.remembers
 
-    def change(self, workflow: str, queue: str | None, step: Callable[[State, datetime], tuple[State, T]]) -> T:
+    def change(
+        self, workflow: str, queue: str | None, step: Callable[[State, datetime], tuple[State, T]]
+    ) -> T:
         """Change a workflow."""
         answer = self.store.change(workflow, queue, step)
         return self.store.change(workflow, queue, step) if self.again() else answer
@@ -247,7 +269,9 @@ class Says:
 
     def said(self) -> Description:
         """Describe the store."""
-        return Description("lab", "1", "yes", "no", "no", True, True, True, True, True, True, timedelta(0))
+        return Description(
+            "lab", "1", "yes", "no", "no", True, True, True, True, True, True, timedelta(0)
+        )
 
     async def describe(self, /) -> Description:
         """Describe the store."""
@@ -261,14 +285,18 @@ class Checkpointer(Says, MemoryCheckpointer):
         """Apply an effect and record what it gives."""
         check_key(holder.workflow, key)
         await _store.entered(self._home)
-        answer = self.memory.change(holder.workflow, None, lambda state, now: RULES.recall(state, now, holder, key))
+        answer = self.memory.change(
+            holder.workflow, None, lambda state, now: RULES.recall(state, now, holder, key)
+        )
         if answer is None:
             hand, began = Hand(), self.memory.clock.monotonic()
             value = await self.apply(effect, hand)
             took = timedelta(seconds=self.memory.clock.monotonic() - began)
             encoded = self.encoded(holder.workflow, key, value)
             answer = self.memory.change(
-                holder.workflow, None, lambda state, now: self.commit(state, now, holder, key, encoded, took, hand)
+                holder.workflow,
+                None,
+                lambda state, now: self.commit(state, now, holder, key, encoded, took, hand),
             )
         return self.recorded(holder.workflow, key, answer, holder).value
 
@@ -281,7 +309,14 @@ class Checkpointer(Says, MemoryCheckpointer):
         return value
 
     def commit(
-        self, state: State, now: datetime, holder: Pass, key: str, encoded: object, took: timedelta, hand: Hand
+        self,
+        state: State,
+        now: datetime,
+        holder: Pass,
+        key: str,
+        encoded: object,
+        took: timedelta,
+        hand: Hand,
     ) -> tuple[State, Answer]:
         """Keep what an effect did, with its record, unless somebody was first."""
         state, answer = RULES.transact(state, now, holder, key, encoded, took)
@@ -338,7 +373,9 @@ class TearingCheckpointer(Checkpointer):
 
     def torn(self, holder: Pass, key: str, reason: str, hand: Hand) -> None:
         """Keep what the effect had done, and the mark."""
-        self.memory.change(holder.workflow, None, lambda state, now: RULES.tear(state, now, holder, key, reason))
+        self.memory.change(
+            holder.workflow, None, lambda state, now: RULES.tear(state, now, holder, key, reason)
+        )
         self.keep(hand)
 
     async def mend(self, workflow: str, key: str, value: object, /) -> bool:

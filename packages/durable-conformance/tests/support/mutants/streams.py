@@ -12,7 +12,7 @@ from mutants.store import RULES, Checkpointer, Datastore, Durable, Link
 
 ZERO, HOUR = timedelta(0), timedelta(hours=1)
 
-# ------------------------------------------------------------------------------------------------------------- streams
+# ------------------------------------------------------------------------------------------ streams
 
 
 async def one_by_one(old, self, holder, step, values, **keep):
@@ -28,7 +28,10 @@ def counts_from_one(old, state, now, holder, step, encoded, keep, _):
 
 
 def shown(page, self):
-    return [replace(one, records=one.records + len(self.memory.see(one.workflow).ledger.stream)) for one in page]
+    return [
+        replace(one, records=one.records + len(self.memory.see(one.workflow).ledger.stream))
+        for one in page
+    ]
 
 
 async def waits_to_the_end(old, self, workflow, *, wait=ZERO, **rest):
@@ -40,10 +43,19 @@ mutant(
     "STR-PUBLISH-FENCED",
     "a superseded pass publishes",
     RULES,
-    publish=lambda old, state, now, holder, *rest: old(state, now, as_current(state, holder), *rest),
+    publish=lambda old, state, now, holder, *rest: old(
+        state, now, as_current(state, holder), *rest
+    ),
 )
-mutant("STR-PUBLISH-FENCED", "a refused value leaves those before it", Checkpointer, publish=one_by_one)
-mutant("STR-PUBLISH-FENCED", "a lapsed pass is refused, though nobody took over", RULES, publish=needs_a_live_claim)
+mutant(
+    "STR-PUBLISH-FENCED", "a refused value leaves those before it", Checkpointer, publish=one_by_one
+)
+mutant(
+    "STR-PUBLISH-FENCED",
+    "a lapsed pass is refused, though nobody took over",
+    RULES,
+    publish=needs_a_live_claim,
+)
 mutant("STR-PUBLISH-RISING", "a new life counts from one", RULES, publish=counts_from_one)
 mutant(
     "STR-PUBLISH-RISING",
@@ -51,8 +63,15 @@ mutant(
     RULES,
     published=lambda old, state, after, limit: old(state, after, 10**6)[-limit:],
 )
-mutant("STR-PUBLISH-KEEP", "keeps ten", RULES, publish=lambda old, *rest: old(*rest[:5], 10, rest[6]))
-mutant("STR-PUBLISH-KEEP", "keeps all", RULES, publish=lambda old, *rest: old(*rest[:5], 10**9, rest[6]))
+mutant(
+    "STR-PUBLISH-KEEP", "keeps ten", RULES, publish=lambda old, *rest: old(*rest[:5], 10, rest[6])
+)
+mutant(
+    "STR-PUBLISH-KEEP",
+    "keeps all",
+    RULES,
+    publish=lambda old, *rest: old(*rest[:5], 10**9, rest[6]),
+)
 mutant(
     "STR-PUBLISH-APART",
     "load shows them",
@@ -60,7 +79,9 @@ mutant(
     load=then(
         lambda records, self, workflow: {
             **records,
-            **{f"stream:{one.number}": one.value for one in self.memory.see(workflow).ledger.stream},
+            **{
+                f"stream:{one.number}": one.value for one in self.memory.see(workflow).ledger.stream
+            },
         }
     ),
 )
@@ -73,7 +94,7 @@ mutant(
 )
 mutant("STR-READ", "waits to the end", Checkpointer, published=waits_to_the_end)
 
-# -------------------------------------------------------------------------------------------------------------- places
+# ------------------------------------------------------------------------------------------- places
 
 
 def the_first_limit(old, self, holder, name, step, most, keep):
@@ -91,7 +112,11 @@ def forgets_nothing(old, places, *rest):
 
 
 def leaves_what_is_kept(_, places, holder, step):
-    return [one for one in places if (one.workflow, one.token, one.step) != (holder.workflow, holder.token, step)]
+    return [
+        one
+        for one in places
+        if (one.workflow, one.token, one.step) != (holder.workflow, holder.token, step)
+    ]
 
 
 def takes_another(old, places, now, place, *rest):
@@ -109,15 +134,25 @@ def whoever_asks(old, self, holder, *rest):
     return None if answer is RULES.FENCED else answer
 
 
-mutant("PLC-MOST", "one more", RULES, enter=lambda old, places, now, place, most, *rest: old(places, now, place, most + 1, *rest))
-mutant("PLC-MOST", "the limit that was named first counts for all", Datastore, enter=the_first_limit)
+mutant(
+    "PLC-MOST",
+    "one more",
+    RULES,
+    enter=lambda old, places, now, place, most, *rest: old(places, now, place, most + 1, *rest),
+)
+mutant(
+    "PLC-MOST", "the limit that was named first counts for all", Datastore, enter=the_first_limit
+)
 mutant("PLC-END", "leave does nothing", RULES, leave=lambda _, places, *__: places)
 mutant("PLC-END", "a place outlives its pass", RULES, enter=never_ends)
 mutant("PLC-END", "who comes back late has its place again", RULES, enter=forgets_nothing)
 mutant("PLC-END", "leave gives back what is to be kept", RULES, leave=leaves_what_is_kept)
 mutant("PLC-REPEAT", "who asks again takes another", RULES, enter=takes_another)
 mutant(
-    "PLC-FULL", "says nothing of when", RULES, enter=lambda old, *rest: (lambda after, wait: (after, wait and HOUR))(*old(*rest))
+    "PLC-FULL",
+    "says nothing of when",
+    RULES,
+    enter=lambda old, *rest: (lambda after, wait: (after, wait and HOUR))(*old(*rest)),
 )
 mutant("PLC-FULL", "who is refused takes a place all the same", RULES, enter=in_any_case)
 mutant("PLC-FENCED", "whoever asks gets a place", Datastore, enter=whoever_asks)

@@ -16,12 +16,22 @@ from durable_core.keys import OUTCOME
 from mutants.harness import LabHarness, Transaction
 from mutants.queue import as_taken, gone, sleeps
 from mutants.records import ignores_the_nonce, turns
-from mutants.registry import as_current, claimed, ledger, listed, mutant, records, then, without, woken
+from mutants.registry import (
+    as_current,
+    claimed,
+    ledger,
+    listed,
+    mutant,
+    records,
+    then,
+    without,
+    woken,
+)
 from mutants.store import RULES, Durable
 
 ZERO, SECOND, HOUR = timedelta(0), timedelta(seconds=1), timedelta(hours=1)
 
-# -------------------------------------------------------------------------------------------------------------- client
+# ------------------------------------------------------------------------------------------- client
 
 
 def loser_wakes_nobody(old, state, now, key, *rest):
@@ -35,15 +45,38 @@ async def wakes_before_encoding(old, self, workflow, *rest):
 
 
 mutant("DUR-ARRIVE", "wakes nobody when the value lost", RULES, arrive=loser_wakes_nobody)
-mutant("DUR-ARRIVE", "supplies, and wakes nobody", RULES, arrive=lambda _, *rest: RULES.supply(*rest[:4]))
-mutant("DUR-ARRIVE", "wakes before it is known whether the value can be stored", Durable, arrive=wakes_before_encoding)
-mutant("DUR-DELIVER", "appends, and wakes nobody", RULES, deliver=lambda _, *rest: RULES.append(*rest))
 mutant(
-    "DUR-DELIVER", "`once` is not handed on", Durable, deliver=lambda old, self, workflow, value, **_: old(self, workflow, value)
+    "DUR-ARRIVE",
+    "supplies, and wakes nobody",
+    RULES,
+    arrive=lambda _, *rest: RULES.supply(*rest[:4]),
 )
-mutant("DUR-DELETE", "clears the records, leaves the queue", RULES, delete=lambda _, state: RULES.discard(state))
 mutant(
-    "DUR-DELETE", "clears the queue, leaves the records", RULES, delete=lambda _, state: (gone(state), len(state.ledger.records))
+    "DUR-ARRIVE",
+    "wakes before it is known whether the value can be stored",
+    Durable,
+    arrive=wakes_before_encoding,
+)
+mutant(
+    "DUR-DELIVER", "appends, and wakes nobody", RULES, deliver=lambda _, *rest: RULES.append(*rest)
+)
+mutant(
+    "DUR-DELIVER",
+    "`once` is not handed on",
+    Durable,
+    deliver=lambda old, self, workflow, value, **_: old(self, workflow, value),
+)
+mutant(
+    "DUR-DELETE",
+    "clears the records, leaves the queue",
+    RULES,
+    delete=lambda _, state: RULES.discard(state),
+)
+mutant(
+    "DUR-DELETE",
+    "clears the queue, leaves the records",
+    RULES,
+    delete=lambda _, state: (gone(state), len(state.ledger.records)),
 )
 mutant(
     "DUR-DELETE",
@@ -52,7 +85,7 @@ mutant(
     delete=lambda _, state: (records(gone(state), []), len(state.ledger.records)),
 )
 
-# --------------------------------------------------------------------------------------------------------------- begin
+# -------------------------------------------------------------------------------------------- begin
 
 
 def beginning(change):
@@ -83,7 +116,12 @@ async def loads_before_the_claim(old, self, *rest, **options):
     await turns(2)
     given = await old(self, *rest, **options)
     return [
-        replace(turn, records=self.checkpointer.view(turn.holder.workflow, before.get(turn.holder.workflow, {})))
+        replace(
+            turn,
+            records=self.checkpointer.view(
+                turn.holder.workflow, before.get(turn.holder.workflow, {})
+            ),
+        )
         for turn in given
     ]
 
@@ -113,23 +151,39 @@ mutant(
     "a held workflow costs an attempt",
     RULES,
     begin=beginning(
-        lambda _, after, turn, __: (woken(after, attempt=after.wakeup.attempt + 1) if is_held(after, turn) else after, turn)
+        lambda _, after, turn, __: (
+            woken(after, attempt=after.wakeup.attempt + 1) if is_held(after, turn) else after,
+            turn,
+        )
     ),
 )
 mutant(
-    "DUR-BEGIN", "polls for a held claim", Queue, next_due=lambda _, self: None if not self._hints else min(self._hints)[0] - HOUR
+    "DUR-BEGIN",
+    "polls for a held claim",
+    Queue,
+    next_due=lambda _, self: None if not self._hints else min(self._hints)[0] - HOUR,
 )
 mutant(
     "DUR-BEGIN",
     "a held workflow comes back after an hour",
     RULES,
-    begin=beginning(lambda _, after, turn, now: (woken(after, due=now + HOUR) if is_held(after, turn) else after, turn)),
+    begin=beginning(
+        lambda _, after, turn, now: (
+            woken(after, due=now + HOUR) if is_held(after, turn) else after,
+            turn,
+        )
+    ),
 )
 mutant(
     "DUR-BEGIN",
     "claims with its budget for a window",
     RULES,
-    begin=beginning(lambda _, after, turn, now: (claimed(after, alive=after.ledger.claim.until - now) if turn else after, turn)),
+    begin=beginning(
+        lambda _, after, turn, now: (
+            claimed(after, alive=after.ledger.claim.until - now) if turn else after,
+            turn,
+        )
+    ),
 )
 mutant("DUR-BEGIN", "more than the limit", Durable, begin=more_than_the_limit)
 mutant(
@@ -140,12 +194,21 @@ mutant(
 )
 mutant("DUR-BEGIN", "sleeps past what becomes due", Queue, next_due=lambda *_: None)
 mutant("DUR-BEGIN", "is not woken when a claim is released", Queue, unpark=lambda *_: None)
-mutant("DUR-BEGIN-ALL", "looks at fifty rows, and says that there is nothing", Queue, pop=looks_at_so_many)
-mutant("DUR-BEGIN-FRESH", "loads before the claim is granted", Durable, begin=loads_before_the_claim)
-mutant("DUR-BEGIN-REPEAT", "a repeated begin takes a second delivery", Durable, begin=ignores_the_nonce)
+mutant(
+    "DUR-BEGIN-ALL",
+    "looks at fifty rows, and says that there is nothing",
+    Queue,
+    pop=looks_at_so_many,
+)
+mutant(
+    "DUR-BEGIN-FRESH", "loads before the claim is granted", Durable, begin=loads_before_the_claim
+)
+mutant(
+    "DUR-BEGIN-REPEAT", "a repeated begin takes a second delivery", Durable, begin=ignores_the_nonce
+)
 mutant("DUR-BEGIN-REPEAT", "a repeated begin counts a lapse", Durable, begin=counts_a_lapse)
 
-# ------------------------------------------------------------------------------------------------------ renew and ends
+# ----------------------------------------------------------------------------------- renew and ends
 
 
 def renews_the_claim_only(_, state, now, turn, lease):
@@ -168,7 +231,9 @@ async def refused_releases(old, self, turn, value, **seen):
 
 def runs_once_more(old, state, now, turn, *rest):
     after, answer = old(state, now, turn, *rest)
-    return replace(after, wakeup=Wakeup(now)) if state.wakeup and state.wakeup.newer else after, answer
+    return replace(
+        after, wakeup=Wakeup(now)
+    ) if state.wakeup and state.wakeup.newer else after, answer
 
 
 def leaves_it_held(old, state, *rest):
@@ -176,11 +241,17 @@ def leaves_it_held(old, state, *rest):
 
 
 def needs_the_claim(old, state, now, turn, *rest):
-    return old(state, now, turn, *rest) if RULES.renew(state, now, turn.holder, SECOND)[1] else state
+    return (
+        old(state, now, turn, *rest) if RULES.renew(state, now, turn.holder, SECOND)[1] else state
+    )
 
 
 def keeps_the_count(old, state, now, turn, reason, again_in, *rest):
-    return old(state, now, turn, reason, again_in, *rest) if again_in is None else RULES.hand_back(state, now, turn, again_in)
+    return (
+        old(state, now, turn, reason, again_in, *rest)
+        if again_in is None
+        else RULES.hand_back(state, now, turn, again_in)
+    )
 
 
 mutant(
@@ -197,13 +268,29 @@ mutant(
     "DUR-FINISH",
     "records, and neither releases nor answers",
     RULES,
-    finish=lambda _, state, now, turn, encoded, __: RULES.record(state, now, turn.holder, OUTCOME, encoded),
+    finish=lambda _, state, now, turn, encoded, __: RULES.record(
+        state, now, turn.holder, OUTCOME, encoded
+    ),
 )
-mutant("DUR-FINISH", "a value that is refused leaves the claim released", Durable, finish=refused_releases)
 mutant(
-    "DUR-FINISH", "a wakeup that came before it runs the workflow again", RULES, finish=runs_once_more, begin=finished_gets_a_turn
+    "DUR-FINISH",
+    "a value that is refused leaves the claim released",
+    Durable,
+    finish=refused_releases,
 )
-mutant("DUR-PAUSE", "drops the due time", RULES, pause=lambda old, state, now, turn, _, *rest: old(state, now, turn, None, *rest))
+mutant(
+    "DUR-FINISH",
+    "a wakeup that came before it runs the workflow again",
+    RULES,
+    finish=runs_once_more,
+    begin=finished_gets_a_turn,
+)
+mutant(
+    "DUR-PAUSE",
+    "drops the due time",
+    RULES,
+    pause=lambda old, state, now, turn, _, *rest: old(state, now, turn, None, *rest),
+)
 mutant("DUR-PAUSE", "leaves the claim held", RULES, pause=leaves_it_held)
 mutant(
     "DUR-PAUSE",
@@ -214,7 +301,12 @@ mutant(
     ),
 )
 mutant("DUR-FAIL", "keeps the count", RULES, fail=keeps_the_count)
-mutant("DUR-FAIL", "the attempt that is given is ignored", RULES, fail=lambda old, *rest: old(*rest[:6]))
+mutant(
+    "DUR-FAIL",
+    "the attempt that is given is ignored",
+    RULES,
+    fail=lambda old, *rest: old(*rest[:6]),
+)
 mutant(
     "DUR-FAIL",
     "gives up although a delay was given",
@@ -225,7 +317,9 @@ mutant(
     "DUR-FAIL",
     "without a delay it is tried again at once",
     RULES,
-    fail=lambda old, state, now, turn, reason, again_in, *rest: old(state, now, turn, reason, again_in or ZERO, *rest),
+    fail=lambda old, state, now, turn, reason, again_in, *rest: old(
+        state, now, turn, reason, again_in or ZERO, *rest
+    ),
 )
 mutant(
     "DUR-HAND-BACK",
@@ -235,7 +329,7 @@ mutant(
 )
 mutant("DUR-HAND-BACK", "answers nothing when the claim was lost", RULES, hand_back=needs_the_claim)
 
-# -------------------------------------------------------------------------------------------- what a pass has not seen
+# ------------------------------------------------------------------------- what a pass has not seen
 
 
 async def looks_outside(old, self, turn, value, *, seen=None):
@@ -247,7 +341,11 @@ async def looks_outside(old, self, turn, value, *, seen=None):
 
 
 def repeats_are_unread(old, state, now, turn, encoded, seen):
-    return old(without(state, OUTCOME), now, turn, encoded, seen) if seen is not None else old(state, now, turn, encoded, seen)
+    return (
+        old(without(state, OUTCOME), now, turn, encoded, seen)
+        if seen is not None
+        else old(state, now, turn, encoded, seen)
+    )
 
 
 def unread_releases(old, state, now, turn, encoded, seen):
@@ -257,13 +355,20 @@ def unread_releases(old, state, now, turn, encoded, seen):
 
 mutant("DUR-FINISH-UNREAD", "does not look", RULES, finish=lambda old, *rest: old(*rest[:4]))
 mutant("DUR-FINISH-UNREAD", "looks outside the write", Durable, finish=looks_outside)
-mutant("DUR-FINISH-UNREAD", "looks when it was not asked to", RULES, finish=lambda old, *rest: old(*rest[:4], rest[4] or ""))
+mutant(
+    "DUR-FINISH-UNREAD",
+    "looks when it was not asked to",
+    RULES,
+    finish=lambda old, *rest: old(*rest[:4], rest[4] or ""),
+)
 mutant("DUR-FINISH-UNREAD", "releases the claim when it refuses", RULES, finish=unread_releases)
 mutant("DUR-FINISH-UNREAD", "looks also when it is repeated", RULES, finish=repeats_are_unread)
 
 
 def says(change):
-    """An end after which the catalog shows something else: `change(what was said before, what is said now)`."""
+    """An end after which the catalog shows something else:
+    `change(what was said before, what is said now)`.
+    """
 
     def end(old, state, *rest):
         after = old(state, *rest)
@@ -284,7 +389,11 @@ def begin_forgets(old, state, *rest):
 
 def anybody_says(old, state, now, turn, *rest):
     after = old(state, now, turn, *rest)
-    said = Said(failure=RULES.Failure(rest[0], now)) if isinstance(rest[0], str) else Said(tuple(rest[1]))
+    said = (
+        Said(failure=RULES.Failure(rest[0], now))
+        if isinstance(rest[0], str)
+        else Said(tuple(rest[1]))
+    )
     return ledger(after, said=said)
 
 
@@ -304,7 +413,12 @@ mutant(
 )
 mutant("DUR-PAUSE-SAID", "forgotten when the next pass begins", RULES, begin=begin_forgets)
 mutant("DUR-PAUSE-SAID", "stays when the workflow is finished", RULES, finish=finish_says)
-mutant("DUR-PAUSE-SAID", "forgotten when a turn is handed back", RULES, hand_back=says(lambda *_: Said()))
+mutant(
+    "DUR-PAUSE-SAID",
+    "forgotten when a turn is handed back",
+    RULES,
+    hand_back=says(lambda *_: Said()),
+)
 mutant(
     "DUR-FAIL-SAID",
     "only what has failed shows its failure",
@@ -321,9 +435,11 @@ mutant(
     RULES,
     fail=says(lambda _, now: replace(now, waiting=())),
 )
-mutant("DUR-FAIL-SAID", "a superseded pass has its say", RULES, fail=anybody_says, pause=anybody_says)
+mutant(
+    "DUR-FAIL-SAID", "a superseded pass has its say", RULES, fail=anybody_says, pause=anybody_says
+)
 
-# --------------------------------------------------------------------------------------------------------- TURN-FENCED
+# -------------------------------------------------------------------------------------- TURN-FENCED
 
 
 def of_the_rival(old, state, now, turn, *rest):
@@ -349,14 +465,34 @@ def lands_after_an_end(_, state, now, turn, encoded, __):
     return after if answer is FENCED else RULES.release(after, now, turn.holder), answer
 
 
-mutant("DUR-TURN-FENCED", "a superseded finish answers for the rival's delivery", RULES, finish=fenced_answers)
+mutant(
+    "DUR-TURN-FENCED",
+    "a superseded finish answers for the rival's delivery",
+    RULES,
+    finish=fenced_answers,
+)
 mutant("DUR-TURN-FENCED", "a repeated finish is fenced", RULES, finish=repeated_is_fenced)
-mutant("DUR-TURN-FENCED", "pause by a superseded pass releases the rival's claim", RULES, pause=of_the_rival)
-mutant("DUR-TURN-FENCED", "give_up by a superseded pass gives up the rival's", RULES, fail=gives_up_the_rivals)
+mutant(
+    "DUR-TURN-FENCED",
+    "pause by a superseded pass releases the rival's claim",
+    RULES,
+    pause=of_the_rival,
+)
+mutant(
+    "DUR-TURN-FENCED",
+    "give_up by a superseded pass gives up the rival's",
+    RULES,
+    fail=gives_up_the_rivals,
+)
 mutant("DUR-TURN-FENCED", "a finish after another end lands", RULES, finish=lands_after_an_end)
-mutant("DUR-TURN-FENCED", "where the claim is lost the delivery is not answered", RULES, pause=needs_the_claim)
+mutant(
+    "DUR-TURN-FENCED",
+    "where the claim is lost the delivery is not answered",
+    RULES,
+    pause=needs_the_claim,
+)
 
-# ------------------------------------------------------------------------------------------------- result and co-commit
+# ----------------------------------------------------------------------------- result and co-commit
 
 
 async def watch_spins(_, self, workflow, wait):
@@ -373,13 +509,19 @@ async def two_commits(_, self, workflow, key, value):
 
 async def pauses_in_two(_, self, turn, due, **said):
     await self.checkpointer.release(turn.holder)
-    await (self.scheduler.done(turn.delivery) if due is None else self.scheduler.wake_at(turn.delivery, due))
+    await (
+        self.scheduler.done(turn.delivery)
+        if due is None
+        else self.scheduler.wake_at(turn.delivery, due)
+    )
 
 
 async def takes_then_claims(_, self, wait, budget, **options):
     delivery = await self.scheduler.next_delivery(wait)
     holder = delivery and await self.checkpointer.claim(delivery.workflow, budget, self._lease)
-    return [Turn(holder, delivery, await self.checkpointer.load(delivery.workflow))] if holder else []
+    return (
+        [Turn(holder, delivery, await self.checkpointer.load(delivery.workflow))] if holder else []
+    )
 
 
 async def twice_the_first(old, self, *rest, **options):
@@ -404,11 +546,21 @@ mutant(
     result=then(lambda ended, *_: None if ended == Finished(None) else ended),
 )
 mutant("DUR-RESULT", "watch spins", Durable, watch=watch_spins)
-mutant("DUR-RESULT", "watch sleeps all of its wait", Durable, watch=lambda _, __, ___, wait: asyncio.sleep(wait.total_seconds()))
+mutant(
+    "DUR-RESULT",
+    "watch sleeps all of its wait",
+    Durable,
+    watch=lambda _, __, ___, wait: asyncio.sleep(wait.total_seconds()),
+)
 mutant("DUR-CO-COMMIT", "two commits behind one name, for a client", Durable, arrive=two_commits)
 mutant("DUR-CO-COMMIT", "two commits behind one name, for a worker", Durable, pause=pauses_in_two)
 mutant("DUR-CO-COMMIT", "a begin that takes, then claims", Durable, begin=takes_then_claims)
-mutant("DUR-CO-COMMIT", "halves that share nothing are accepted", LabHarness, refuse_halves=lambda *_: None)
+mutant(
+    "DUR-CO-COMMIT",
+    "halves that share nothing are accepted",
+    LabHarness,
+    refuse_halves=lambda *_: None,
+)
 mutant(
     "DUR-CO-COMMIT",
     "two workers get one workflow, and the second overwrites what the first ended",
@@ -416,12 +568,16 @@ mutant(
     begin=twice_the_first,
 )
 
-# -------------------------------------------------------------------------------------------------------------- joined
+# ------------------------------------------------------------------------------------------- joined
 
 
 def wake_all(transaction):
     for workflow in transaction.staged:
-        transaction.store.change(workflow, transaction.durable._queue, lambda state, now: (RULES.make_due(state, now), None))
+        transaction.store.change(
+            workflow,
+            transaction.durable._queue,
+            lambda state, now: (RULES.make_due(state, now), None),
+        )
 
 
 async def wakes_before_the_commit(old, self, *rest):
@@ -440,8 +596,15 @@ async def wakes_nobody(old, self):
     await old(self)
 
 
-mutant("DUR-JOINED", "the wakeup is seen before the application commits", Transaction, arrive=wakes_before_the_commit)
-mutant("DUR-JOINED", "the wakeup stays after a rollback", Transaction, rollback=wakes_after_a_rollback)
+mutant(
+    "DUR-JOINED",
+    "the wakeup is seen before the application commits",
+    Transaction,
+    arrive=wakes_before_the_commit,
+)
+mutant(
+    "DUR-JOINED", "the wakeup stays after a rollback", Transaction, rollback=wakes_after_a_rollback
+)
 mutant(
     "DUR-JOINED",
     "calls of one transaction do not see each other",
@@ -453,10 +616,12 @@ mutant(
     "DUR-JOINED",
     "reserved keys are taken",
     Transaction,
-    arrive=lambda old, self, workflow, key, value: old(self, workflow, key.replace(":", "-"), value),
+    arrive=lambda old, self, workflow, key, value: old(
+        self, workflow, key.replace(":", "-"), value
+    ),
 )
 
-# ------------------------------------------------------------------------------------------------------------- catalog
+# ------------------------------------------------------------------------------------------ catalog
 
 
 def showing(change):
@@ -470,11 +635,15 @@ def all_of(old, self, **asked):
 
 async def prefix_is_a_pattern(old, self, *, prefix="", limit=100, **asked):
     pattern = re.escape(prefix).replace("%", ".*").replace("_", ".")
-    return [one for one in await all_of(old, self, **asked) if re.match(pattern, one.workflow)][:limit]
+    return [one for one in await all_of(old, self, **asked) if re.match(pattern, one.workflow)][
+        :limit
+    ]
 
 
 async def page_repeats(old, self, *, after=None, limit=100, **asked):
-    return [one for one in await all_of(old, self, **asked) if after is None or one.workflow >= after][:limit]
+    return [
+        one for one in await all_of(old, self, **asked) if after is None or one.workflow >= after
+    ][:limit]
 
 
 async def pages_by_place(old, self, *, after=None, limit=100, **asked):
@@ -514,7 +683,11 @@ def sweeps_the_waiting(old, state, now, before):
 
 def unfinished_expires(old, state, now, before):
     kept = listed(state)
-    return (RULES.discard(state)[0], True) if kept and now - kept[-1].at > timedelta(days=365) else old(state, now, before)
+    return (
+        (RULES.discard(state)[0], True)
+        if kept and now - kept[-1].at > timedelta(days=365)
+        else old(state, now, before)
+    )
 
 
 def sweeps_all_queues(old, self, before):
@@ -527,28 +700,52 @@ mutant(
     "CAT-LIST",
     "a sleeper is shown as waiting",
     Durable,
-    workflows=showing(lambda one: replace(one, state="waiting") if one.state == "sleeping" else one),
+    workflows=showing(
+        lambda one: replace(one, state="waiting") if one.state == "sleeping" else one
+    ),
 )
 mutant(
     "CAT-LIST",
     "a finished workflow that was made due is shown as due",
     Durable,
-    workflows=showing(lambda one: replace(one, state="due") if one.state == "finished" and one.due else one),
+    workflows=showing(
+        lambda one: replace(one, state="due") if one.state == "finished" and one.due else one
+    ),
 )
-mutant("CAT-LIST", "nobody is named as its worker", Durable, workflows=showing(lambda one: replace(one, worker="")))
+mutant(
+    "CAT-LIST",
+    "nobody is named as its worker",
+    Durable,
+    workflows=showing(lambda one: replace(one, worker="")),
+)
 mutant(
     "CAT-LIST",
     "one without a wakeup is shown as due",
     Durable,
     workflows=showing(lambda one: replace(one, state="due") if one.state == "waiting" else one),
 )
-mutant("CAT-QUEUE", "all seem to be of this queue", Durable, workflows=showing(lambda one: replace(one, other_queue="")))
+mutant(
+    "CAT-QUEUE",
+    "all seem to be of this queue",
+    Durable,
+    workflows=showing(lambda one: replace(one, other_queue="")),
+)
 mutant("CAT-LIST", "the prefix is a pattern", Durable, workflows=prefix_is_a_pattern)
 mutant("CAT-LIST", "a page begins with the last of the one before", Durable, workflows=page_repeats)
-mutant("CAT-LIST", "pages go by place, so that what is written meanwhile shifts them", Durable, workflows=pages_by_place)
+mutant(
+    "CAT-LIST",
+    "pages go by place, so that what is written meanwhile shifts them",
+    Durable,
+    workflows=pages_by_place,
+)
 mutant("CAT-LIST", "listing counts an attempt", Durable, workflows=listing_takes)
 mutant("CAT-LIST", "lists ids that have nothing", Durable, workflows=lists_the_empty)
 mutant("CAT-SWEEP", "counts ten at most", Durable, sweep=then(lambda count, *_: min(count, 10)))
-mutant("CAT-SWEEP", "sweeps one that is claimed", RULES, sweep=sweeping(lambda state: ledger(state, claim=None)))
+mutant(
+    "CAT-SWEEP",
+    "sweeps one that is claimed",
+    RULES,
+    sweep=sweeping(lambda state: ledger(state, claim=None)),
+)
 mutant("CAT-SWEEP", "sweeps one that is waiting", RULES, sweep=sweeps_the_waiting)
 mutant("CAT-SWEEP", "an unfinished workflow expires", RULES, sweep=unfinished_expires)

@@ -11,12 +11,16 @@ def encoded_for(codec: CheckpointCodec[Encoded], workflow: str, key: str, value:
     return Coding(codec, object).encode(workflow, key, value)[0]
 
 
-def decoded_for(codec: CheckpointCodec[Encoded], workflow: str, key: str, encoded: Encoded) -> object:
+def decoded_for(
+    codec: CheckpointCodec[Encoded], workflow: str, key: str, encoded: Encoded
+) -> object:
     """Decodes what the store holds. Raises: `NotParsed`, which names workflow and key."""
     return Coding(codec, object).decode(workflow, key, encoded)
 
 
-def all_decoded(codec: CheckpointCodec[Encoded], workflow: str, records: Iterable[tuple[str, Encoded]]) -> dict[str, object]:
+def all_decoded(
+    codec: CheckpointCodec[Encoded], workflow: str, records: Iterable[tuple[str, Encoded]]
+) -> dict[str, object]:
     """Decodes what the store holds under many keys. Raises: `NotParsed`."""
     return Coding(codec, object).decode_all(workflow, dict(records))
 

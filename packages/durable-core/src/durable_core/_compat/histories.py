@@ -1,4 +1,8 @@
-"""What a history of data format 1 needs besides `Records.adopt`: migrated, or in a store of that release. [RUN-OLD-KEYS]"""
+"""What a history of data format 1 needs besides `Records.adopt`: migrated, or in a store of that
+release.
+
+Clauses: [RUN-OLD-KEYS]
+"""
 
 from collections.abc import Mapping, Set
 from itertools import takewhile
@@ -7,7 +11,8 @@ from durable_core import keys
 from durable_core.contract import Checkpointer, Client, Listed
 from durable_core.errors import ReservedKey
 
-_MISREAD = (keys.CANCEL, keys.CANCELLED, keys.PARENT, keys.LIFE)  # the engine acts on a record with exactly this key
+# the engine acts on a record with exactly this key
+_MISREAD = (keys.CANCEL, keys.CANCELLED, keys.PARENT, keys.LIFE)
 
 
 class FormerNames:
@@ -36,7 +41,10 @@ class FormerNames:
         return True
 
     def reserve(self, key: str) -> None:
-        """Takes the key for the record of a sleep, clock, read or child. Raises: `ReservedKey` if it is another call's name."""
+        """Takes the key for the record of a sleep, clock, read or child.
+
+        Raises: `ReservedKey` if it is another call's name.
+        """
         if key in self._recorded or key in self._names:
             raise ReservedKey(self._workflow, key)
         self._engine_keys.add(key)
@@ -44,19 +52,32 @@ class FormerNames:
 
 async def may_be_of_format_1(checkpointer: Checkpointer[object], workflow: str) -> bool:
     """Returns whether a workflow was migrated, or is in a store that cannot be."""
-    return hasattr(checkpointer, "has_plain_names") or keys.FORMAT in await checkpointer.load(workflow)
+    return hasattr(checkpointer, "has_plain_names") or keys.FORMAT in await checkpointer.load(
+        workflow
+    )
 
 
 def has_former_outcome(checkpointer: object, records: Mapping[str, object]) -> bool:
-    """Returns whether an outcome that looks like a cancellation is what a body returned in format 1, which had none."""
+    """Returns whether an outcome that looks like a cancellation is what a body returned in format
+    1, which had none.
+    """
     if keys.FORMAT in records:
         return keys.OUTCOME in takewhile(keys.FORMAT.__ne__, records)
-    return hasattr(checkpointer, "has_plain_names") and keys.OUTCOME in records and keys.CANCEL not in records
+    return (
+        hasattr(checkpointer, "has_plain_names")
+        and keys.OUTCOME in records
+        and keys.CANCEL not in records
+    )
 
 
 async def has_unknown_waits(client: Client, listed: Listed | None) -> bool:
     """Returns whether a workflow last paused in format 1, which did not store what it waits for."""
     checkpointer: Checkpointer[object] | None = getattr(client, "checkpointer", None)
-    if checkpointer is None or listed is None or listed.waiting or listed.state in ("finished", "failed"):
+    if (
+        checkpointer is None
+        or listed is None
+        or listed.waiting
+        or listed.state in ("finished", "failed")
+    ):
         return False
     return keys.FORMAT in await checkpointer.load(listed.workflow)

@@ -1,4 +1,7 @@
-"""What the modules in `modules/` share. That folder is on the path of the package, so `durable_core.memory` is found there."""
+"""What the modules in `modules/` share.
+
+That folder is on the path of the package, so `durable_core.memory` is found there.
+"""
 
 from collections.abc import Generator
 from contextlib import contextmanager

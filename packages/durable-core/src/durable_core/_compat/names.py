@@ -10,13 +10,23 @@ _PARSERS = {
 _FORK = {"fork": (f"{_HERE}.forks:fork", "durable_flow.fork.fork")}
 
 FORMER = {
-    "durable_core": {**_PARSERS, **_FORK, "moment": ("durable_core.parsing:moment", "the type datetime")},
+    "durable_core": {
+        **_PARSERS,
+        **_FORK,
+        "moment": ("durable_core.parsing:moment", "the type datetime"),
+    },
     "durable_core.client": _FORK,
     "durable_core.parsing": _PARSERS,
     "durable_core.worker": {"Timed": (f"{_HERE}.stores:Timed", "hasattr(store, 'monotonic')")},
     "durable_core.codec": {
-        "MAX_DEPTH": ("durable_core._plain_form:MAX_DEPTH", "the NotEncodable that JsonCodec raises"),
-        "MAX_DIGITS": ("durable_core._plain_form:MAX_DIGITS", "the NotEncodable that JsonCodec raises"),
+        "MAX_DEPTH": (
+            "durable_core._plain_form:MAX_DEPTH",
+            "the NotEncodable that JsonCodec raises",
+        ),
+        "MAX_DIGITS": (
+            "durable_core._plain_form:MAX_DIGITS",
+            "the NotEncodable that JsonCodec raises",
+        ),
         "encoded_for": (f"{_HERE}.coding:encoded_for", "Coding.encode"),
         "decoded_for": (f"{_HERE}.coding:decoded_for", "Coding.decode"),
         "all_decoded": (f"{_HERE}.coding:all_decoded", "Coding.decode_all"),

@@ -10,7 +10,10 @@ T = TypeVar("T")
 
 
 def is_former_parser(given: object) -> bool:
-    """Says whether it is one of these parsers. Only programs of the first release have them, and never as an argument."""
+    """Says whether it is one of these parsers.
+
+    Only programs of the first release have them, and never as an argument.
+    """
     return getattr(given, "__module__", None) == __name__
 
 
@@ -37,7 +40,9 @@ def dict_of(parse: Parser[T]) -> Callable[[object], dict[str, T]]:
 
     def read(value: object) -> dict[str, T]:
         items = cast("dict[object, object]", _read(dict, value))
-        return {_read(str, name): _read(parse, item, f"at [{name!r}]: ") for name, item in items.items()}
+        return {
+            _read(str, name): _read(parse, item, f"at [{name!r}]: ") for name, item in items.items()
+        }
 
     return read
 

@@ -1,4 +1,6 @@
-"""`run.step(key, effect, parser, *args)`: tells the first release's form of a step from a function that is an argument."""
+"""`run.step(key, effect, parser, *args)`: tells the first release's form of a step from a function
+that is an argument.
+"""
 
 import inspect
 import re
@@ -17,20 +19,28 @@ from durable_core.parsing import Parser, check_parser, function_of, returned_by
 Arguments = TypeVar("Arguments", bound=tuple[object, ...])
 
 _ANY_NUMBER = range(sys.maxsize)
-_TAKES_CALLABLE = re.compile(r"\b(Callable|Parser|[tT]ype)\b")  # an annotation may be text that cannot be evaluated
+# an annotation may be text that cannot be evaluated
+_TAKES_CALLABLE = re.compile(r"\b(Callable|Parser|[tT]ype)\b")
 _looked_at: set[str] = set()
 
 
 def take_parser(effect: object, args: Arguments) -> tuple[Parser[object] | None, Arguments]:
-    """Returns the parser of a step without `returns`, if its first argument is one, and the arguments of the effect."""
+    """Returns the parser of a step without `returns`, if its first argument is one, and the
+    arguments of the effect.
+    """
     if not is_former_parser(args[0]) and not _is_meant_as_parser(effect, args):
         return None, args
-    warn("a parser as the third argument of run.step", "the return annotation of the function, or returns=")
+    warn(
+        "a parser as the third argument of run.step",
+        "the return annotation of the function, or returns=",
+    )
     return cast("Parser[object]", args[0]), cast("Arguments", args[1:])
 
 
 def _is_meant_as_parser(effect: object, args: tuple[object, ...]) -> bool:
-    """Says whether the call is valid with a parser in front of the arguments, and invalid without one."""
+    """Says whether the call is valid with a parser in front of the arguments, and invalid without
+    one.
+    """
     counts = _counts_of_function(effect) if type(effect) is FunctionType else _counts(effect)
     if len(args) - 1 not in counts or not _is_accepted(check_parser, args[0]):
         return False
@@ -49,10 +59,17 @@ def _is_accepted(check: Callable[[object], object], given: object) -> bool:
 
 
 def _signature_of(effect: object) -> inspect.Signature:
-    """Returns the signature of an effect. A decorator that takes any number of arguments passes them on."""
+    """Returns the signature of an effect.
+
+    A decorator that takes any number of arguments passes them on.
+    """
     try:
         own = inspect.signature(cast("Callable[..., object]", effect), follow_wrapped=False)
-        return own if _counts_in(own) != _ANY_NUMBER else inspect.signature(cast("Callable[..., object]", effect))
+        return (
+            own
+            if _counts_in(own) != _ANY_NUMBER
+            else inspect.signature(cast("Callable[..., object]", effect))
+        )
     except (TypeError, ValueError):  # it has no signature, or is no function: the step says so
         return inspect.Signature([inspect.Parameter("args", inspect.Parameter.VAR_POSITIONAL)])
 
@@ -62,19 +79,24 @@ def _counts(effect: object) -> range:
     return _counts_in(_signature_of(effect))
 
 
-_counts_of_function = lru_cache(maxsize=1024)(_counts)  # not for a method or a partial, which would be kept with all it holds
+# not for a method or a partial, which would be kept with all it holds
+_counts_of_function = lru_cache(maxsize=1024)(_counts)
 
 
 def _counts_in(signature: inspect.Signature) -> range:
     parameters = signature.parameters.values()
-    positional = [one for one in parameters if one.kind in (one.POSITIONAL_ONLY, one.POSITIONAL_OR_KEYWORD)]
+    positional = [
+        one for one in parameters if one.kind in (one.POSITIONAL_ONLY, one.POSITIONAL_OR_KEYWORD)
+    ]
     required = sum(one.default is one.empty for one in positional)
     takes_more = any(one.kind is one.VAR_POSITIONAL for one in parameters)
     return range(required, sys.maxsize if takes_more else len(positional) + 1)
 
 
 def _log_ambiguity(effect: object, argument: object) -> None:
-    """Logs, once for each function, an argument that fits both forms, if the function does not seem to expect it."""
+    """Logs, once for each function, an argument that fits both forms, if the function does not seem
+    to expect it.
+    """
     function = function_of(effect)
     name = str(getattr(function, "__qualname__", type(function).__qualname__))
     if name in _looked_at:
@@ -82,7 +104,14 @@ def _log_ambiguity(effect: object, argument: object) -> None:
     _looked_at.add(name)
     first = next(iter(_signature_of(effect).parameters.values()))
     is_annotated = first.annotation is not first.empty
-    is_expected = _TAKES_CALLABLE.search(str(first.annotation)) if is_annotated else not isinstance(argument, type)
+    is_expected = (
+        _TAKES_CALLABLE.search(str(first.annotation))
+        if is_annotated
+        else not isinstance(argument, type)
+    )
     if not is_expected:
-        said = "a step passes %r to %s as an argument. If that is meant as the parser of the result, write returns= instead"
+        said = (
+            "a step passes %r to %s as an argument. If that is meant as the parser of the result, "
+            "write returns= instead"
+        )
         log.warning(said, argument, name)

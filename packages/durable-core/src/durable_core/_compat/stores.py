@@ -1,6 +1,7 @@
 """Stores that were written to the first release's contract, behind the current one.
 
-Each adapter forwards what has not changed. It drops what is only shown to operators, and refuses what such a store cannot do.
+Each adapter forwards what has not changed. It drops what is only shown to operators, and refuses
+what such a store cannot do.
 """
 
 import inspect
@@ -44,7 +45,9 @@ class Timed(Protocol):
 
 
 def adapter_for(store: object) -> "Adapter | None":
-    """Returns an adapter for a store, a half of one or a joined client of the first release; `None` for anything else."""
+    """Returns an adapter for a store, a half of one or a joined client of the first release; `None`
+    for anything else.
+    """
     if _lacks_parameter(store, "arrive", "asked"):
         return FormerDurable(store) if hasattr(store, "checkpointer") else FormerClient(store)
     if _lacks_parameter(store, "record", "took"):
@@ -58,7 +61,9 @@ def _lacks_parameter(store: object, method: str, name: str) -> bool:
     if not hasattr(store, method):
         return False
     parameters = inspect.signature(getattr(store, method)).parameters
-    return name not in parameters and not any(one.kind is one.VAR_KEYWORD for one in parameters.values())
+    return name not in parameters and not any(
+        one.kind is one.VAR_KEYWORD for one in parameters.values()
+    )
 
 
 class Adapter:
@@ -75,11 +80,18 @@ class Adapter:
 
     def _refusal(self, feature: str) -> Misconfigured:
         name = type(self._store).__name__
-        return Misconfigured(f"{name} is written to the contract of the first release, which has no {feature}: upgrade the store")
+        return Misconfigured(
+            f"{name} is written to the contract of the first release, which has no {feature}: "
+            "upgrade the store"
+        )
 
 
 class FormerCheckpointer(Adapter):
-    """A checkpointer. It cannot be migrated, so any of its histories may have sleeps, clocks and reads under plain names."""
+    """A checkpointer.
+
+    It cannot be migrated, so any of its histories may have sleeps, clocks and reads under plain
+    names.
+    """
 
     has_plain_names = True
 
@@ -87,11 +99,15 @@ class FormerCheckpointer(Adapter):
         super().__init__(store)
         self._checkpointer = cast("Checkpointer", store)
 
-    async def record(self, holder: Pass, key: str, value: object, /, *, took: timedelta | None = None) -> Recorded:
+    async def record(
+        self, holder: Pass, key: str, value: object, /, *, took: timedelta | None = None
+    ) -> Recorded:
         """Records a value, without how long its effect took."""
         return await self._checkpointer.record(holder, key, value)
 
-    async def claim(self, workflow: str, budget: timedelta, alive: timedelta, /, *, worker: str = "") -> Pass | None:
+    async def claim(
+        self, workflow: str, budget: timedelta, alive: timedelta, /, *, worker: str = ""
+    ) -> Pass | None:
         """Takes the workflow, without the name of the worker."""
         return await self._checkpointer.claim(workflow, budget, alive)
 
@@ -106,7 +122,9 @@ class FormerScheduler(Adapter):
     def __getattr__(self, name: str) -> object:
         return getattr(self._store, _FORMER_METHODS.get(name, name))
 
-    async def make_due(self, workflow: str, /, *, revive: bool = False, ahead: timedelta = _ZERO) -> None:
+    async def make_due(
+        self, workflow: str, /, *, revive: bool = False, ahead: timedelta = _ZERO
+    ) -> None:
         """Lets the workflow run. Raises: `Misconfigured` with `ahead`."""
         if ahead:
             raise self._refusal(f"priorities, so workflow {workflow!r} cannot have `ahead`")
@@ -121,7 +139,14 @@ class FormerClient(Adapter):
         self._client = cast("Client", store)
 
     async def arrive(
-        self, workflow: str, key: str, value: object, /, *, asked: bool = False, ahead: timedelta = _ZERO
+        self,
+        workflow: str,
+        key: str,
+        value: object,
+        /,
+        *,
+        asked: bool = False,
+        ahead: timedelta = _ZERO,
     ) -> Recorded:
         """Records a value and lets the workflow run. Raises: `Misconfigured` with `ahead`."""
         if ahead:
@@ -130,7 +155,9 @@ class FormerClient(Adapter):
             await self._check_asked(workflow, key)
         return await self._client.arrive(workflow, key, value)
 
-    async def deliver(self, workflow: str, value: object, /, *, once: str | None = None, asked: bool = False) -> Entry[object]:
+    async def deliver(
+        self, workflow: str, value: object, /, *, once: str | None = None, asked: bool = False
+    ) -> Entry[object]:
         """Adds a message to the inbox and lets the workflow run."""
         if asked:
             await self._check_asked(workflow, None)
@@ -138,7 +165,9 @@ class FormerClient(Adapter):
 
     async def _check_asked(self, workflow: str, key: str | None) -> None:
         call = "deliver" if key is None else "arrive"
-        raise self._refusal(f"way to tell what workflow {workflow!r} waits for, so call its `{call}`")
+        raise self._refusal(
+            f"way to tell what workflow {workflow!r} waits for, so call its `{call}`"
+        )
 
 
 class FormerDurable(FormerClient):
@@ -151,9 +180,19 @@ class FormerDurable(FormerClient):
         self.scheduler = adapter_for(self._durable.scheduler) or self._durable.scheduler
 
     async def arrive(
-        self, workflow: str, key: str, value: object, /, *, asked: bool = False, ahead: timedelta = _ZERO
+        self,
+        workflow: str,
+        key: str,
+        value: object,
+        /,
+        *,
+        asked: bool = False,
+        ahead: timedelta = _ZERO,
     ) -> Recorded:
-        """Records a value and lets the workflow run. Under a key that is reserved since, that takes two commits."""
+        """Records a value and lets the workflow run.
+
+        Under a key that is reserved since, that takes two commits.
+        """
         try:
             return await super().arrive(workflow, key, value, asked=asked, ahead=ahead)
         except ReservedKey:  # the store checks its keys with the current core
@@ -163,7 +202,9 @@ class FormerDurable(FormerClient):
         await cast("Scheduler", self.scheduler).make_due(workflow)
         return recorded
 
-    async def begin(self, wait: timedelta, budget: timedelta, /, *, limit: int = 1, worker: str = "") -> Sequence[Turn]:
+    async def begin(
+        self, wait: timedelta, budget: timedelta, /, *, limit: int = 1, worker: str = ""
+    ) -> Sequence[Turn]:
         """Takes turns, without the name of the worker."""
         return await self._durable.begin(wait, budget, limit=limit)
 
@@ -180,13 +221,27 @@ class FormerDurable(FormerClient):
         raise self._refusal(f"restart, so workflow {turn.holder.workflow!r} cannot return `Again`")
 
     async def pause(
-        self, turn: Turn, due: datetime | None, /, *, waiting: Sequence[Wait] = (), reason: str | None = None, trace: str = ""
+        self,
+        turn: Turn,
+        due: datetime | None,
+        /,
+        *,
+        waiting: Sequence[Wait] = (),
+        reason: str | None = None,
+        trace: str = "",
     ) -> None:
         """Ends the pass, without what it waits for."""
         await self._durable.pause(turn, due)
 
     async def fail(
-        self, turn: Turn, reason: str, again_in: timedelta | None, /, *, trace: str = "", attempt: int | None = None
+        self,
+        turn: Turn,
+        reason: str,
+        again_in: timedelta | None,
+        /,
+        *,
+        trace: str = "",
+        attempt: int | None = None,
     ) -> None:
         """Ends the pass as a failed attempt, without the traceback."""
         if attempt == 1 and again_in is not None:  # it does not count
@@ -196,19 +251,33 @@ class FormerDurable(FormerClient):
         await self._durable.fail(turn, reason, again_in)
 
     async def workflows(
-        self, /, *, prefix: str = "", state: State | None = None, after: str | None = None, limit: int = 100
+        self,
+        /,
+        *,
+        prefix: str = "",
+        state: State | None = None,
+        after: str | None = None,
+        limit: int = 100,
     ) -> Sequence[Listed]:
-        """Returns a page of workflows, with the current names of their states. Those that are tried again count as sleeping."""
+        """Returns a page of workflows, with the current names of their states.
+
+        Those that are tried again count as sleeping.
+        """
         if not hasattr(self._store, "workflows"):
             raise Misconfigured(f"{type(self._store).__name__} does not list its workflows")
         if state == "retrying":
             return []
         former = None if state is None else cast("State", _FORMER_STATES.get(state, state))
-        page = await cast("Catalog", self._store).workflows(prefix=prefix, state=former, after=after, limit=limit)
+        page = await cast("Catalog", self._store).workflows(
+            prefix=prefix, state=former, after=after, limit=limit
+        )
         return [replace(listed, state=STATES.get(listed.state, listed.state)) for listed in page]
 
     async def _check_asked(self, workflow: str, key: str | None) -> None:
-        """Looks whether the workflow can still read a message or a record for its engine. The write is another commit."""
+        """Looks whether the workflow can still read a message or a record for its engine.
+
+        The write is another commit.
+        """
         if key is not None and not keys.is_for_engine(key):
             return await super()._check_asked(workflow, key)
         records = await self._durable.checkpointer.load(workflow)

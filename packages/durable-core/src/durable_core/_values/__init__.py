@@ -1,4 +1,6 @@
-"""Typed values on their way into a store and back. `durable_core.parsing` and `durable_core.codec` are the public side.
+"""Typed values on their way into a store and back.
+
+`durable_core.parsing` and `durable_core.codec` are the public side.
 
 | module | job |
 | --- | --- |

@@ -1,8 +1,8 @@
 """Renames the keys of a stored pydantic model to the ones that it validates.
 
-A model is stored under its serialization aliases, and reads its validation aliases. Where the two differ, a field would be
-missing or fall back to its default. Computed fields are stored too, and are no input. Nor is a default of `None` that
-the field's type does not allow.
+A model is stored under its serialization aliases, and reads its validation aliases. Where the two
+differ, a field would be missing or fall back to its default. Computed fields are stored too, and
+are no input. Nor is a default of `None` that the field's type does not allow.
 """
 
 from collections.abc import Mapping, Sequence
@@ -36,12 +36,23 @@ def config_of(kind: type[object]) -> Mapping[str, object]:
 
 
 def input_paths(kind: type[object], name: str) -> list[KeyPath]:
-    """Returns the places in its input where a pydantic class looks for a field, in the order in which it does."""
-    config, alias = config_of(kind), getattr(pydantic_fields(kind).get(name), "validation_alias", None)
+    """Returns the places in its input where a pydantic class looks for a field, in the order in
+    which it does.
+    """
+    config, alias = (
+        config_of(kind),
+        getattr(pydantic_fields(kind).get(name), "validation_alias", None),
+    )
     if alias is None or config.get("validate_by_alias") is False:
         return [[name]]
-    paths: list[KeyPath] = [[one] if isinstance(one, str) else one.path for one in getattr(alias, "choices", [alias])]
-    return [*paths, [name]] if config.get("populate_by_name") or config.get("validate_by_name") else paths
+    paths: list[KeyPath] = [
+        [one] if isinstance(one, str) else one.path for one in getattr(alias, "choices", [alias])
+    ]
+    return (
+        [*paths, [name]]
+        if config.get("populate_by_name") or config.get("validate_by_name")
+        else paths
+    )
 
 
 def computed_keys(kind: type[object]) -> set[str]:
@@ -63,11 +74,16 @@ def _differs(kind: type[object]) -> bool:
     if computed_keys(kind) and config_of(kind).get("extra") in ("allow", "forbid"):
         return True
     fields = fields_of(kind) if pydantic_fields(kind) else None
-    return any([field.key] != input_paths(kind, field.name)[0] or _has_unfit_default(kind, field.name) for field in fields or ())
+    return any(
+        [field.key] != input_paths(kind, field.name)[0] or _has_unfit_default(kind, field.name)
+        for field in fields or ()
+    )
 
 
 def _has_unfit_default(kind: type[object], name: str) -> bool:
-    """Returns whether a field is like `count: int = None`, which pydantic allows, as it does not validate defaults."""
+    """Returns whether a field is like `count: int = None`, which pydantic allows, as it does not
+    validate defaults.
+    """
     info = pydantic_fields(kind).get(name)
     if info is None or info.default is not None:
         return False
@@ -97,14 +113,29 @@ def _annotation_or_object(kind: type[object], name: str) -> object:
 def renamed(annotations: Sequence[object], stored: object) -> object:
     """Returns a stored value of one of these types as pydantic has to be given it."""
     members = [member for annotation in annotations for member in members_of(annotation)]
-    members += [annotation_of(class_of(member), "root") for member in members if is_root_model(class_of(member))]
+    members += [
+        annotation_of(class_of(member), "root")
+        for member in members
+        if is_root_model(class_of(member))
+    ]
     if is_list(stored):
         return [renamed(_parts(members, index), item) for index, item in enumerate(stored)]
     if not is_dict(stored):
         return stored
-    kinds = [kind for member in members for kind in map(class_of, members_of(member)) if not is_root_model(kind)]
-    closest = min((kind for kind in kinds if fields_of(kind)), key=lambda kind: _distance(kind, stored), default=None)
-    if closest is None or (_distance(closest, stored) and any(issubclass(kind, Mapping) for kind in kinds)):
+    kinds = [
+        kind
+        for member in members
+        for kind in map(class_of, members_of(member))
+        if not is_root_model(kind)
+    ]
+    closest = min(
+        (kind for kind in kinds if fields_of(kind)),
+        key=lambda kind: _distance(kind, stored),
+        default=None,
+    )
+    if closest is None or (
+        _distance(closest, stored) and any(issubclass(kind, Mapping) for kind in kinds)
+    ):
         return {key: renamed(_parts(members, key), part) for key, part in stored.items()}
     return _renamed_fields(closest, stored)
 
@@ -114,12 +145,16 @@ def _parts(members: Sequence[object], place: object) -> list[object]:
 
 
 def _distance(kind: type[object], stored: Mapping[object, object]) -> int:
-    """Returns in how many keys and `Literal` tags a stored value differs from what a class would have stored."""
+    """Returns in how many keys and `Literal` tags a stored value differs from what a class would
+    have stored.
+    """
     fields = [field for field in fields_of(kind) or () if field.is_kept]
     distance = len(stored.keys() ^ {*(field.key for field in fields), *computed_keys(kind)})
     for field in fields:
         annotation = unwrap(_annotation_or_object(kind, field.name))
-        distance += get_origin(annotation) is Literal and stored.get(field.key) not in get_args(annotation)
+        distance += get_origin(annotation) is Literal and stored.get(field.key) not in get_args(
+            annotation
+        )
     return distance
 
 
@@ -127,17 +162,25 @@ def _renamed_fields(kind: type[object], stored: Mapping[object, object]) -> dict
     fields = [field for field in fields_of(kind) or () if field.key in stored]
     stored_keys = {*(field.key for field in fields), *computed_keys(kind)}
     as_input = {key: part for key, part in stored.items() if key not in stored_keys}
-    given = set(as_input)  # by somebody who wrote the JSON for the model's input: it goes before a stored key
+    # by somebody who wrote the JSON for the model's input: it goes before a stored key
+    given = set(as_input)
     for field in fields:
         path = input_paths(kind, field.name)[0]
         is_default = stored[field.key] is None and field.name in note_of(stored).get("unset", ())
         if path[0] not in given and not (is_default and _has_unfit_default(kind, field.name)):
-            _put(as_input, path, renamed([_annotation_or_object(kind, field.name)], stored[field.key]))
+            _put(
+                as_input,
+                path,
+                renamed([_annotation_or_object(kind, field.name)], stored[field.key]),
+            )
     return as_input
 
 
 def _put(container: object, path: KeyPath, value: object) -> object:
-    """Returns a dict or list with a value at the end of an `AliasPath`. What is missing on the way is made."""
+    """Returns a dict or list with a value at the end of an `AliasPath`.
+
+    What is missing on the way is made.
+    """
     if not path:
         return value
     place, rest = path[0], path[1:]

@@ -1,4 +1,7 @@
-"""One view of pydantic models, dataclasses, msgspec structs, named tuples and typed dicts. Neither library is imported."""
+"""One view of pydantic models, dataclasses, msgspec structs, named tuples and typed dicts.
+
+Neither library is imported.
+"""
 
 import dataclasses
 import sys
@@ -7,7 +10,13 @@ from collections.abc import Callable, Collection, Mapping
 from functools import lru_cache
 from typing import TYPE_CHECKING, NamedTuple, TypeGuard, TypeVar, cast, get_args
 
-from durable_core._values.hints import class_of, field_annotation, members_of, substitute, type_arguments
+from durable_core._values.hints import (
+    class_of,
+    field_annotation,
+    members_of,
+    substitute,
+    type_arguments,
+)
 
 if TYPE_CHECKING:
     from msgspec import Struct
@@ -29,7 +38,8 @@ class Field(NamedTuple):
 
 def cached_by_class(function: Callable[[type[object]], T]) -> Callable[[type[object]], T]:
     """Caches what a function finds out about a class."""
-    return cast("Callable[[type[object]], T]", lru_cache(maxsize=1024)(function))  # mypy takes no class for hashable
+    # mypy takes no class for hashable
+    return cast("Callable[[type[object]], T]", lru_cache(maxsize=1024)(function))
 
 
 def is_mapping(value: object) -> TypeGuard[Mapping[object, object]]:
@@ -78,8 +88,14 @@ def is_stored_as_text(kind: type[object]) -> bool:
 
 
 def pydantic_fields(kind: type[object]) -> Mapping[str, "FieldInfo"]:
-    """Returns the fields of a pydantic model or a pydantic dataclass, and none for any other class."""
-    return cast("type[BaseModel]", kind).model_fields if is_model(kind) else getattr(kind, "__pydantic_fields__", {})
+    """Returns the fields of a pydantic model or a pydantic dataclass, and none for any other
+    class.
+    """
+    return (
+        cast("type[BaseModel]", kind).model_fields
+        if is_model(kind)
+        else getattr(kind, "__pydantic_fields__", {})
+    )
 
 
 @cached_by_class
@@ -87,12 +103,18 @@ def fields_of(kind: type[object]) -> tuple[Field, ...] | None:
     """Returns the fields of a model, struct or dataclass, and `None` for any other class."""
     infos = pydantic_fields(kind)
     if is_model(kind):
-        return tuple(Field(name, info.serialization_alias or name, not info.exclude) for name, info in infos.items())
+        return tuple(
+            Field(name, info.serialization_alias or name, not info.exclude)
+            for name, info in infos.items()
+        )
     if is_struct(kind):
         struct = cast("type[Struct]", kind)
         config = struct.__struct_config__
         if config.array_like:
-            return tuple(Field(name, index) for index, name in enumerate(struct.__struct_fields__, config.tag is not None))
+            return tuple(
+                Field(name, index)
+                for index, name in enumerate(struct.__struct_fields__, config.tag is not None)
+            )
         return tuple(map(Field, struct.__struct_fields__, struct.__struct_encode_fields__))
     if dataclasses.is_dataclass(kind):
         return tuple(
@@ -108,23 +130,32 @@ def fields_of(kind: type[object]) -> tuple[Field, ...] | None:
 
 def annotation_of(kind: type[object], name: str) -> object:
     """Returns the annotation of a field. Raises: `NameError`."""
-    return pydantic_fields(kind)[name].annotation if is_model(kind) else field_annotation(kind, name)
+    return (
+        pydantic_fields(kind)[name].annotation if is_model(kind) else field_annotation(kind, name)
+    )
 
 
 def part_annotations(annotation: object, place: object) -> list[object]:
-    """Returns what an annotation may declare for one part of a list, tuple, set or dict: its index or key is `place`."""
+    """Returns what an annotation may declare for one part of a list, tuple, set or dict: its index
+    or key is `place`.
+    """
     found: list[object] = []
     for member in members_of(annotation):
         kind, arguments = class_of(member), get_args(member)
         if is_named_tuple(kind) or is_typed_dict(kind):
             names = dict[object, str](enumerate(getattr(kind, "_fields", ())))
-            found.append(substitute(field_annotation(kind, names.get(place, str(place))), type_arguments(member)))
+            found.append(
+                substitute(
+                    field_annotation(kind, names.get(place, str(place))), type_arguments(member)
+                )
+            )
         elif kind is tuple and arguments and arguments[-1] is not Ellipsis:
             found += arguments[place : place + 1] if isinstance(place, int) else ()
         elif arguments and fields_of(kind) is None and kind is not object:
             found.append(arguments[-1] if issubclass(kind, Mapping) else arguments[0])
         elif kind is object:
-            found.append(member)  # what is inside `Any` or a type variable is as undeclared as the whole
+            # what is inside `Any` or a type variable is as undeclared as the whole
+            found.append(member)
     return found
 
 

@@ -1,7 +1,8 @@
 """Compares a value that was given with what a reader builds from its record. [RUN-VALUE]
 
-`==` does not do for that. It overlooks a lost time zone, and it tells apart what is harmless: instances of a class without
-`__eq__`, private attributes, excluded fields, a tuple that comes back as a list.
+`==` does not do for that. It overlooks a lost time zone, and it tells apart what is harmless:
+instances of a class without `__eq__`, private attributes, excluded fields, a tuple that comes back
+as a list.
 """
 
 import logging
@@ -12,7 +13,15 @@ from enum import Enum
 from typing import NamedTuple, TypeVar, cast
 
 from durable_core._plain_form import is_dict, is_list, is_plain, plain
-from durable_core._values.classes import SCALARS, annotation_of, fields_of, is_mapping, is_sequence, is_set, part_annotations
+from durable_core._values.classes import (
+    SCALARS,
+    annotation_of,
+    fields_of,
+    is_mapping,
+    is_sequence,
+    is_set,
+    part_annotations,
+)
 from durable_core._values.hints import class_of, members_of
 from durable_core._values.zones import zone_name
 from durable_core.errors import NotEncodable
@@ -22,7 +31,9 @@ _ABSENT = object()
 
 
 class Place(NamedTuple):
-    """Where a part is in a value: a field of a class, or an index or key of the container at `outer`."""
+    """Where a part is in a value: a field of a class, or an index or key of the container at
+    `outer`.
+    """
 
     outer: "Place | None"
     name: object
@@ -35,11 +46,16 @@ class Place(NamedTuple):
 
 
 class Changed(Exception):
-    """A part of a value would come back as something else. The message names the part and types, and no value."""
+    """A part of a value would come back as something else.
+
+    The message names the part and types, and no value.
+    """
 
 
 class Comparison:
-    """Compares one value, whose type is `declared`, and collects what comes back in a plainer form."""
+    """Compares one value, whose type is `declared`, and collects what comes back in a plainer
+    form.
+    """
 
     def __init__(self, declared: object) -> None:
         self._declared = declared
@@ -54,10 +70,14 @@ class Comparison:
             self._compare(given, read, place)
         except Changed:
             raise
-        except (
-            Exception
-        ) as error:  # a property or an annotation of the application's has raised: that must not lose a step's result
-            log.warning("%s could not be compared with what comes back for it: %s", place, type(error).__name__)
+        except Exception as error:
+            # a property or an annotation of the application's has raised: that must not lose a
+            # step's result
+            log.warning(
+                "%s could not be compared with what comes back for it: %s",
+                place,
+                type(error).__name__,
+            )
 
     def _compare(self, given: object, read: object, place: Place) -> None:
         if hasattr(type(given), "__next__"):
@@ -73,10 +93,18 @@ class Comparison:
             for field in fields:
                 if field.is_kept:
                     self._compare_part(
-                        getattr(given, field.name, None), getattr(read, field.name, None), place, field.name, type(read)
+                        getattr(given, field.name, None),
+                        getattr(read, field.name, None),
+                        place,
+                        field.name,
+                        type(read),
                     )
             if extra := getattr(given, "__pydantic_extra__", None):
-                self._compare(extra, getattr(read, "__pydantic_extra__", None) or {}, Place(place, "model_extra", object))
+                self._compare(
+                    extra,
+                    getattr(read, "__pydantic_extra__", None) or {},
+                    Place(place, "model_extra", object),
+                )
         elif is_mapping(given):
             self._compare_dicts(given, cast("Mapping[object, object]", read), place)
         elif is_sequence(given) or is_set(given):
@@ -92,11 +120,20 @@ class Comparison:
             )
             raise Changed(f"{place} {what}")
 
-    def _compare_part(self, given: object, read: object, outer: Place, name: object, owner: type[object] | None = None) -> None:
+    def _compare_part(
+        self,
+        given: object,
+        read: object,
+        outer: Place,
+        name: object,
+        owner: type[object] | None = None,
+    ) -> None:
         if not (type(given) is type(read) and type(given) in SCALARS and given == read):
             self._compare(given, read, Place(outer, name, owner))
 
-    def _compare_dicts(self, given: Mapping[object, object], read: Mapping[object, object], place: Place) -> None:
+    def _compare_dicts(
+        self, given: Mapping[object, object], read: Mapping[object, object], place: Place
+    ) -> None:
         if given.keys() == read.keys():
             for key, part in given.items():
                 self._compare_part(part, read[key], place, key)
@@ -111,9 +148,13 @@ class Comparison:
             self.untyped.append((place, key))
             self._compare_part(part, read_part, place, read_key)
 
-    def _compare_items(self, given: Collection[object], read: Collection[object], place: Place) -> None:
+    def _compare_items(
+        self, given: Collection[object], read: Collection[object], place: Place
+    ) -> None:
         if len(given) != len(read):
-            raise Changed(f"{place} would come back with {len(read)} items in place of {len(given)}")
+            raise Changed(
+                f"{place} would come back with {len(read)} items in place of {len(given)}"
+            )
         if is_set(given):
             equal_item = {item: item for item in read}
             given, read = sorted(given, key=repr), sorted(read, key=repr)
@@ -125,11 +166,17 @@ class Comparison:
     def _compare_moments(self, given: datetime | time, read: datetime | time, place: Place) -> None:
         if given.isoformat() != read.isoformat() and given != read:
             raise Changed(f"{place} would come back with another value")
-        if _has_rules(given) and (zone_name(given.tzinfo) is None or zone_name(given.tzinfo) != zone_name(read.tzinfo)):
+        if _has_rules(given) and (
+            zone_name(given.tzinfo) is None or zone_name(given.tzinfo) != zone_name(read.tzinfo)
+        ):
             self.zoneless.append(place)
 
     def _compare_other_type(self, given: object, read: object, place: Place) -> None:
-        members = [member for annotation in self._annotations_at(place) for member in members_of(annotation)]
+        members = [
+            member
+            for annotation in self._annotations_at(place)
+            for member in members_of(annotation)
+        ]
         declared = {_origin(class_of(member)) for member in members} - {object}
         is_declared = not declared.isdisjoint(type(given).__mro__)
         if any(isinstance(member, TypeVar) for member in members):
@@ -140,28 +187,54 @@ class Comparison:
             self._compare_dicts(given, read, place)
         elif is_sequence(given) and is_sequence(read) and not is_declared:
             self._compare_items(given, read, place)
-        elif isinstance(given, (str, int, float)) and given == read and not (isinstance(given, Enum) and isinstance(read, Enum)):
+        elif (
+            isinstance(given, (str, int, float))
+            and given == read
+            and not (isinstance(given, Enum) and isinstance(read, Enum))
+        ):
             return  # such as an int for a float
-        elif is_declared or hasattr(given, "get_secret_value") or (is_plain(given) and is_plain(read)):
-            raise Changed(f"{place} is of type {type(given).__name__}, and would come back as {type(read).__name__}")
+        elif (
+            is_declared
+            or hasattr(given, "get_secret_value")
+            or (is_plain(given) and is_plain(read))
+        ):
+            raise Changed(
+                f"{place} is of type {type(given).__name__}, and would come back as "
+                f"{type(read).__name__}"
+            )
         elif is_plain(read):
             self.untyped.append((place, given))
-        elif not _is_stored_alike(given, read):  # it is not of the declared type, as a dict for a dataclass
-            raise Changed(f"{place} is of type {type(given).__name__}, and {type(read).__name__} would change it")
+        elif not _is_stored_alike(given, read):
+            # it is not of the declared type, as a dict for a dataclass
+            raise Changed(
+                f"{place} is of type {type(given).__name__}, and {type(read).__name__} would "
+                "change it"
+            )
 
     def _annotations_at(self, place: Place) -> list[object]:
-        """Returns what is declared for a part. It is looked up only for a part that differs, which is rare."""
+        """Returns what is declared for a part.
+
+        It is looked up only for a part that differs, which is rare.
+        """
         if place.outer is None:
             return [self._declared]
         with suppress(NameError):  # only the frame that defined the class knows the name
             if place.owner is not None:
                 return [annotation_of(place.owner, str(place.name))]
-            return [part for outer in self._annotations_at(place.outer) for part in part_annotations(outer, place.name)]
+            return [
+                part
+                for outer in self._annotations_at(place.outer)
+                for part in part_annotations(outer, place.name)
+            ]
         return []
 
 
-def difference_from_record(read: object, stored: object, *, may_add_fields: bool = False) -> str | None:
-    """Returns the path where what was read would be stored differently, or `None` if it would be the same record."""
+def difference_from_record(
+    read: object, stored: object, *, may_add_fields: bool = False
+) -> str | None:
+    """Returns the path where what was read would be stored differently, or `None` if it would be
+    the same record.
+    """
     try:
         return _first_difference(plain(read), stored, may_add_fields)
     except NotEncodable:  # the store has a codec that holds more than JSON

@@ -1,7 +1,9 @@
-"""The plain form of a pydantic model or a msgspec struct: what its library writes, made deterministic, and with notes.
+"""The plain form of a pydantic model or a msgspec struct: what its library writes, made
+deterministic, and with notes.
 
-The libraries write a set in the order of its hashes, which differs between processes, and keep neither zones nor unset fields.
-So the object and its dump are walked side by side. Where a custom serializer has changed the structure, the dump stays as it is.
+The libraries write a set in the order of its hashes, which differs between processes, and keep
+neither zones nor unset fields. So the object and its dump are walked side by side. Where a custom
+serializer has changed the structure, the dump stays as it is.
 """
 
 import json
@@ -10,7 +12,15 @@ from collections.abc import Collection, Iterable, Mapping
 from datetime import datetime, time
 from typing import TYPE_CHECKING, cast
 
-from durable_core._values.classes import SCALARS, fields_of, is_mapping, is_model, is_root_model, is_sequence, is_set
+from durable_core._values.classes import (
+    SCALARS,
+    fields_of,
+    is_mapping,
+    is_model,
+    is_root_model,
+    is_sequence,
+    is_set,
+)
 from durable_core._values.notes import with_note
 from durable_core._values.zones import note_zone
 
@@ -22,12 +32,19 @@ def dump(instance: object) -> object:
     """Returns the plain form of a model or a struct."""
     if is_model(type(instance)):
         # Its warnings quote values. What they are about is found when the value is read back.
-        return _complete(instance, cast("BaseModel", instance).model_dump(mode="json", by_alias=True, warnings=False))
+        return _complete(
+            instance,
+            cast("BaseModel", instance).model_dump(mode="json", by_alias=True, warnings=False),
+        )
     return _complete(instance, sys.modules["msgspec"].to_builtins(instance))
 
 
-def dict_places(value: Mapping[object, object], stored: Collection[object]) -> Iterable[tuple[object, object]]:
-    """Returns each key of a dict with the key that stands for it in the plain form, where an int or a date has become text."""
+def dict_places(
+    value: Mapping[object, object], stored: Collection[object]
+) -> Iterable[tuple[object, object]]:
+    """Returns each key of a dict with the key that stands for it in the plain form, where an int or
+    a date has become text.
+    """
     if all(key in stored for key in value):
         return zip(value, value, strict=True)
     return zip(value, stored, strict=True) if len(value) == len(stored) else ()
@@ -58,7 +75,9 @@ def _parts(value: object, dumped: Collection[object]) -> Iterable[tuple[object, 
     """Returns the parts of an object, each with its place in the dump."""
     places = dumped if is_mapping(dumped) else range(len(dumped))
     if (fields := fields_of(type(value))) is not None:
-        return [(field.key, getattr(value, field.name, None)) for field in fields if field.key in places]
+        return [
+            (field.key, getattr(value, field.name, None)) for field in fields if field.key in places
+        ]
     if is_mapping(value) and is_mapping(dumped):
         return [(place, value[key]) for key, place in dict_places(value, places)]
     if (is_sequence(value) or is_set(value)) and is_sequence(dumped) and len(value) == len(dumped):
@@ -67,13 +86,24 @@ def _parts(value: object, dumped: Collection[object]) -> Iterable[tuple[object, 
 
 
 def _in_fixed_order(value: object, dumped: object) -> object:
-    """Sorts the items of a set and the fields of a class. Dicts keep their order, and so do the extra fields of a model."""
+    """Sorts the items of a set and the fields of a class.
+
+    Dicts keep their order, and so do the extra fields of a model.
+    """
     if is_set(value) and is_sequence(dumped):
         return sorted(dumped, key=_rank)
-    if is_mapping(dumped) and fields_of(type(value)) is not None and not getattr(value, "__pydantic_extra__", None):
+    if (
+        is_mapping(dumped)
+        and fields_of(type(value)) is not None
+        and not getattr(value, "__pydantic_extra__", None)
+    ):
         return {key: dumped[key] for key in sorted(dumped, key=str)}
     return dumped
 
 
 def _rank(item: object) -> tuple[float, str]:
-    return (item, "") if isinstance(item, (int, float)) else (0, json.dumps(item, ensure_ascii=False, sort_keys=True))
+    return (
+        (item, "")
+        if isinstance(item, (int, float))
+        else (0, json.dumps(item, ensure_ascii=False, sort_keys=True))
+    )

@@ -24,7 +24,8 @@ def function_of(effect: object) -> object:
 def returned_by(effect: object) -> Callable[[object], object]:
     """Returns the type that an effect's own annotation says it returns.
 
-    Raises: `Misconfigured`, saying what to write, when it says none or when the annotation cannot be read.
+    Raises: `Misconfigured`, saying what to write, when it says none or when the annotation cannot
+    be read.
     """
     function = effect if type(effect) is FunctionType else _annotated_function(effect)
     if type(function) is not FunctionType:
@@ -36,7 +37,8 @@ def returned_by(effect: object) -> Callable[[object], object]:
 
 
 def _forget(
-    function: ref[FunctionType], types: dict[ref[FunctionType], Callable[[object], object]] = _return_types
+    function: ref[FunctionType],
+    types: dict[ref[FunctionType], Callable[[object], object]] = _return_types,
 ) -> None:  # globals are gone at exit
     types.pop(function, None)
 
@@ -49,7 +51,8 @@ def _annotated_function(effect: object) -> object:
     if isinstance(function, FunctionType):
         return function
     call = unwrap(type(function).__call__)
-    if hasattr(function, "__wrapped__"):  # a decorator that is a class, whose `__call__` may pass on whatever it gets
+    # a decorator that is a class, whose `__call__` may pass on whatever it gets
+    if hasattr(function, "__wrapped__"):
         with suppress(Misconfigured):
             if returned_by(call) not in (object, hints.ANY):
                 return call
@@ -64,15 +67,17 @@ def _read_return_type(decorated: object) -> Callable[[object], object]:
         hint = hints.return_annotation(function)
     except (KeyError, TypeError):
         raise Misconfigured(
-            f"{name} does not say what it returns: write `async def {name.rpartition('.')[2]}(...) -> str:`, or whatever it "
-            "returns, `-> None` for nothing, or name the type in the step with returns="
+            f"{name} does not say what it returns: write `async def "
+            f"{name.rpartition('.')[2]}(...) -> str:`, or whatever it returns, `-> None` for "
+            "nothing, or name the type in the step with returns="
         ) from None
     except NameError as unknown:
         raise Misconfigured(
-            f"what {name} returns cannot be read, because {unknown}: import or define it in the module, or name the type in "
-            "the step with returns="
+            f"what {name} returns cannot be read, because {unknown}: import or define it in the "
+            "module, or name the type in the step with returns="
         ) from None
-    if get_origin(hint) in (Awaitable, Coroutine):  # it is a plain function that returns an awaitable
+    # it is a plain function that returns an awaitable
+    if get_origin(hint) in (Awaitable, Coroutine):
         hint = get_args(hint)[-1] or NoneType
     try:
         form_of(hint)

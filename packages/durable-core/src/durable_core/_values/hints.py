@@ -1,4 +1,6 @@
-"""Evaluates type annotations one at a time, and unwraps what does not change how a value is stored."""
+"""Evaluates type annotations one at a time, and unwraps what does not change how a value is
+stored.
+"""
 
 import sys
 import typing
@@ -11,43 +13,61 @@ ANY: object = typing.Any  # noqa: TID251 what a user's annotation may say
 _QUALIFIERS = frozenset({"Required", "NotRequired", "ReadOnly", "Final"})
 
 
-def evaluate(annotation: object, namespace: Mapping[str, object], local: Mapping[str, object] | None = None) -> object:
-    """Returns an annotation with its strings evaluated. A name that is imported under `if TYPE_CHECKING` is imported now.
+def evaluate(
+    annotation: object, namespace: Mapping[str, object], local: Mapping[str, object] | None = None
+) -> object:
+    """Returns an annotation with its strings evaluated.
+
+    A name that is imported under `if TYPE_CHECKING` is imported now.
 
     Raises: `NameError`, and whatever else the expression raises.
     """
     holder, names = SimpleNamespace(__annotations__={"it": annotation}), dict(local or {})
     while True:
         try:
-            return typing.get_type_hints(holder, cast("dict[str, object]", namespace), names, include_extras=True)["it"]
+            return typing.get_type_hints(
+                holder, cast("dict[str, object]", namespace), names, include_extras=True
+            )["it"]
         except NameError as unknown:
             name = str(unknown.name)
-            imported: Mapping[str, object] = {} if name in names else _import_for_type_checkers(name, namespace)
+            imported: Mapping[str, object] = (
+                {} if name in names else _import_for_type_checkers(name, namespace)
+            )
             if name not in imported:
                 raise
             names[name] = imported[name]
 
 
 def _import_for_type_checkers(name: str, namespace: Mapping[str, object]) -> Mapping[str, object]:
-    """Runs the statement under a module's `if TYPE_CHECKING` that imports a name, and returns what it binds."""
+    """Runs the statement under a module's `if TYPE_CHECKING` that imports a name, and returns what
+    it binds.
+    """
     import ast
     import linecache
 
-    scope = {key: namespace.get(key) for key in ("__name__", "__package__", "__spec__")}  # for relative imports
+    # for relative imports
+    scope = {key: namespace.get(key) for key in ("__name__", "__package__", "__spec__")}
     path = str(namespace.get("__file__", ""))
     with suppress(SyntaxError, ImportError):  # the caller reports the name as unknown
         for block in ast.parse("".join(linecache.getlines(path))).body:
-            if not (isinstance(block, ast.If) and ast.unparse(block.test).rpartition(".")[2] == "TYPE_CHECKING"):
+            if not (
+                isinstance(block, ast.If)
+                and ast.unparse(block.test).rpartition(".")[2] == "TYPE_CHECKING"
+            ):
                 continue
             for statement in block.body:
-                imports = statement.names if isinstance(statement, (ast.Import, ast.ImportFrom)) else []
+                imports = (
+                    statement.names if isinstance(statement, (ast.Import, ast.ImportFrom)) else []
+                )
                 if any((one.asname or one.name.partition(".")[0]) == name for one in imports):
                     exec(compile(ast.Module([statement], []), path, "exec"), scope)  # noqa: S102 an import of the user's module
     return scope
 
 
 def written_annotations(owner: object) -> Mapping[str, object]:
-    """Returns the annotations of a function or of one class as they are written, without evaluating any."""
+    """Returns the annotations of a function or of one class as they are written, without evaluating
+    any.
+    """
     if sys.version_info >= (3, 14):
         import annotationlib
 
@@ -64,23 +84,40 @@ def return_annotation(function: object) -> object:
     Raises: `KeyError` if it says nothing, `NameError`.
     """
     local = _type_parameters(function)
-    if isinstance(function, FunctionType):  # an inner function may name a class of the function around it
-        for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
+    # an inner function may name a class of the function around it
+    if isinstance(function, FunctionType):
+        for name, cell in zip(
+            function.__code__.co_freevars, function.__closure__ or (), strict=True
+        ):
             with suppress(ValueError):  # the variable has no value yet
                 if isinstance(cell.cell_contents, type):
                     local[name] = cell.cell_contents
-    return evaluate(written_annotations(function)["return"], getattr(function, "__globals__", {}), local)
+    return evaluate(
+        written_annotations(function)["return"], getattr(function, "__globals__", {}), local
+    )
 
 
 def field_annotation(kind: type[object], name: str) -> object:
-    """Returns the annotation of one field of a class, or `object` if it has none. Raises: `NameError`."""
+    """Returns the annotation of one field of a class, or `object` if it has none.
+
+    Raises: `NameError`.
+    """
     for base in kind.__mro__:
         if name in (written := written_annotations(base)):
             namespace = _namespace_of(base)
-            nested = {key: value for key, value in vars(base).items() if key not in namespace and key not in written}
+            nested = {
+                key: value
+                for key, value in vars(base).items()
+                if key not in namespace and key not in written
+            }
             try:
-                annotation = evaluate(written[name], namespace, {base.__name__: base, **nested, **_type_parameters(base)})
-            except TypeError:  # `Final[...]` in a string, which only the annotations of a whole class may have
+                annotation = evaluate(
+                    written[name],
+                    namespace,
+                    {base.__name__: base, **nested, **_type_parameters(base)},
+                )
+            except TypeError:
+                # `Final[...]` in a string, which only the annotations of a whole class may have
                 annotation = typing.get_type_hints(base, include_extras=True)[name]
             return substitute(annotation, _arguments_of_base(kind, base))
     return object
@@ -95,12 +132,18 @@ def _type_parameters(owner: object) -> dict[str, object]:
 
 
 def _arguments_of_base(kind: type[object], base: type[object]) -> Mapping[object, object]:
-    """Returns what the type variables of a generic base stand for in a class, as in `class Prices(Box[Decimal])`."""
+    """Returns what the type variables of a generic base stand for in a class, as in
+    `class Prices(Box[Decimal])`.
+    """
     for parent in () if kind is base else vars(kind).get("__orig_bases__", kind.__bases__):
         origin = get_origin(parent) or parent
         if isinstance(origin, type) and base in origin.__mro__:
             given = type_arguments(parent)
-            return given if origin is base else {v: substitute(a, given) for v, a in _arguments_of_base(origin, base).items()}
+            return (
+                given
+                if origin is base
+                else {v: substitute(a, given) for v, a in _arguments_of_base(origin, base).items()}
+            )
     return {}
 
 
@@ -115,19 +158,31 @@ def substitute(annotation: object, arguments: Mapping[object, object]) -> object
     """Returns an annotation with type variables replaced."""
     if isinstance(annotation, TypeVar):
         return arguments.get(annotation, annotation)
-    variables = getattr(annotation, "__parameters__", ()) if arguments and get_origin(annotation) is not None else ()
+    variables = (
+        getattr(annotation, "__parameters__", ())
+        if arguments and get_origin(annotation) is not None
+        else ()
+    )
     if not variables:
         return annotation
-    return cast("Mapping[object, object]", annotation)[tuple(arguments.get(one, one) for one in variables)]  # a generic alias
+    # a generic alias
+    return cast("Mapping[object, object]", annotation)[
+        tuple(arguments.get(one, one) for one in variables)
+    ]
 
 
 def is_alias(annotation: object) -> bool:
-    """Returns whether it was made by a `type` statement or by `TypeAliasType`, with or without arguments."""
+    """Returns whether it was made by a `type` statement or by `TypeAliasType`, with or without
+    arguments.
+    """
     return type(get_origin(annotation) or annotation).__name__ == "TypeAliasType"
 
 
 def unwrap(annotation: object, metadata: list[object] | None = None) -> object:
-    """Returns the type inside aliases, `NewType`, `Annotated` and qualifiers. What `Annotated` says is added to `metadata`."""
+    """Returns the type inside aliases, `NewType`, `Annotated` and qualifiers.
+
+    What `Annotated` says is added to `metadata`.
+    """
     while True:
         origin = get_origin(annotation)
         if isinstance(annotation, NewType):
@@ -153,7 +208,11 @@ def is_union(annotation: object) -> bool:
 def members_of(annotation: object) -> list[object]:
     """Returns the unwrapped members of a union, or the unwrapped annotation alone."""
     annotation = unwrap(annotation)
-    return [one for member in get_args(annotation) for one in members_of(member)] if is_union(annotation) else [annotation]
+    return (
+        [one for member in get_args(annotation) for one in members_of(member)]
+        if is_union(annotation)
+        else [annotation]
+    )
 
 
 def origin_of(annotation: object) -> object:
@@ -162,7 +221,9 @@ def origin_of(annotation: object) -> object:
 
 
 def class_of(annotation: object) -> type[object]:
-    """Returns the class of an unwrapped annotation, `list` for `list[int]`; `object` if it names none."""
+    """Returns the class of an unwrapped annotation, `list` for `list[int]`; `object` if it names
+    none.
+    """
     kind = origin_of(annotation)
     return kind if kind is not ANY and isinstance(kind, type) else object
 

@@ -1,4 +1,6 @@
-"""Reads a pydantic model or a msgspec struct: its library validates the plain form, and then the notes are applied."""
+"""Reads a pydantic model or a msgspec struct: its library validates the plain form, and then the
+notes are applied.
+"""
 
 import json
 import sys
@@ -32,7 +34,9 @@ def read_model(model: type[object], stored: object) -> object:
     """Returns the pydantic model for a stored value."""
     as_input = renamed([model], stored) if needs_renaming(model) else stored
     # A strict model takes text for a date only when it comes as JSON.
-    return _restore(cast("type[BaseModel]", model).model_validate_json(json.dumps(as_input)), stored)
+    return _restore(
+        cast("type[BaseModel]", model).model_validate_json(json.dumps(as_input)), stored
+    )
 
 
 def read_struct(struct: object, stored: object) -> object:
@@ -41,10 +45,14 @@ def read_struct(struct: object, stored: object) -> object:
 
 
 def masked_field(model: type[object], outer: tuple[object, ...] = ()) -> str:
-    """Returns the name of a field, perhaps of a model within, that pydantic masks whenever it writes it; or an empty text."""
+    """Returns the name of a field, perhaps of a model within, that pydantic masks whenever it
+    writes it; or an empty text.
+    """
     for name, field in pydantic_fields(model).items():
         for part in (field.annotation, *get_args(field.annotation)):
-            secret = f"{model.__name__}.{name}" if name_of(part) in ("SecretStr", "SecretBytes") else ""
+            secret = (
+                f"{model.__name__}.{name}" if name_of(part) in ("SecretStr", "SecretBytes") else ""
+            )
             if isinstance(part, type) and is_model(part) and part not in (model, *outer):
                 secret = masked_field(part, (model, *outer))
             if secret:
@@ -53,7 +61,9 @@ def masked_field(model: type[object], outer: tuple[object, ...] = ()) -> str:
 
 
 def _restore(read: object, stored: object) -> object:
-    """Returns what a library has just built, with the zones and unset fields that the stored value notes."""
+    """Returns what a library has just built, with the zones and unset fields that the stored value
+    notes.
+    """
     if not isinstance(stored, Noted):
         return read
     if isinstance(read, (datetime, time)):
@@ -75,7 +85,9 @@ def _restore_fields(read: object, stored: Noted) -> None:
         return set_field(read, "root", _restore(vars(read)["root"], stored))
     parts: Mapping[object, object] = {}
     if isinstance(stored, (NotedDict, NotedList)):
-        parts = dict[object, object](stored.items() if isinstance(stored, NotedDict) else enumerate(stored))
+        parts = dict[object, object](
+            stored.items() if isinstance(stored, NotedDict) else enumerate(stored)
+        )
     for field in fields_of(kind) or ():
         if isinstance(part := parts.get(field.key), Noted) and hasattr(read, field.name):
             set_field(read, field.name, _restore(getattr(read, field.name), part))
@@ -83,18 +95,29 @@ def _restore_fields(read: object, stored: Noted) -> None:
         _restore_unset(cast("BaseModel", read), unset, parts)
 
 
-def _restore_unset(read: "BaseModel", unset: Collection[str], parts: Mapping[object, object]) -> None:
-    """Marks fields as unset. A default that is still what was stored is put back: it was not validated the first time."""
+def _restore_unset(
+    read: "BaseModel", unset: Collection[str], parts: Mapping[object, object]
+) -> None:
+    """Marks fields as unset.
+
+    A default that is still what was stored is put back: it was not validated the first time.
+    """
     kind = type(read)
     read.model_fields_set.difference_update(unset)
     for name, info in pydantic_fields(kind).items():
         if name not in unset or info.is_required() or info.default_factory is not None:
             continue
         value, default = vars(read).get(name), info.default
-        is_validated = kind.model_config.get("validate_default") if info.validate_default is None else info.validate_default
+        is_validated = (
+            kind.model_config.get("validate_default")
+            if info.validate_default is None
+            else info.validate_default
+        )
         if value is default or is_validated or is_same_value(value, default):
             continue
-        as_stored = sys.modules["pydantic_core"].to_jsonable_python(default, by_alias=True, serialize_unknown=True)
+        as_stored = sys.modules["pydantic_core"].to_jsonable_python(
+            default, by_alias=True, serialize_unknown=True
+        )
         if as_stored == parts.get(info.serialization_alias or name):
             set_field(read, name, info.get_default())
 

@@ -1,14 +1,19 @@
-"""What JSON has no place for, kept beside the value: the zone of a datetime, the unset fields of a model. [RUN-VALUE-NOTES]
+"""What JSON has no place for, kept beside the value: the zone of a datetime, the unset fields of a
+model.
 
-In the store the notes are white space after the JSON text. JSON allows it there, so every other reader, earlier releases
-included, sees the plain value alone. Value and notes are one record: they are written, compared, copied and encrypted together.
-A record of its own could not be written atomically with a message or with the input of `Again`.
+Clauses: [RUN-VALUE-NOTES]
 
-The white space is a sequence of bytes, eight characters each, with a space for 0 and a tab for 1. The bytes are a marker and
-then JSON, compressed if it is long: a list of `[path, note]`, such as `[[["due"], {"zone": "Europe/Berlin"}]]`.
+In the store the notes are white space after the JSON text. JSON allows it there, so every other
+reader, earlier releases included, sees the plain value alone. Value and notes are one record: they
+are written, compared, copied and encrypted together. A record of its own could not be written
+atomically with a message or with the input of `Again`.
 
-In memory a part with a note is an instance of `Noted`, and so is every list and dict around it. So the type of a value alone
-says whether it has notes, and a value without any costs nothing.
+The white space is a sequence of bytes, eight characters each, with a space for 0 and a tab for 1.
+The bytes are a marker and then JSON, compressed if it is long: a list of `[path, note]`, such as
+`[[["due"], {"zone": "Europe/Berlin"}]]`.
+
+In memory a part with a note is an instance of `Noted`, and so is every list and dict around it. So
+the type of a value alone says whether it has notes, and a value without any costs nothing.
 """
 
 import json
@@ -81,7 +86,10 @@ def note_of(value: object) -> Note:
 
 
 def with_note(value: object, note: Note) -> object:
-    """Returns a shallow copy of a plain value with a note added. `None` and a bool cannot have one, and stay as they are."""
+    """Returns a shallow copy of a plain value with a note added.
+
+    `None` and a bool cannot have one, and stay as they are.
+    """
     make = _NOTED.get(type_of(value))
     if make is None:
         return value
@@ -92,7 +100,8 @@ def with_note(value: object, note: Note) -> object:
 
 def without_own_note(value: Noted) -> object:
     """Returns a shallow copy of the plain type. Its parts keep their notes."""
-    return cast("Callable[[object], object]", value.plain_type)(value)  # each of the five copies its argument
+    # each of the five copies its argument
+    return cast("Callable[[object], object]", value.plain_type)(value)
 
 
 def without_notes(value: object) -> object:
@@ -117,7 +126,9 @@ def write_notes(value: Noted) -> str:
 
 
 def read_notes(value: object, space: str) -> object:
-    """Returns a decoded value with the notes in the white space that followed it. Other white space means nothing.
+    """Returns a decoded value with the notes in the white space that followed it.
+
+    Other white space means nothing.
 
     Raises: `ValueError` for notes that are damaged.
     """
@@ -128,10 +139,15 @@ def read_notes(value: object, space: str) -> object:
     try:
         data = int(space.translate(_FROM_SPACE), 2).to_bytes(len(space) // 8)
         text = data[len(_MARKER) :]
-        for path, note in json.loads(zlib.decompress(text) if data.startswith(_MARKER_COMPRESSED) else text):
+        for path, note in json.loads(
+            zlib.decompress(text) if data.startswith(_MARKER_COMPRESSED) else text
+        ):
             value = _attach(value, path, note)
     except (ValueError, TypeError, LookupError, OverflowError, zlib.error):
-        raise ValueError("the white space after the JSON text holds notes that are damaged, or are for another value") from None
+        raise ValueError(
+            "the white space after the JSON text holds notes that are damaged, or are for another "
+            "value"
+        ) from None
     return value
 
 
@@ -147,7 +163,10 @@ def _collect(value: Noted, path: _Path) -> Iterator[tuple[_Path, Note]]:
 def _attach(value: object, path: list[str | int], note: Note) -> object:
     if not path:
         return with_note(value, note)
-    container = cast("dict[str | int, object]", value if isinstance(value, Noted) else with_note(value, {}))  # or a list
+    # or a list
+    container = cast(
+        "dict[str | int, object]", value if isinstance(value, Noted) else with_note(value, {})
+    )
     container[path[0]] = _attach(container[path[0]], path[1:], note)
     return container
 

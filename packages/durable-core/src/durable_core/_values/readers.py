@@ -12,7 +12,17 @@ from functools import cache, lru_cache, partial
 from inspect import iscoroutinefunction
 from itertools import combinations, repeat
 from types import GenericAlias, NoneType, UnionType
-from typing import TYPE_CHECKING, Literal, NamedTuple, NewType, TypeAlias, TypeVar, cast, get_args, get_origin
+from typing import (
+    TYPE_CHECKING,
+    Literal,
+    NamedTuple,
+    NewType,
+    TypeAlias,
+    TypeVar,
+    cast,
+    get_args,
+    get_origin,
+)
 
 from durable_core._plain_form import came_up_in, is_dict, is_list, is_same_value, plain
 from durable_core._values import classes, hints
@@ -32,12 +42,16 @@ if TYPE_CHECKING:
 Reader: TypeAlias = Callable[[object], object]
 
 _EXACT: frozenset[object] = frozenset({str, int, bool, list, dict, NoneType})
-LISTS: frozenset[object] = frozenset({list, abc.Sequence, abc.MutableSequence, abc.Collection, abc.Iterable})
+LISTS: frozenset[object] = frozenset(
+    {list, abc.Sequence, abc.MutableSequence, abc.Collection, abc.Iterable}
+)
 DICTS: frozenset[object] = frozenset({dict, abc.Mapping, abc.MutableMapping})
 
 
 class Form(NamedTuple):
-    """How to read a type: the function that reads it, the type that is stored, and the types of its fields, if any."""
+    """How to read a type: the function that reads it, the type that is stored, and the types of its
+    fields, if any.
+    """
 
     read: Reader
     stored: object = None
@@ -69,7 +83,9 @@ def is_type(parse: object) -> bool:
 
 
 def declared_type(parse: object) -> object | None:
-    """Returns the type that a parser reads, apart from the `None` of `optional`; `None` for a function."""
+    """Returns the type that a parser reads, apart from the `None` of `optional`; `None` for a
+    function.
+    """
     if isinstance(parse, OrNone):
         return declared_type(parse.parse)
     return (parse or NoneType) if is_type(parse) else None
@@ -77,10 +93,14 @@ def declared_type(parse: object) -> object | None:
 
 def form_of(parse: object) -> Form:
     """Returns how a parser reads. Raises: `Misconfigured` for what cannot read a stored value."""
-    if isinstance(parse, (type, GenericAlias, UnionType)) or is_type(parse):  # the first test spares most steps a call
+    # the first test spares most steps a call
+    if isinstance(parse, (type, GenericAlias, UnionType)) or is_type(parse):
         return _form_of_type(parse)
     if not callable(parse):
-        raise Misconfigured(f"{shortened(parse)} is no parser: write a type such as str, or a function that takes what is stored")
+        raise Misconfigured(
+            f"{shortened(parse)} is no parser: write a type such as str, or a function that takes "
+            "what is stored"
+        )
     if iscoroutinefunction(parse):
         raise Misconfigured(f"{parse!r} is async, and a parser is a plain function")
     # Not cached: a body may make a new one on each pass.
@@ -102,7 +122,9 @@ def _build_form(declared: object) -> Form:
     try:
         annotation = hints.unwrap(declared)
     except NameError as unknown:
-        raise Misconfigured(f"{name_of(declared)} cannot be read, because {unknown}: define it in the module") from None
+        raise Misconfigured(
+            f"{name_of(declared)} cannot be read, because {unknown}: define it in the module"
+        ) from None
     origin, parts = hints.origin_of(annotation), get_args(annotation)
     if annotation is object or annotation is ANY or isinstance(annotation, TypeVar):
         return Form(without_notes, object)
@@ -130,23 +152,36 @@ _cached_form = lru_cache(maxsize=1024)(_build_form)
 
 
 def _is_generic_value(kind: type[object]) -> bool:
-    """Returns whether a generic class can be a stored value. `Again` is a dataclass too, but an instruction to the engine."""
-    has_fields = classes.fields_of(kind) is not None or classes.is_typed_dict(kind) or classes.is_named_tuple(kind)
+    """Returns whether a generic class can be a stored value.
+
+    `Again` is a dataclass too, but an instruction to the engine.
+    """
+    has_fields = (
+        classes.fields_of(kind) is not None
+        or classes.is_typed_dict(kind)
+        or classes.is_named_tuple(kind)
+    )
     return has_fields and not issubclass(kind, Value)
 
 
 def _is_text(key: object) -> bool:
     """Returns whether the keys of a dict may be declared so: they are read as they are stored."""
     return all(
-        member in (str, object, ANY) or (get_origin(member) is Literal and all(type(one) is str for one in get_args(member)))
+        member in (str, object, ANY)
+        or (get_origin(member) is Literal and all(type(one) is str for one in get_args(member)))
         for member in hints.members_of(key)
     )
 
 
 def _reader_of(annotation: object) -> Reader:
-    """Returns the reader for a part of a container. An alias may contain itself, so its reader is made at its first use."""
+    """Returns the reader for a part of a container.
+
+    An alias may contain itself, so its reader is made at its first use.
+    """
     if not hints.is_alias(annotation):
-        return (_form_of_type(annotation) if isinstance(annotation, TypeVar) else form_of(annotation)).read
+        return (
+            _form_of_type(annotation) if isinstance(annotation, TypeVar) else form_of(annotation)
+        ).read
     form = cache(partial(_form_of_type, annotation))
     return lambda stored: form().read(stored)
 
@@ -157,11 +192,19 @@ def _of_class(kind: type[object], annotation: object) -> Form:
         return _of_model(cast("type[BaseModel]", kind))
     if classes.is_struct(kind):
         config = cast("type[Struct]", kind).__struct_config__
-        fields = {field.encode_name: field.type for field in sys.modules["msgspec"].structs.fields(annotation)}
+        fields = {
+            field.encode_name: field.type
+            for field in sys.modules["msgspec"].structs.fields(annotation)
+        }
         stored = list if config.array_like else dict
-        return Form(partial(read_struct, annotation), stored, fields | {config.tag_field or "": config.tag})
+        return Form(
+            partial(read_struct, annotation), stored, fields | {config.tag_field or "": config.tag}
+        )
     if classes.is_named_tuple(kind):
-        readers = [_reader_of(hint) for hint in field_types(annotation, getattr(kind, "_fields", ())).values()]
+        readers = [
+            _reader_of(hint)
+            for hint in field_types(annotation, getattr(kind, "_fields", ())).values()
+        ]
         return Form(partial(_in_order, lambda parts: make(*parts), readers), list)
     if dataclasses.is_dataclass(kind):
         names = [field.name for field in dataclasses.fields(kind) if field.init]
@@ -182,32 +225,60 @@ def _of_class(kind: type[object], annotation: object) -> Form:
 
 
 def field_types(annotation: object, names: Iterable[str]) -> dict[str, object]:
-    """Returns the types of some fields of a class, which may be generic. Raises: `Misconfigured`."""
+    """Returns the types of some fields of a class, which may be generic.
+
+    Raises: `Misconfigured`.
+    """
     kind, arguments = hints.class_of(annotation), hints.type_arguments(annotation)
     try:
-        return {name: hints.substitute(hints.field_annotation(kind, name), arguments) for name in names}
+        return {
+            name: hints.substitute(hints.field_annotation(kind, name), arguments) for name in names
+        }
     except NameError as unknown:
-        raise Misconfigured(f"the fields of {kind.__name__} cannot be read, because {unknown}: define it in the module") from None
+        raise Misconfigured(
+            f"the fields of {kind.__name__} cannot be read, because {unknown}: define it in the "
+            "module"
+        ) from None
 
 
 def _of_model(model: type[BaseModel]) -> Form:
     if secret := masked_field(model):
-        raise Misconfigured(f"pydantic writes asterisks for {secret}: save where the secret is kept, and not the secret")
+        raise Misconfigured(
+            f"pydantic writes asterisks for {secret}: save where the secret is kept, and not the "
+            "secret"
+        )
     read = partial(read_model, model)
-    if model.__pydantic_core_schema__["type"] != "model" or model.__pydantic_root_model__:  # it takes more than its fields
+    # it takes more than its fields
+    if model.__pydantic_core_schema__["type"] != "model" or model.__pydantic_root_model__:
         return Form(read, model)
-    return Form(read, dict, {field.serialization_alias or name: field.annotation for name, field in model.model_fields.items()})
+    return Form(
+        read,
+        dict,
+        {
+            field.serialization_alias or name: field.annotation
+            for name, field in model.model_fields.items()
+        },
+    )
 
 
-def _constructor(kind: Callable[..., object], names: Iterable[str]) -> Callable[[dict[str, object]], object]:
-    """Returns what makes a dataclass from its fields. That of pydantic takes them under their aliases."""
+def _constructor(
+    kind: Callable[..., object], names: Iterable[str]
+) -> Callable[[dict[str, object]], object]:
+    """Returns what makes a dataclass from its fields.
+
+    That of pydantic takes them under their aliases.
+    """
     keywords = {name: str(input_paths(cast("type[object]", kind), name)[0][0]) for name in names}
     if all(name == keyword for name, keyword in keywords.items()):
         return lambda fields: kind(**fields)
     return lambda fields: kind(**{keywords[name]: value for name, value in fields.items()})
 
 
-def _of_fields(make: Callable[[dict[str, object]], object], fields: Mapping[str, object], rest: Reader | None = None) -> Form:
+def _of_fields(
+    make: Callable[[dict[str, object]], object],
+    fields: Mapping[str, object],
+    rest: Reader | None = None,
+) -> Form:
     readers: dict[object, Reader] = {}  # filled on use: a class may contain itself
 
     def read(stored: object) -> object:
@@ -236,7 +307,8 @@ def _of_union(members: Sequence[object]) -> Reader:
         looks_alike = (form.stored, form.fields) == (other_form.stored, other_form.fields)
         if looks_alike and (form.fields is not None or form.stored in (one, other)):
             raise Misconfigured(
-                f"{name_of(one)} and {name_of(other)} look the same in the store: put them into classes that differ in a field, "
+                f"{name_of(one)} and {name_of(other)} look the same in the store: put them into "
+                "classes that differ in a field, "
                 f'such as `kind: Literal["{name_of(one)}"] = "{name_of(one)}"`'
             )
     has_choice = sum(form.stored is not NoneType for form in forms) > 1
@@ -244,7 +316,9 @@ def _of_union(members: Sequence[object]) -> Reader:
 
 
 def _member_of_union(members: Sequence[Form], has_choice: bool, stored: object) -> object:
-    """Reads with the first member that would store the value as it is stored; if none would, with the first that takes it."""
+    """Reads with the first member that would store the value as it is stored; if none would, with
+    the first that takes it.
+    """
     if stored is None and any(member.stored is NoneType for member in members):
         return None
     refusals: list[Exception] = []
@@ -273,17 +347,26 @@ def _is_stored_as(read: object, stored: object) -> bool:
 
 
 def _closest(members: Sequence[Form], keys: Set[object]) -> Sequence[Form]:
-    """Returns the members of a union that a dict with these keys may have been made of, the likeliest one first.
+    """Returns the members of a union that a dict with these keys may have been made of, the
+    likeliest one first.
 
-    A class ignores keys that it does not know, so the value of another member might seem to fit. Therefore only the members that
-    ignore the fewest keys are tried, beginning with the one that has the fewest missing fields.
+    A class ignores keys that it does not know, so the value of another member might seem to fit.
+    Therefore only the members that ignore the fewest keys are tried, beginning with the one that
+    has the fewest missing fields.
     """
 
     def distance(member: Form) -> tuple[int, int]:
         fields = member.fields
-        return (0, sys.maxsize) if fields is None else (len(keys - fields.keys()), len(fields.keys() - keys))
+        return (
+            (0, sys.maxsize)
+            if fields is None
+            else (len(keys - fields.keys()), len(fields.keys() - keys))
+        )
 
-    closest = sorted((member for member in members if member.stored not in classes.SCALARS), key=distance) or members
+    closest = (
+        sorted((member for member in members if member.stored not in classes.SCALARS), key=distance)
+        or members
+    )
     return [member for member in closest if distance(member)[0] == distance(closest[0])[0]]
 
 
@@ -306,13 +389,17 @@ def _items(make: Callable[[list[object]], object], read: Reader, stored: object)
     return _read_items(make, repeat(read), stored)
 
 
-def _in_order(make: Callable[[list[object]], object], readers: Sequence[Reader], stored: object) -> object:
+def _in_order(
+    make: Callable[[list[object]], object], readers: Sequence[Reader], stored: object
+) -> object:
     if is_list(stored) and len(stored) != len(readers):
         raise Mismatch(f"it has {len(stored)} items, and must have {len(readers)}")
     return _read_items(make, readers, stored)
 
 
-def _read_items(make: Callable[[list[object]], object], readers: Iterable[Reader], stored: object) -> object:
+def _read_items(
+    make: Callable[[list[object]], object], readers: Iterable[Reader], stored: object
+) -> object:
     parts: list[object] = []
     items = cast("list[object]", _checked(list, stored))
     try:
@@ -327,7 +414,9 @@ def _read_items(make: Callable[[list[object]], object], readers: Iterable[Reader
 def _checked(kind: type[object], stored: object) -> object:
     """Returns a stored value of a plain type, with its notes."""
     if type(stored) is not kind and type_of(stored) is not kind:
-        raise Mismatch(f"it is of type {type_of(stored).__name__}, and must be exactly {kind.__name__}")
+        raise Mismatch(
+            f"it is of type {type_of(stored).__name__}, and must be exactly {kind.__name__}"
+        )
     return stored
 
 
@@ -363,7 +452,10 @@ def _duration(stored: object) -> timedelta:
 
 def _from_text(kind: type[object], stored: object) -> object:
     if not isinstance(stored, str):
-        raise Mismatch(f"it is of type {type_of(stored).__name__}, and must be a {name_of(kind)}, stored as text")
+        raise Mismatch(
+            f"it is of type {type_of(stored).__name__}, and must be a {name_of(kind)}, stored as "
+            "text"
+        )
     try:
         if kind is datetime:
             return moment(stored)
@@ -371,7 +463,11 @@ def _from_text(kind: type[object], stored: object) -> object:
             return restore_zone(time.fromisoformat(stored), stored)
         if kind is date:
             return date.fromisoformat(stored)
-        return zone_named(str(stored)) if is_zone_class(kind) else cast("Callable[[str], object]", kind)(stored)
+        return (
+            zone_named(str(stored))
+            if is_zone_class(kind)
+            else cast("Callable[[str], object]", kind)(stored)
+        )
     except Mismatch:
         raise
     except (ValueError, ArithmeticError):  # their messages quote the text

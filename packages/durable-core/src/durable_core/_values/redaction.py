@@ -1,4 +1,8 @@
-"""Says why a stored value was refused, without repeating the value: errors reach the log and the store. [RUN-PARSE-QUIET]"""
+"""Says why a stored value was refused, without repeating the value: errors reach the log and the
+store.
+
+Clauses: [RUN-PARSE-QUIET]
+"""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -33,12 +37,16 @@ def explain(error: Exception, stored: object) -> str:
 
 
 def redacted(error: Exception, value: object) -> str:
-    """Returns the type and the message of an error of other code, without anything of the value that it is about."""
+    """Returns the type and the message of an error of other code, without anything of the value
+    that it is about.
+    """
     return f"{type(error).__name__}: {_redact(_text_of(error), value)}".removesuffix(": ")
 
 
 def safe_cause(error: Exception, stored: object) -> Exception:
-    """Returns the error as the cause of a refusal; or, if it would show the value, a stand-in with the same traceback."""
+    """Returns the error as the cause of a refusal; or, if it would show the value, a stand-in with
+    the same traceback.
+    """
     if not _shows_value(error, stored):
         return error
     kind = next((kind for kind in _STAND_INS if isinstance(error, kind)), Exception)
@@ -60,13 +68,18 @@ def _shows_value(error: Exception, stored: object) -> bool:
 
 
 def _is_of_pydantic(error: BaseException) -> bool:
-    return type(error).__name__ == "ValidationError" and type(error).__module__.startswith("pydantic")
+    return type(error).__name__ == "ValidationError" and type(error).__module__.startswith(
+        "pydantic"
+    )
 
 
 def _explain_validation(error: "ValidationError") -> str:
     problems = error.errors()
     lines = [
-        f"{'.'.join(map(str, (error.title, *problem['loc'])))}: {_redact(problem['msg'], problem['input'])}"
+        (
+            f"{'.'.join(map(str, (error.title, *problem['loc'])))}: "
+            f"{_redact(problem['msg'], problem['input'])}"
+        )
         for problem in problems[:_MOST_ERRORS]
     ]
     if len(problems) > _MOST_ERRORS:
@@ -82,8 +95,15 @@ def _text_of(anything: object) -> str:
 
 
 def _redact(message: str, stored: object) -> str:
-    """Hides the texts and numbers of a value in a message that other code wrote, and any quoted piece of them."""
-    texts = {form.lower() for leaf in _leaves(stored) for form in (leaf, repr(leaf)[1:-1]) if form.strip()}
+    """Hides the texts and numbers of a value in a message that other code wrote, and any quoted
+    piece of them.
+    """
+    texts = {
+        form.lower()
+        for leaf in _leaves(stored)
+        for form in (leaf, repr(leaf)[1:-1])
+        if form.strip()
+    }
 
     def hide_piece(quoted: re.Match[str]) -> str:
         piece = quoted[2].lower().removesuffix("...")
@@ -92,12 +112,20 @@ def _redact(message: str, stored: object) -> str:
     lowered = message.lower()
     shown = sorted((text for text in texts if text in lowered), key=len, reverse=True)
     message = _QUOTED.sub(hide_piece, message)
-    patterns = [re.escape(text) if len(text) >= _SHORT else rf"(?<!\w)(?<!at \[){re.escape(text)}(?!\w)" for text in shown]
-    return re.sub("|".join(patterns), _HIDDEN, message, flags=re.IGNORECASE) if patterns else message
+    patterns = [
+        re.escape(text) if len(text) >= _SHORT else rf"(?<!\w)(?<!at \[){re.escape(text)}(?!\w)"
+        for text in shown
+    ]
+    return (
+        re.sub("|".join(patterns), _HIDDEN, message, flags=re.IGNORECASE) if patterns else message
+    )
 
 
 def _leaves(value: object) -> Iterator[str]:
-    """Yields the texts and numbers in a value. One that could not be encoded may be any object, and may contain itself."""
+    """Yields the texts and numbers in a value.
+
+    One that could not be encoded may be any object, and may contain itself.
+    """
     pending = [value]
     seen: dict[int, object] = {}
     while pending:

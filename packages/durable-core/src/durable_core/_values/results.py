@@ -1,7 +1,10 @@
-"""Records the result of a step, and checks it against the type that the step declares. [RUN-VALUE-STEP]
+"""Records the result of a step, and checks it against the type that the step declares.
 
-A result that would come back as something else is recorded all the same, or its effect would run again. Its record notes the
-refusal, so that a later pass, which no longer has the object to compare with, refuses it too.
+Clauses: [RUN-VALUE-STEP]
+
+A result that would come back as something else is recorded all the same, or its effect would run
+again. Its record notes the refusal, so that a later pass, which no longer has the object to compare
+with, refuses it too.
 """
 
 from collections.abc import Awaitable
@@ -20,12 +23,23 @@ from durable_core.contract import E_contra, Recorded
 from durable_core.errors import NotEncodable, NotParsed, shortened
 
 
-def record_result(records: Records[E_contra], key: str, value: object, parse: object, took: timedelta) -> Awaitable[Recorded]:
-    """Records what an effect returned. Raises: `NotEncodable`; `NotParsed` where the record cannot hold the refusal."""
-    return records.record(key, value, took) if is_plain(value) else _record_typed(records, key, value, parse, took)
+def record_result(
+    records: Records[E_contra], key: str, value: object, parse: object, took: timedelta
+) -> Awaitable[Recorded]:
+    """Records what an effect returned.
+
+    Raises: `NotEncodable`; `NotParsed` where the record cannot hold the refusal.
+    """
+    return (
+        records.record(key, value, took)
+        if is_plain(value)
+        else _record_typed(records, key, value, parse, took)
+    )
 
 
-async def _record_typed(records: Records[E_contra], key: str, value: object, parse: object, took: timedelta) -> Recorded:
+async def _record_typed(
+    records: Records[E_contra], key: str, value: object, parse: object, took: timedelta
+) -> Recorded:
     workflow, declared = records.claim.holder.workflow, declared_type(parse)
     if declared is not None:  # a function may make of it what it likes
         stored = plain_form_in(records.checkpointer, workflow, key, value)
@@ -40,25 +54,39 @@ async def _record_typed(records: Records[E_contra], key: str, value: object, par
     except NotEncodable as refused:
         if not is_by_own_class(refused):
             raise
-    # Its own class cannot read it. Either the step has another parser, or it raises once the result is recorded.
-    return await records.record(key, plain_form_in(records.checkpointer, workflow, key, value), took)
+    # Its own class cannot read it. Either the step has another parser, or it raises once the result
+    # is recorded.
+    return await records.record(
+        key, plain_form_in(records.checkpointer, workflow, key, value), took
+    )
 
 
-async def _record_refused(records: Records[E_contra], key: str, stored: object, refusal: Refusal, took: timedelta) -> Recorded:
+async def _record_refused(
+    records: Records[E_contra], key: str, stored: object, refusal: Refusal, took: timedelta
+) -> Recorded:
     recorded = await records.record(key, with_note(stored, {"refusal": refusal}), took)
-    if recorded.first and "refusal" not in note_of(recorded.value):  # a custom codec may keep no notes
-        raise NotParsed(records.claim.holder.workflow, key, shortened(stored), refusal["reason"], fresh=True)
+    # a custom codec may keep no notes
+    if recorded.first and "refusal" not in note_of(recorded.value):
+        raise NotParsed(
+            records.claim.holder.workflow, key, shortened(stored), refusal["reason"], fresh=True
+        )
     return recorded
 
 
-def _refusal(comparison: Comparison, value: object, stored: object, parse: object) -> Refusal | None:
+def _refusal(
+    comparison: Comparison, value: object, stored: object, parse: object
+) -> Refusal | None:
     """Returns why the parser would give something else than the value, or `None`."""
     try:
         read = form_of(parse).read(stored)
     except Exception:
         return None  # the step raises this on every pass, once the result is recorded
     try:
-        comparison.check(value, read, Place(None, type(value).__name__ if fields_of(type(value)) else "the result"))
+        comparison.check(
+            value,
+            read,
+            Place(None, type(value).__name__ if fields_of(type(value)) else "the result"),
+        )
     except Changed as changed:
         is_lost = difference_from_record(read, stored) is None
         return Refusal(reason=str(changed), parser=name_of(declared_type(parse)), is_lost=is_lost)

@@ -1,4 +1,7 @@
-"""Checks a plain value against a shape, and says in words what a shape takes. [RUN-ANSWER-FIELDS]"""
+"""Checks a plain value against a shape, and says in words what a shape takes.
+
+Clauses: [RUN-ANSWER-FIELDS]
+"""
 
 import json
 import operator
@@ -33,7 +36,10 @@ _EXACT: Mapping[str, tuple[type, ...]] = {
     "float": (float, int),
     "str": (str,),
 }
-_BOOLS = frozenset({"0", "1", "0.0", "1.0", "on", "off", "t", "f", "true", "false", "y", "n", "yes", "no"})  # as pydantic has it
+# as pydantic has it
+_BOOLS = frozenset(
+    {"0", "1", "0.0", "1.0", "on", "off", "t", "f", "true", "false", "y", "n", "yes", "no"}
+)
 _LIMITS: Mapping[str, tuple[Callable[[float, float], bool], str]] = {
     "ge": (operator.ge, "at least {}"),
     "gt": (operator.gt, "more than {}"),
@@ -53,7 +59,9 @@ class Problem(NamedTuple):
     text: str
 
     def __str__(self) -> str:
-        path = "".join(f"[{place}]" if isinstance(place, int) else f".{place}" for place in self.path).removeprefix(".")
+        path = "".join(
+            f"[{place}]" if isinstance(place, int) else f".{place}" for place in self.path
+        ).removeprefix(".")
         return f"{path!r} {self.text}" if path else f"it {self.text}"
 
 
@@ -64,8 +72,14 @@ def describe(shape: Shape) -> str:
         return " or ".join(dict.fromkeys(map(describe, shape.get("parts", ()))))
     if kind == "choice":
         choices = [json.dumps(one, ensure_ascii=False) for one in shape.get("choices", ())]
-        return " or ".join([*choices[:_MOST_CHOICES], "..."] if len(choices) > _MOST_CHOICES else choices)
-    limits = [_LIMITS[name][1].format(limit) for name, limit in shape.get("limits", {}).items() if name in _LIMITS]
+        return " or ".join(
+            [*choices[:_MOST_CHOICES], "..."] if len(choices) > _MOST_CHOICES else choices
+        )
+    limits = [
+        _LIMITS[name][1].format(limit)
+        for name, limit in shape.get("limits", {}).items()
+        if name in _LIMITS
+    ]
     return ", ".join([_WORDS.get(kind, "any value"), *limits])
 
 
@@ -98,7 +112,9 @@ def _problems_of_union(shape: Shape, value: object, path: tuple[object, ...]) ->
     return min(inside, key=len) if inside else [Problem(path, f"has to be {describe(shape)}")]
 
 
-def _problems_of_class(shape: Shape, value: Mapping[object, object], path: tuple[object, ...]) -> Iterator[Problem]:
+def _problems_of_class(
+    shape: Shape, value: Mapping[object, object], path: tuple[object, ...]
+) -> Iterator[Problem]:
     fields = shape.get("fields", ())
     unknown = [str(key) for key in value if not any(key in field["keys"] for field in fields)]
     for field in fields:
@@ -115,14 +131,22 @@ def _problems_of_class(shape: Shape, value: Mapping[object, object], path: tuple
 
 
 def _misspelling(field: FieldShape, unknown: Sequence[str]) -> str | None:
-    """Returns the key that was probably meant for an absent field. Other unknown keys are ignored, as a webhook sends many."""
+    """Returns the key that was probably meant for an absent field.
+
+    Other unknown keys are ignored, as a webhook sends many.
+    """
     from difflib import SequenceMatcher  # few answers need it
 
     name = field["keys"][0]
     for key in unknown:
-        is_numbered = re.findall(r"\d+", key) != re.findall(r"\d+", name)  # "line2" is no misspelling of "line1"
-        is_longer_name = key.startswith(f"{name}_") or name.startswith(f"{key}_")  # nor is "approved_by" one of "approved"
-        if not (is_numbered or is_longer_name) and SequenceMatcher(None, key.lower(), name.lower()).ratio() >= _ALIKE:
+        # "line2" is no misspelling of "line1"
+        is_numbered = re.findall(r"\d+", key) != re.findall(r"\d+", name)
+        # nor is "approved_by" one of "approved"
+        is_longer_name = key.startswith(f"{name}_") or name.startswith(f"{key}_")
+        if (
+            not (is_numbered or is_longer_name)
+            and SequenceMatcher(None, key.lower(), name.lower()).ratio() >= _ALIKE
+        ):
             return key
     return None
 
@@ -193,7 +217,12 @@ def _is_within_limits(shape: Shape, value: object) -> bool:
     for name, limit in shape.get("limits", {}).items():
         measure: float | None
         if name.endswith("_length"):
-            measure = len(value) if isinstance(value, Sized) and shape.get("type") in ("str", "list", "dict", "union") else None
+            measure = (
+                len(value)
+                if isinstance(value, Sized)
+                and shape.get("type") in ("str", "list", "dict", "union")
+                else None
+            )
         else:
             measure = value if isinstance(value, int) else _as_number(value)
         if name in _LIMITS and measure is not None and not _LIMITS[name][0](measure, limit):

@@ -1,7 +1,10 @@
-"""Describes a declared type as JSON, so that a client without the application's classes can check an answer. [RUN-ANSWER-FIELDS]
+"""Describes a declared type as JSON, so that a client without the application's classes can check
+an answer.
 
-A shape errs on the side of accepting: where only code can decide, as with a validator that runs before the type is checked, it
-says "any".
+Clauses: [RUN-ANSWER-FIELDS]
+
+A shape errs on the side of accepting: where only code can decide, as with a validator that runs
+before the type is checked, it says "any".
 """
 
 import dataclasses
@@ -11,7 +14,16 @@ from datetime import date, datetime, time, timedelta
 from enum import Enum
 from inspect import getattr_static
 from types import NoneType
-from typing import TYPE_CHECKING, Literal, NamedTuple, NotRequired, TypedDict, cast, get_args, get_origin
+from typing import (
+    TYPE_CHECKING,
+    Literal,
+    NamedTuple,
+    NotRequired,
+    TypedDict,
+    cast,
+    get_args,
+    get_origin,
+)
 
 from durable_core._plain_form import plain
 from durable_core._values import classes, hints
@@ -34,12 +46,16 @@ class FieldShape(TypedDict):
 class Shape(TypedDict, total=False):
     """What a value may be. A client accepts anything for a `type` that it does not know."""
 
-    type: str  # any, null, bool, int, float, str, date, datetime, time, decimal, uuid, choice, list, tuple, dict, class, union
-    lenient: bool  # a library reads it, which takes more forms: "5" for an int, a timestamp for a datetime
+    # any, null, bool, int, float, str, date, datetime, time, decimal, uuid, choice, list, tuple,
+    # dict, class, union
+    type: str
+    # a library reads it, which takes more forms: "5" for an int, a timestamp for a datetime
+    lenient: bool
     naive: bool  # a datetime needs no offset
     limits: dict[str, float]  # ge, gt, le, lt, min_length, max_length
     choices: list[object]
-    parts: list["Shape"]  # the items of a tuple, the members of a union, or one for every item of a list or dict
+    # the items of a tuple, the members of a union, or one for every item of a list or dict
+    parts: list["Shape"]
     fields: list[FieldShape]
     closed: bool  # a class refuses keys that it does not know
 
@@ -53,7 +69,13 @@ class _Reader(NamedTuple):
     depth: int  # how many more levels of classes are described
 
 
-_SCALARS: dict[object, str] = {NoneType: "null", bool: "bool", int: "int", float: "float", str: "str"}
+_SCALARS: dict[object, str] = {
+    NoneType: "null",
+    bool: "bool",
+    int: "int",
+    float: "float",
+    str: "str",
+}
 _LIMITS = ("ge", "gt", "le", "lt", "min_length", "max_length")
 _CHANGES_TEXT = ("coerce_numbers_to_str", "str_strip_whitespace")
 
@@ -71,15 +93,25 @@ def _shape(declared: object, reader: _Reader, given_metadata: Iterable[object] =
     metadata = list(given_metadata)
     try:
         annotation = hints.unwrap(declared, metadata)
-        metadata = [one for given in metadata for one in getattr(given, "metadata", [given])] if reader.library else []
+        metadata = (
+            [one for given in metadata for one in getattr(given, "metadata", [given])]
+            if reader.library
+            else []
+        )
         if not all(map(_only_restricts, metadata)):
             return {"type": "any"}
         if any(getattr(one, "strict", None) is False for one in metadata):
             reader = reader._replace(is_strict=False)
         shape = _bare_shape(annotation, reader)
-    except (NameError, Misconfigured, NotEncodable):  # the worker reports it, if a value ever gets there
+    except (NameError, Misconfigured, NotEncodable):
+        # the worker reports it, if a value ever gets there
         return {"type": "any"}
-    limits = {name: limit for one in metadata for name in _LIMITS if type(limit := getattr(one, name, None)) in (int, float)}
+    limits = {
+        name: limit
+        for one in metadata
+        for name in _LIMITS
+        if type(limit := getattr(one, name, None)) in (int, float)
+    }
     if limits and all(abs(cast("float", limit)) < float("inf") for limit in limits.values()):
         shape["limits"] = cast("dict[str, float]", limits)
     return shape
@@ -88,9 +120,16 @@ def _shape(declared: object, reader: _Reader, given_metadata: Iterable[object] =
 def _only_restricts(metadata: object) -> bool:
     """Returns whether what `Annotated` says leaves the accepted types as they are."""
     kind = type(metadata)
-    is_constraint = kind.__module__ == "annotated_types" or kind.__name__ in ("Meta", "Strict", "Tag", "Discriminator")
+    is_constraint = kind.__module__ == "annotated_types" or kind.__name__ in (
+        "Meta",
+        "Strict",
+        "Tag",
+        "Discriminator",
+    )
     if kind.__name__ == "_PydanticGeneralMetadata":
-        return not any(getattr(metadata, name, False) for name in ("coerce_numbers_to_str", "strip_whitespace"))
+        return not any(
+            getattr(metadata, name, False) for name in ("coerce_numbers_to_str", "strip_whitespace")
+        )
     return is_constraint or kind is str or kind.__name__.endswith("Serializer")
 
 
@@ -101,7 +140,11 @@ def _bare_shape(annotation: object, reader: _Reader) -> Shape:
     if get_origin(annotation) is Literal:
         return {"type": "choice", "choices": [plain(one) for one in arguments]}
     if kind in _SCALARS:
-        return {"type": _SCALARS[kind]} if reader.is_strict else {"type": _SCALARS[kind], "lenient": True}
+        return (
+            {"type": _SCALARS[kind]}
+            if reader.is_strict
+            else {"type": _SCALARS[kind], "lenient": True}
+        )
     if (
         kind in LISTS
         or kind in (set, frozenset)
@@ -114,14 +157,25 @@ def _bare_shape(annotation: object, reader: _Reader) -> Shape:
         return {"type": "dict", "parts": [_shape(arguments[1] if arguments else object, reader)]}
     if issubclass(kind, Enum):
         return _of_enum(kind, reader)
-    if classes.fields_of(kind) is not None or classes.is_typed_dict(kind) or classes.is_named_tuple(kind):
+    if (
+        classes.fields_of(kind) is not None
+        or classes.is_typed_dict(kind)
+        or classes.is_named_tuple(kind)
+    ):
         inner = reader._replace(outer=(*reader.outer, annotation), depth=reader.depth - 1)
-        return _of_class(annotation, inner) if reader.depth and annotation not in reader.outer else {"type": "any"}
+        return (
+            _of_class(annotation, inner)
+            if reader.depth and annotation not in reader.outer
+            else {"type": "any"}
+        )
     return _of_format(kind, reader)
 
 
 def is_closed_enum(kind: type[Enum]) -> bool:
-    """Returns whether an enum takes the values of its members alone. One with a `_missing_` of its own takes others too."""
+    """Returns whether an enum takes the values of its members alone.
+
+    One with a `_missing_` of its own takes others too.
+    """
     return getattr_static(kind, "_missing_") is vars(Enum)["_missing_"]
 
 
@@ -150,17 +204,26 @@ def _of_format(kind: type[object], reader: _Reader) -> Shape:
 def _of_class(annotation: object, reader: _Reader) -> Shape:
     kind = hints.class_of(annotation)
     if hasattr(kind, "__pydantic_decorators__"):
-        return _of_pydantic(kind, reader._replace(library="pydantic", is_strict=bool(config_of(kind).get("strict"))))
+        return _of_pydantic(
+            kind, reader._replace(library="pydantic", is_strict=bool(config_of(kind).get("strict")))
+        )
     if classes.is_struct(kind):
         return _of_struct(annotation, reader._replace(library="msgspec", is_strict=True))
     if reader.library == "pydantic":  # the model around it may give it aliases
         return {"type": "any"}
     if classes.is_named_tuple(kind):
         types = field_types(annotation, getattr(kind, "_fields", ())).values()
-        return {"type": "any"} if reader.library else {"type": "tuple", "parts": [_shape(one, reader) for one in types]}
+        return (
+            {"type": "any"}
+            if reader.library
+            else {"type": "tuple", "parts": [_shape(one, reader) for one in types]}
+        )
     required = _required_fields(kind)
     types_by_name = field_types(annotation, required)
-    fields = [_field([name], _shape(types_by_name[name], reader), is_required) for name, is_required in required.items()]
+    fields = [
+        _field([name], _shape(types_by_name[name], reader), is_required)
+        for name, is_required in required.items()
+    ]
     return {"type": "class", "fields": fields}
 
 
@@ -168,10 +231,17 @@ def _required_fields(kind: type[object]) -> dict[str, bool]:
     """Returns for each field of a dataclass or a typed dict whether it has to be given."""
     if dataclasses.is_dataclass(kind):
         missing, fields = dataclasses.MISSING, dataclasses.fields(kind)
-        return {field.name: field.default is missing and field.default_factory is missing for field in fields if field.init}
+        return {
+            field.name: field.default is missing and field.default_factory is missing
+            for field in fields
+            if field.init
+        }
     required: frozenset[str] = getattr(kind, "__required_keys__", frozenset())
     # Under `from __future__ import annotations`, `__required_keys__` does not see `NotRequired`.
-    return {name: name in required and "NotRequired" not in str(hint) for name, hint in hints.written_annotations(kind).items()}
+    return {
+        name: name in required and "NotRequired" not in str(hint)
+        for name, hint in hints.written_annotations(kind).items()
+    }
 
 
 def _of_struct(annotation: object, reader: _Reader) -> Shape:
@@ -179,28 +249,46 @@ def _of_struct(annotation: object, reader: _Reader) -> Shape:
     if config.array_like:
         return {"type": "list"}
     described = sys.modules["msgspec"].structs.fields(annotation)
-    fields = [_field([field.encode_name], _shape(field.type, reader), field.required) for field in described]
+    fields = [
+        _field([field.encode_name], _shape(field.type, reader), field.required)
+        for field in described
+    ]
     if config.tag_field is not None:
-        fields.append(_field([config.tag_field], {"type": "choice", "choices": [config.tag]}, False))
+        fields.append(
+            _field([config.tag_field], {"type": "choice", "choices": [config.tag]}, False)
+        )
     return {"type": "class", "fields": fields, "closed": config.forbid_unknown_fields}
 
 
 def _of_pydantic(kind: type[object], reader: _Reader) -> Shape:
     decorators, config = getattr(kind, "__pydantic_decorators__"), config_of(kind)  # noqa: B009 a model or a dataclass
     is_custom = getattr(kind, "__pydantic_custom_init__", False) or any(
-        "__get_pydantic_core_schema__" in vars(base) for base in kind.__mro__ if not base.__module__.startswith("pydantic")
+        "__get_pydantic_core_schema__" in vars(base)
+        for base in kind.__mro__
+        if not base.__module__.startswith("pydantic")
     )
-    if is_custom or any(one.info.mode != "after" for one in (decorators.model_validators | decorators.root_validators).values()):
+    if is_custom or any(
+        one.info.mode != "after"
+        for one in (decorators.model_validators | decorators.root_validators).values()
+    ):
         return {"type": "any"}
-    validators = [one.info for one in (decorators.field_validators | decorators.validators).values()]
-    converted = {name for validator in validators if validator.mode != "after" for name in validator.fields}
+    validators = [
+        one.info for one in (decorators.field_validators | decorators.validators).values()
+    ]
+    converted = {
+        name for validator in validators if validator.mode != "after" for name in validator.fields
+    }
     fields: list[FieldShape] = []
     is_closed = config.get("extra") == "forbid" and not computed_keys(kind)
     for field in classes.fields_of(kind) or ():
         info, paths = classes.pydantic_fields(kind)[field.name], input_paths(kind, field.name)
-        is_described = converted.isdisjoint((field.name, "*")) and all(len(path) == 1 for path in paths)
+        is_described = converted.isdisjoint((field.name, "*")) and all(
+            len(path) == 1 for path in paths
+        )
         is_described = is_described and not any(config.get(name) for name in _CHANGES_TEXT)
-        shape: Shape = _shape(info.annotation, reader, info.metadata) if is_described else {"type": "any"}
+        shape: Shape = (
+            _shape(info.annotation, reader, info.metadata) if is_described else {"type": "any"}
+        )
         if classes.is_root_model(kind):
             return shape
         keys = dict.fromkeys([*(str(path[0]) for path in paths), str(field.key)])
@@ -209,4 +297,8 @@ def _of_pydantic(kind: type[object], reader: _Reader) -> Shape:
 
 
 def _field(keys: Sequence[str], shape: Shape, is_required: bool) -> FieldShape:
-    return {"keys": list(keys), "shape": shape} if is_required else {"keys": list(keys), "shape": shape, "optional": True}
+    return (
+        {"keys": list(keys), "shape": shape}
+        if is_required
+        else {"keys": list(keys), "shape": shape, "optional": True}
+    )

@@ -1,7 +1,7 @@
 """Checks at the write that a value will come back as it was given. [RUN-VALUE]
 
-A model, dataclass or struct names its own type, so it is checked wherever it is written: it is read back from its record, and
-compared with the original.
+A model, dataclass or struct names its own type, so it is checked wherever it is written: it is read
+back from its record, and compared with the original.
 """
 
 import re
@@ -20,7 +20,10 @@ from durable_core._values.redaction import explain
 from durable_core.errors import Misconfigured, NotEncodable
 
 _OUTCOME = "outcome:"  # as in `keys`, which a codec does not depend on
-_ADVICE = "A class has to read what it writes: a validator must not convert twice, and the classes of a union need a tag field"
+_ADVICE = (
+    "A class has to read what it writes: a validator must not convert twice, and the classes of a "
+    "union need a tag field"
+)
 
 
 def verify(workflow: str, key: str, value: object, stored: object) -> None:
@@ -46,13 +49,18 @@ class _Verification:
 
     def verify(self, value: object, stored: object, place: Place) -> None:
         if is_dict(value) and is_dict(stored):
-            self._verify_parts(((name, part, stored.get(name)) for name, part in value.items()), place)
+            self._verify_parts(
+                ((name, part, stored.get(name)) for name, part in value.items()), place
+            )
         elif is_list(value) and is_list(stored):
             self._verify_parts(zip(range(len(value)), value, stored, strict=False), place)
         elif isinstance(value, (datetime, time)) and isinstance(stored, str):
             self._verify_moment(value, stored, place)
-        elif fields_of(type(value)) is not None and type(stored) is not type(value):  # a custom codec may carry it as it is
-            self._verify_instance(value, stored, Place(None, type(value).__name__) if place.outer is None else place)
+        elif fields_of(type(value)) is not None and type(stored) is not type(value):
+            # a custom codec may carry it as it is
+            self._verify_instance(
+                value, stored, Place(None, type(value).__name__) if place.outer is None else place
+            )
 
     def _verify_parts(self, parts: Iterable[tuple[object, object, object]], place: Place) -> None:
         for name, part, stored in parts:
@@ -70,15 +78,26 @@ class _Verification:
         kind = type(value)
         try:
             read = read_model(kind, stored) if is_model(kind) else form_of(kind).read(stored)
-        except Misconfigured:  # it cannot be declared as a type, so only a function or an untyped reader gets it
+        except Misconfigured:
+            # it cannot be declared as a type, so only a function or an untyped reader gets it
             if is_dict(stored):
-                self._verify_parts(((name, getattr(value, str(name), None), part) for name, part in stored.items()), place)
+                self._verify_parts(
+                    (
+                        (name, getattr(value, str(name), None), part)
+                        for name, part in stored.items()
+                    ),
+                    place,
+                )
             return
         except Exception as refused:
-            reason = f"{kind.__name__} cannot read what it writes for {place}: {explain(refused, stored)}"
+            reason = (
+                f"{kind.__name__} cannot read what it writes for {place}: "
+                f"{explain(refused, stored)}"
+            )
         else:
             return self._compare(value, read, place)
-        self._refuse_unreadable(reason)  # outside the handler: the error that was caught may quote the value
+        # outside the handler: the error that was caught may quote the value
+        self._refuse_unreadable(reason)
 
     def _compare(self, value: object, read: object, place: Place) -> None:
         comparison = Comparison(type(value))
@@ -93,10 +112,18 @@ class _Verification:
             self.verify(part, plain(part), inner)
 
     def _refuse_unreadable(self, reason: str) -> None:
-        """Refuses a value that no reader of its type would get. A result is kept: the work is done, and few read its type."""
+        """Refuses a value that no reader of its type would get.
+
+        A result is kept: the work is done, and few read its type.
+        """
         if self._key != _OUTCOME:
             raise NotEncodable(reason, self._workflow, self._key) from None
-        _warn_once(self._workflow, self._key, "unreadable", f"it can be read only without its type: {reason}")
+        _warn_once(
+            self._workflow,
+            self._key,
+            "unreadable",
+            f"it can be read only without its type: {reason}",
+        )
 
 
 def warn_of_losses(workflow: str, key: str, comparison: Comparison) -> None:
@@ -105,24 +132,33 @@ def warn_of_losses(workflow: str, key: str, comparison: Comparison) -> None:
         place, part = comparison.untyped[0]
         names = ", ".join(sorted({name_of(type(one)) for _, one in comparison.untyped}))
         message = (
-            f"{place} is of type {name_of(type(part))}, which is not declared there, so it comes back as plain JSON. "
-            f"To keep {names}, declare the type in place of Any or object, for instance as a field of a dataclass or a TypedDict"
+            f"{place} is of type {name_of(type(part))}, which is not declared there, so it comes "
+            f"back as plain JSON. To keep {names}, declare the type in place of Any or object, "
+            "for instance as a field of a dataclass or a TypedDict"
         )
         _warn_once(workflow, key, "untyped", message)
     if comparison.zoneless:
         message = (
-            f"{comparison.zoneless[0]} comes back with a fixed offset in place of its time zone. A zone is kept for a "
-            "zoneinfo.ZoneInfo, outside the keys of a dict, by JsonCodec and by codecs that wrap it"
+            f"{comparison.zoneless[0]} comes back with a fixed offset in place of its time zone. "
+            "A zone is kept for a zoneinfo.ZoneInfo, outside the keys of a dict, by JsonCodec "
+            "and by codecs that wrap it"
         )
         _warn_once(workflow, key, "zone", message)
 
 
 def _warn_once(workflow: str, key: str, topic: str, message: str) -> None:
-    """Logs once for each kind of workflow and call: `invoice/2` repeats `invoice/1`, and `row 2` repeats `row 1`."""
+    """Logs once for each kind of workflow and call: `invoice/2` repeats `invoice/1`, and `row 2`
+    repeats `row 1`.
+    """
     warnings = _warnings_of(re.sub(r"\d+", "", workflow.partition("/")[0]), re.sub(r"\d+", "", key))
     if topic not in warnings:
         warnings.add(topic)
-        log.warning("%s of workflow %r: %s", "the result" if key == _OUTCOME else repr(key), workflow, message)
+        log.warning(
+            "%s of workflow %r: %s",
+            "the result" if key == _OUTCOME else repr(key),
+            workflow,
+            message,
+        )
 
 
 @lru_cache(maxsize=4096)

@@ -1,8 +1,9 @@
 """Writes and reads `Wait.type`, which says what an answer may be. [RUN-ANSWER-FIELDS]
 
-It lists plain types and certain values, with `|` between them. A type that has fields, items or a format adds its shape as a
-last alternative, in the form of a text: `str|"shape:{...}"`. A client that knows no shapes sees one more value that it may
-answer with, and checks the rest as it always does.
+It lists plain types and certain values, with `|` between them. A type that has fields, items or a
+format adds its shape as a last alternative, in the form of a text: `str|"shape:{...}"`. A client
+that knows no shapes sees one more value that it may answer with, and checks the rest as it always
+does.
 """
 
 import json
@@ -23,7 +24,9 @@ _PLAIN_TYPES = ("str", "int", "float", "bool", "list", "dict")
 
 
 def type_stored(parse: object) -> str:
-    """Returns what a value for the parser may be in the store, as `Wait.type` has it; empty where nobody can say."""
+    """Returns what a value for the parser may be in the store, as `Wait.type` has it; empty where
+    nobody can say.
+    """
     declared = declared_type(parse)
     if declared is None:
         return ""
@@ -50,7 +53,9 @@ _cached_type = lru_cache(maxsize=1024)(_type)
 
 
 def _takes_anything(shape: Shape) -> bool:
-    return shape.get("type") == "any" or (shape.get("type") == "union" and any(map(_takes_anything, shape.get("parts", ()))))
+    return shape.get("type") == "any" or (
+        shape.get("type") == "union" and any(map(_takes_anything, shape.get("parts", ())))
+    )
 
 
 def _has_details(shape: Shape) -> bool:
@@ -68,7 +73,11 @@ def _plain_types(declared: object) -> str:
     if stored is NoneType:
         return as_choice(None)
     if is_union(stored):
-        return "|".join(types) if all(types := [_plain_types(part) for part in get_args(stored)]) else ""
+        return (
+            "|".join(types)
+            if all(types := [_plain_types(part) for part in get_args(stored)])
+            else ""
+        )
     if isinstance(annotation, type) and issubclass(annotation, Enum) and is_closed_enum(annotation):
         return "|".join(map(as_choice, annotation))
     name = name_of(stored)
@@ -77,7 +86,8 @@ def _plain_types(declared: object) -> str:
 
 def as_choice(value: object) -> str:
     """Returns one value that an answer may have, as `Wait.type` has it."""
-    text = json.dumps(plain(value), ensure_ascii=False, separators=(",", ":"), sort_keys=True)  # so all spaces are in texts
+    # so all spaces are in texts
+    text = json.dumps(plain(value), ensure_ascii=False, separators=(",", ":"), sort_keys=True)
     return text.replace(" ", r"\u0020").replace("|", r"\u007c")
 
 
@@ -86,4 +96,5 @@ def split_type(wait_type: str) -> tuple[str, Shape | None]:
     plain_types, bar, last = wait_type.rpartition("|")
     if not (bar and last.startswith(f'"{_SHAPE}{{\\"type\\":')):
         return wait_type, None
-    return plain_types, cast("Shape", json.loads(json.loads(last).removeprefix(_SHAPE)))  # as `_type` writes it
+    # as `_type` writes it
+    return plain_types, cast("Shape", json.loads(json.loads(last).removeprefix(_SHAPE)))

@@ -10,7 +10,9 @@ Moment = TypeVar("Moment", bound=datetime | time)
 
 def is_zone_class(kind: type[object]) -> bool:
     """Returns whether it is `ZoneInfo` or a subclass, without importing it."""
-    return issubclass(kind, tzinfo) and any(base.__module__.startswith("zoneinfo") for base in kind.__mro__)
+    return issubclass(kind, tzinfo) and any(
+        base.__module__.startswith("zoneinfo") for base in kind.__mro__
+    )
 
 
 def zone_name(zone: object) -> str | None:

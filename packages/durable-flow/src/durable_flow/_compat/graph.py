@@ -1,4 +1,7 @@
-"""The first release's graphs, which have sources for their inputs. A run turns them into the nodes of `durable_flow.graph`."""
+"""The first release's graphs, which have sources for their inputs.
+
+A run turns them into the nodes of `durable_flow.graph`.
+"""
 
 from __future__ import annotations
 
@@ -23,10 +26,18 @@ class Source(Generic[T_co]):
 
 
 class Node(Generic[T_co]):
-    """A name, an async function, and the handles whose values it is called with. `after` are nodes, or their names."""
+    """A name, an async function, and the handles whose values it is called with.
+
+    `after` are nodes, or their names.
+    """
 
     def __init__(
-        self, name: str, function: Callable[..., Awaitable[T_co]], /, *depends: Handle[object], after: Sequence[After] = ()
+        self,
+        name: str,
+        function: Callable[..., Awaitable[T_co]],
+        /,
+        *depends: Handle[object],
+        after: Sequence[After] = (),
     ) -> None:
         keys.check_name(name, "the name of a node")
         if (keys.is_reserved(name) and not keys.is_former_name(name)) or name == keys.INPUT:
@@ -45,7 +56,8 @@ After: TypeAlias = Node[object] | str
 class Graph(Generic[T, *Inputs]):
     """What leads to an output. A run takes an input for each source.
 
-    Raises: `ValueError` for two handles of one name, a source that is not listed, an unknown name in `after`, a cycle.
+    Raises: `ValueError` for two handles of one name, a source that is not listed, an unknown name
+    in `after`, a cycle.
     """
 
     def __init__(self, output: Handle[T], /, *sources: Source[object]) -> None:
@@ -55,28 +67,51 @@ class Graph(Generic[T, *Inputs]):
     def given(self, inputs: Sequence[object]) -> dict[str, object]:
         """Returns the inputs by the names of their sources."""
         if len(inputs) != len(self.sources):
-            raise TypeError(f"the graph takes {len(self.sources)} inputs, and was given {len(inputs)}")
+            raise TypeError(
+                f"the graph takes {len(self.sources)} inputs, and was given {len(inputs)}"
+            )
         return {source.name: value for source, value in zip(self.sources, inputs, strict=True)}
 
 
 async def run_durably(
-    graph: Graph[T, *Inputs], checkpointer: Checkpointer[E], holder: Pass, /, *inputs: *Inputs, limit: int = 16
+    graph: Graph[T, *Inputs],
+    checkpointer: Checkpointer[E],
+    holder: Pass,
+    /,
+    *inputs: *Inputs,
+    limit: int = 16,
 ) -> T:
-    """Calls `durable_flow.graph.run_durably`. Raises: as that, and `ValueError` when the workflow holds a key that is no node."""
+    """Calls `durable_flow.graph.run_durably`.
+
+    Raises: as that, and `ValueError` when the workflow holds a key that is no node.
+    """
     values = graph.given(inputs)
-    recorded = [key for key in await checkpointer.load(holder.workflow) if key != keys.INPUT and not keys.is_reserved(key)]
+    recorded = [
+        key
+        for key in await checkpointer.load(holder.workflow)
+        if key != keys.INPUT and not keys.is_reserved(key)
+    ]
     if unknown := [key for key in recorded if key not in graph.nodes]:
-        raise ValueError(f"workflow {holder.workflow!r} holds {shortened(unknown)}, which are no nodes of this graph")
+        raise ValueError(
+            f"workflow {holder.workflow!r} holds {shortened(unknown)}, which are no nodes of this "
+            "graph"
+        )
     nodes: dict[str, current.Node[object]] = {}
     for name, node in graph.nodes.items():
         arguments = [values[handle.name] for handle in node.depends]
-        values[name] = nodes[name] = current.Node(name, node.function, *arguments, after=tuple(nodes[one] for one in node.after))
+        values[name] = nodes[name] = current.Node(
+            name, node.function, *arguments, after=tuple(nodes[one] for one in node.after)
+        )
     if isinstance(graph.output, Source):
         return cast("T", values[graph.output.name])
-    return cast("T", await current.run_durably(nodes[graph.output.name], checkpointer, holder, limit=limit))
+    return cast(
+        "T", await current.run_durably(nodes[graph.output.name], checkpointer, holder, limit=limit)
+    )
 
 
-def _nodes_before(output: Handle[object], sources: Sequence[Source[object]]) -> dict[str, Node[object]]:
+def _nodes_before(
+    output: Handle[object], sources: Sequence[Source[object]]
+) -> dict[str, Node[object]]:
     """Returns the nodes that lead to the output, and the output itself, by their names."""
     known: dict[str, Handle[object]] = {}
     pending = [*sources, output]
@@ -85,7 +120,9 @@ def _nodes_before(output: Handle[object], sources: Sequence[Source[object]]) -> 
         if known.get(handle.name, handle) is not handle or sources.count(handle) > 1:
             raise ValueError(f"two handles of the graph have the name {handle.name!r}")
         if isinstance(handle, Source) and handle not in sources:
-            raise ValueError(f"source {handle.name!r} is not listed: write Graph(output, {handle.name})")
+            raise ValueError(
+                f"source {handle.name!r} is not listed: write Graph(output, {handle.name})"
+            )
         if isinstance(handle, Node) and handle.name not in known:
             pending += handle.leads
         known[handle.name] = handle
@@ -97,9 +134,13 @@ def _in_order(nodes: dict[str, Node[object]]) -> dict[str, Node[object]]:
     sorter = TopologicalSorter[str]()
     for name, node in nodes.items():
         if unknown := [other for other in node.after if other not in nodes]:
-            raise ValueError(f"node {name!r} comes after {unknown[0]!r}, which is no node of this graph")
+            raise ValueError(
+                f"node {name!r} comes after {unknown[0]!r}, which is no node of this graph"
+            )
         sorter.add(name, *(handle.name for handle in node.depends), *node.after)
     try:
         return {name: nodes[name] for name in sorter.static_order() if name in nodes}
     except CycleError as cycle:
-        raise ValueError(f"the graph has a cycle: {' -> '.join(map(repr, cycle.args[1]))}") from None
+        raise ValueError(
+            f"the graph has a cycle: {' -> '.join(map(repr, cycle.args[1]))}"
+        ) from None

@@ -1,4 +1,7 @@
-"""Migrates a schema of data format 1, which the first release wrote. The work is one statement: see `format1.sql`."""
+"""Migrates a schema of data format 1, which the first release wrote.
+
+The work is one statement: see `format1.sql`.
+"""
 
 from __future__ import annotations
 
@@ -32,15 +35,17 @@ from durable_postgres._driver import Rows, fetched
 
 log = logging.getLogger("durable_postgres")
 
-LEASES = 65.0  # seconds to wait for the leases of stopped workers to expire: a little more than the default lease
+# seconds to wait for the leases of stopped workers to expire: a little more than the default lease
+LEASES = 65.0
 PROGRESS = 5.0  # seconds between two lines in the log
 PART = 20_000  # records that are copied between two looks at the clock
 _PAUSE = 0.2
 _WORKER_RUNS, _OBSTACLE = "DU010", "DU011"
 _LOCK = "SELECT pg_advisory_xact_lock(7041988311)"  # of every migration
 
-# The claims and deliveries that have not expired, and whose holder may still be connected: a session that began after the last
-# heartbeat did not send it. A role does not see when the sessions of other roles began.
+# The claims and deliveries that have not expired, and whose holder may still be connected: a
+# session that began after the last heartbeat did not send it. A role does not see when the sessions
+# of other roles began.
 _LEASES = """
 SELECT lease.workflow, lease.ends AT TIME ZONE 'UTC' AS ends FROM (
     SELECT c.workflow, least(c.seen + c.alive, c.until), c.seen FROM @schema@.workflow_claim c WHERE c.held
@@ -56,7 +61,9 @@ ORDER BY lease.ends DESC
 
 
 def around(migration: str, name: str, partitions: int) -> str:
-    """Returns a statement that runs `migration`, which makes the current schema, and moves the data of format 1 into it."""
+    """Returns a statement that runs `migration`, which makes the current schema, and moves the data
+    of format 1 into it.
+    """
     template = (resources.files("durable_postgres._compat") / "format1.sql").read_text("utf-8")
     marks = {
         "@leases@": _LEASES,
@@ -88,11 +95,22 @@ class OldSchema(NamedTuple):
         ((database, name, partitions),) = rows
         return cls(text(database), text(name), number(partitions))
 
-    def error(self, obstacle: str = "this program may not change it. Stop the workers of the first release.") -> SchemaMismatch:
+    def error(
+        self,
+        obstacle: str = "this program may not change it. Stop the workers of the first release.",
+    ) -> SchemaMismatch:
         """Returns the error that says what prevents the migration, and the command to run."""
-        arguments = shlex.join([self.name, str(self.partitions)] if self.partitions else [self.name])
-        command = f"python -m durable_postgres schema {arguments} | psql -v ON_ERROR_STOP=1 -d {shlex.quote(self.database)}"
-        return SchemaMismatch(f"schema {self.name!r} has data format 1, and {obstacle} Then run as its owner: `{command}`")
+        arguments = shlex.join(
+            [self.name, str(self.partitions)] if self.partitions else [self.name]
+        )
+        command = (
+            f"python -m durable_postgres schema {arguments} | psql -v ON_ERROR_STOP=1 -d "
+            f"{shlex.quote(self.database)}"
+        )
+        return SchemaMismatch(
+            f"schema {self.name!r} has data format 1, and {obstacle} Then run as its owner: "
+            f"`{command}`"
+        )
 
 
 class Migration:
@@ -117,20 +135,30 @@ class Migration:
                     return await self._apply()
             except (LockNotAvailable, DeadlockDetected) as error:
                 if time.monotonic() - self._began > schema.MIGRATING:
-                    raise self._old.error("another transaction holds its tables. Let that finish.") from error
+                    raise self._old.error(
+                        "another transaction holds its tables. Let that finish."
+                    ) from error
                 self._report("waiting for another transaction, which holds the tables")
             except psycopg.Error as error:
-                may_look_again = error.sqlstate == _WORKER_RUNS and time.monotonic() - self._began <= LEASES
+                may_look_again = (
+                    error.sqlstate == _WORKER_RUNS and time.monotonic() - self._began <= LEASES
+                )
                 if not may_look_again:
                     self._explain(error)
                     raise
             await asyncio.sleep(_PAUSE)
 
     async def _is_leased(self) -> bool:
-        """Returns whether a lease is still to expire. Raises: `SchemaMismatch` after a heartbeat, and when time is up."""
+        """Returns whether a lease is still to expire.
+
+        Raises: `SchemaMismatch` after a heartbeat, and when time is up.
+        """
         statement = schema.rendered(_LEASES, self._old.name).replace("%", "%%").encode()
-        async with schema.transaction(self._connections, READING, "the search for old workers") as connection:
-            await connection.execute(_LOCK)  # so that nobody migrates between the next two statements
+        async with schema.transaction(
+            self._connections, READING, "the search for old workers"
+        ) as connection:
+            # so that nobody migrates between the next two statements
+            await connection.execute(_LOCK)
             if not await fetched(connection, sql.FORMAT1.encode(), (self._old.name,)):
                 return False
             leases = await fetched(connection, statement, ())
@@ -138,9 +166,14 @@ class Migration:
             self._first_leases = set(leases)
         if not leases:
             return False
-        renewed = [workflow for workflow, ends in leases if (workflow, ends) not in self._first_leases]
+        renewed = [
+            workflow for workflow, ends in leases if (workflow, ends) not in self._first_leases
+        ]
         if renewed:
-            raise self._old.error(f"a worker of the first release is running workflow {renewed[0]!r}. Stop those workers.")
+            raise self._old.error(
+                f"a worker of the first release is running workflow {renewed[0]!r}. Stop those "
+                "workers."
+            )
         workflow, ends = leases[0]
         if time.monotonic() - self._began > LEASES:
             holds = f"a worker of the first release holds workflow {workflow!r} until {ends} UTC"
@@ -151,7 +184,9 @@ class Migration:
     async def _apply(self) -> None:
         statement = schema.printed(self._old.name, partitions=self._old.partitions)
         self._applied = time.monotonic()
-        async with schema.transaction(self._connections, schema.MIGRATING, "the migration") as connection:
+        async with schema.transaction(
+            self._connections, schema.MIGRATING, "the migration"
+        ) as connection:
             connection.add_notice_handler(self._noticed)
             try:
                 await schema.apply(connection, statement)
@@ -166,14 +201,20 @@ class Migration:
             raise self._old.error(f"{said}. {error.diag.message_hint}") from error
         if isinstance(error, (InsufficientPrivilege, ReadOnlySqlTransaction)):
             raise self._old.error(
-                f"this role or server cannot migrate it ({said}). Stop the workers of the first release."
+                f"this role or server cannot migrate it ({said}). Stop the workers of the first "
+                "release."
             ) from error
-        if isinstance(error, (DependentObjectsStillExist, DuplicateFunction, DuplicateObject, DuplicateTable)):
+        if isinstance(
+            error, (DependentObjectsStillExist, DuplicateFunction, DuplicateObject, DuplicateTable)
+        ):
             detail = error.diag.message_detail or said
-            raise self._old.error(f"an object of the application is in the way ({detail}). Rename or drop that first.") from error
+            raise self._old.error(
+                f"an object of the application is in the way ({detail}). Rename or drop that first."
+            ) from error
         if self._applied is not None and time.monotonic() - self._applied >= schema.MIGRATING:
             raise self._old.error(
-                f"its migration was undone after {schema.MIGRATING:.0f} s. Keep the workers stopped."
+                f"its migration was undone after {schema.MIGRATING:.0f} s. Keep the workers "
+                "stopped."
             ) from error
 
     def _noticed(self, notice: Diagnostic) -> None:

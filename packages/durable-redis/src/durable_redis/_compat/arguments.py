@@ -9,9 +9,11 @@ from durable_redis.checkpointer import RedisCheckpointer
 
 
 class AmbiguousKey(str):
-    """The key of `hash_key(name, workflow)`, which the first release read as `hash_key(workflow, name)`.
+    """The key of `hash_key(name, workflow)`, which the first release read as
+    `hash_key(workflow, name)`.
 
-    Only an effect shows which was meant, because its workflow is known. So the key carries the arguments there.
+    Only an effect shows which was meant, because its workflow is known. So the key carries the
+    arguments there.
     """
 
     name: object
@@ -30,33 +32,49 @@ class AmbiguousKey(str):
 @cache
 def _log_argument_order() -> None:
     logging.getLogger("durable_redis").warning(
-        "RedisCheckpointer.hash_key takes (name, workflow), and the first release took (workflow, name). "
-        "Write hash_key(name, workflow=...) or hash_key(workflow, name=...) to say which you mean"
+        "RedisCheckpointer.hash_key takes (name, workflow), and the first release took (workflow, "
+        "name). Write hash_key(name, workflow=...) or hash_key(workflow, name=...) to say which "
+        "you mean"
     )
 
 
 def refuse_workflow_first(workflow: str, key: object) -> None:
-    """Raises: `Misconfigured` if the key is named after the effect's workflow, and placed with another one."""
+    """Raises: `Misconfigured` if the key is named after the effect's workflow, and placed with
+    another one.
+    """
     if isinstance(key, AmbiguousKey) and key.name == workflow and key.workflow != workflow:
         raise Misconfigured(
-            f"an effect of workflow {workflow!r} uses hash_key({workflow!r}, {key.workflow!r}), whose arguments are in the first "
-            f"release's order, so it would miss its data: write hash_key({workflow!r}, name={key.workflow!r})"
+            f"an effect of workflow {workflow!r} uses hash_key({workflow!r}, {key.workflow!r}), "
+            "whose arguments are in the first release's order, so it would miss its data: write "
+            f"hash_key({workflow!r}, name={key.workflow!r})"
         )
 
 
 def warn_of_declared() -> None:
     """Warns of `declared=`, which has no effect."""
-    warn("declared=", "a server that lets a script use undeclared keys of its own slot, and leave the argument out")
+    warn(
+        "declared=",
+        "a server that lets a script use undeclared keys of its own slot, and leave the argument "
+        "out",
+    )
 
 
 def partitions_of_half(half: str) -> int:
-    """Returns the number of partitions for a checkpointer or scheduler on a cluster that was given none."""
-    warn(f"{half} on a cluster without partitions=", "partitions=1 for one slot, or more to spread workflows over nodes")
+    """Returns the number of partitions for a checkpointer or scheduler on a cluster that was given
+    none.
+    """
+    warn(
+        f"{half} on a cluster without partitions=",
+        "partitions=1 for one slot, or more to spread workflows over nodes",
+    )
     return 1
 
 
 def workflow_first(checkpointer: RedisCheckpointer, workflow: str, name: str) -> str:
-    """Returns the key of `hash_key(workflow, name=name)`. A checkpointer by itself had separate keys for each workflow."""
+    """Returns the key of `hash_key(workflow, name=name)`.
+
+    A checkpointer by itself had separate keys for each workflow.
+    """
     if checkpointer._count is None:  # pyright: ignore[reportPrivateUsage] # it belongs to a RedisDurable
         warn("hash_key(workflow, name=...)", "hash_key(name, workflow)")
         return checkpointer.hash_key(name, workflow)

@@ -1,4 +1,6 @@
-"""`python -m durable_redis migrate`: for a namespace that its application cannot migrate when it opens it."""
+"""`python -m durable_redis migrate`: for a namespace that its application cannot migrate when it
+opens it.
+"""
 
 from __future__ import annotations
 
@@ -24,12 +26,20 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Runs the command, and returns its exit code."""
     parser = argparse.ArgumentParser(prog="python -m durable_redis")
     about = "migrate a namespace from format 1; safe to interrupt and to repeat"
-    migrate = parser.add_subparsers(required=True, dest="command").add_parser("migrate", help=about, description=about)
+    migrate = parser.add_subparsers(required=True, dest="command").add_parser(
+        "migrate", help=about, description=about
+    )
     migrate.add_argument("url", metavar="URL", help="the server, as for durable_redis.open")
-    migrate.add_argument("--namespace", default="durable", help="as the store has it (default: durable)")
+    migrate.add_argument(
+        "--namespace", default="durable", help="as the store has it (default: durable)"
+    )
     migrate.add_argument("--partitions", type=int, help="as the store has it")
-    migrate.add_argument("--split", action="store_true", help="a RedisCheckpointer by itself wrote the records")
-    migrate.add_argument("--force", action="store_true", help="go on although old workers seem to be running")
+    migrate.add_argument(
+        "--split", action="store_true", help="a RedisCheckpointer by itself wrote the records"
+    )
+    migrate.add_argument(
+        "--force", action="store_true", help="go on although old workers seem to be running"
+    )
     options = parser.parse_args(arguments)
     logging.basicConfig(level=logging.INFO, format="%(message)s")
     try:

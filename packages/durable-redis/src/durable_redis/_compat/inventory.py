@@ -1,7 +1,8 @@
 """Which keys of format 1 a namespace has.
 
-A `RedisDurable` and a scheduler had the tags of today, without escapes: `{namespace}`, or `{namespace:0}` and so on. A
-checkpointer by itself had `{namespace:workflow}:r`, `:c` and `:a`. So `{a:1}` may be a namespace, a partition or a workflow.
+A `RedisDurable` and a scheduler had the tags of today, without escapes: `{namespace}`, or
+`{namespace:0}` and so on. A checkpointer by itself had `{namespace:workflow}:r`, `:c` and `:a`. So
+`{a:1}` may be a namespace, a partition or a workflow.
 """
 
 from __future__ import annotations
@@ -21,7 +22,10 @@ _OF_QUEUE = re.compile(r":q:(.+):([zdxsl])", re.DOTALL)  # a bell alone does not
 
 @dataclass(frozen=True)
 class OldWorkflow:
-    """The keys of a workflow. With `may_be_shared` they may be another namespace's, and are copied instead of moved."""
+    """The keys of a workflow.
+
+    With `may_be_shared` they may be another namespace's, and are copied instead of moved.
+    """
 
     workflow: str
     tag: str
@@ -53,7 +57,10 @@ class ApplicationKey:
 
 
 class Inventory:
-    """Sorts the keys that SCAN found. `tags` has the namespace's own tags of format 1, each with its tag in format 2."""
+    """Sorts the keys that SCAN found.
+
+    `tags` has the namespace's own tags of format 1, each with its tag in format 2.
+    """
 
     def __init__(self, layout: Layout, tags: dict[str, str], keys: Iterable[bytes]) -> None:
         self._layout, self._tags = layout, tags
@@ -91,14 +98,23 @@ class Inventory:
     def workflows(self) -> list[OldWorkflow]:
         """Returns the workflows of a `RedisDurable` that have no list of records yet."""
         return [
-            OldWorkflow(workflow, tag, *_keys(f"{tag}:r:{workflow}", f"{tag}:c:{workflow}", f"{tag}:a:{workflow}"))
+            OldWorkflow(
+                workflow,
+                tag,
+                *_keys(f"{tag}:r:{workflow}", f"{tag}:c:{workflow}", f"{tag}:a:{workflow}"),
+            )
             for tag, workflow in self._workflows - self._converted
         ]
 
     def split_workflows(self, *, with_shared: bool) -> list[OldWorkflow]:
         """Returns the workflows of a checkpointer by itself."""
         return [
-            OldWorkflow(workflow, tag, *_keys(f"{tag}:r", f"{tag}:c", f"{tag}:a"), may_be_shared=_is_ambiguous(tag))
+            OldWorkflow(
+                workflow,
+                tag,
+                *_keys(f"{tag}:r", f"{tag}:c", f"{tag}:a"),
+                may_be_shared=_is_ambiguous(tag),
+            )
             for tag in self._own_tags
             if (workflow := self._workflow_of(tag)) and (with_shared or not _is_ambiguous(tag))
         ]
@@ -126,7 +142,9 @@ class Inventory:
         return found
 
     def _workflow_of(self, tag: str) -> str | None:
-        """Returns the workflow of this namespace that had this tag for itself, if there can be one."""
+        """Returns the workflow of this namespace that had this tag for itself, if there can be
+        one.
+        """
         namespace = self._layout.namespace
         workflow = unquote(tag[len(namespace) + 2 : -1])
         return workflow if own_tag(namespace, workflow) == tag else None

@@ -1,7 +1,8 @@
 """The migration of a namespace from format 1 to format 2.
 
-Each workflow and each wakeup is converted in one commit, and what is converted already is left alone. From the first write to the
-last, every tag is marked as being migrated. So whoever opens the namespace after a kill does what is left before anything else.
+Each workflow and each wakeup is converted in one commit, and what is converted already is left
+alone. From the first write to the last, every tag is marked as being migrated. So whoever opens the
+namespace after a kill does what is left before anything else.
 """
 
 from __future__ import annotations
@@ -50,13 +51,24 @@ class Migration:
         force: Go on even if there are signs of old workers, or of another number of partitions.
     """
 
-    def __init__(self, check: FormatCheck, *, is_asked_for: bool = False, force: bool = False) -> None:
+    def __init__(
+        self, check: FormatCheck, *, is_asked_for: bool = False, force: bool = False
+    ) -> None:
         self._check, self._server, self._layout = check, check.server, check.layout
         self._is_asked_for, self._force = is_asked_for, force
-        self._old_tags = dict(zip(tags_of(self._layout.namespace, self._layout.partitions), self._layout.tags, strict=True))
+        self._old_tags = dict(
+            zip(
+                tags_of(self._layout.namespace, self._layout.partitions),
+                self._layout.tags,
+                strict=True,
+            )
+        )
 
     async def run(self) -> None:
-        """Returns when the namespace is in format 2, by this process or another. Raises: `SchemaMismatch`, `Misconfigured`."""
+        """Returns when the namespace is in format 2, by this process or another.
+
+        Raises: `SchemaMismatch`, `Misconfigured`.
+        """
         try:
             while True:
                 session = Session(self._server, self._layout)
@@ -67,7 +79,8 @@ class Migration:
                         return
         except ResponseError as refused:
             raise self._refusal(
-                f"the server refused its migration ({refused})", "As a user with all rights, and with memory to spare, run"
+                f"the server refused its migration ({refused})",
+                "As a user with all rights, and with memory to spare, run",
             ) from refused
 
     async def _migrate(self, session: Session) -> None:
@@ -77,17 +90,34 @@ class Migration:
         if not (old or any(one.state for one in new) or self._check.is_split or not new[0].layout):
             return  # what looked like this namespace is a partition of another one
         root = self._layout.tags[0]
-        await self._server.run_unchecked("_compat/rights", (f"{root}:layout:a".encode(), f"{root}:layout:b".encode()))
+        await self._server.run_unchecked(
+            "_compat/rights", (f"{root}:layout:a".encode(), f"{root}:layout:b".encode())
+        )
         plan = await self._plan(session, old, new)
         is_resumed = new[0].state == "migrating"
         queues = [one.queue for one in plan.wakeups]
-        if not (is_resumed or self._force) and await are_old_workers_running(session, queues, plan.workflows):
-            raise self._refusal("workers of that format still use it", "Stop them and their clients, then open it again or run")
+        if not (is_resumed or self._force) and await are_old_workers_running(
+            session, queues, plan.workflows
+        ):
+            raise self._refusal(
+                "workers of that format still use it",
+                "Stop them and their clients, then open it again or run",
+            )
 
-        logger.info("migrating namespace %r from format 1: %d workflows", self._layout.namespace, len(plan.workflows))
+        logger.info(
+            "migrating namespace %r from format 1: %d workflows",
+            self._layout.namespace,
+            len(plan.workflows),
+        )
         await self._begin(session, plan)
-        await session.for_each("keys of the application", plan.application_keys, partial(migrate_application_key, session))
-        await session.for_each("workflows", plan.workflows, partial(migrate_workflow, session, self._check.coding))
+        await session.for_each(
+            "keys of the application",
+            plan.application_keys,
+            partial(migrate_application_key, session),
+        )
+        await session.for_each(
+            "workflows", plan.workflows, partial(migrate_workflow, session, self._check.coding)
+        )
         for one in plan.wakeups:
             await migrate_queue(session, one, stream=plan.kinds.get(one.queue.name) == "stream")
         await self._abandon(old)
@@ -97,8 +127,12 @@ class Migration:
     # What there is
 
     async def _own_old_tags(self) -> dict[str, Found]:
-        """Returns what is under the namespace's tags of format 1, without those that belong to another namespace."""
-        found = dict(zip(self._old_tags, await self._check.probe(list(self._old_tags)), strict=True))
+        """Returns what is under the namespace's tags of format 1, without those that belong to
+        another namespace.
+        """
+        found = dict(
+            zip(self._old_tags, await self._check.probe(list(self._old_tags)), strict=True)
+        )
         if self._layout.tags[0] in found:
             return found
         parent, _, last = self._layout.namespace.rpartition(":")
@@ -110,13 +144,23 @@ class Migration:
         return {tag: one for tag, one in found.items() if not one.is_current}
 
     async def _plan(self, session: Session, old: dict[str, Found], new: list[Found]) -> Plan:
-        """Finds what is to be migrated. Work on all keys is done in a thread, so that the lock is renewed meanwhile."""
+        """Finds what is to be migrated.
+
+        Work on all keys is done in a thread, so that the lock is renewed meanwhile.
+        """
         pattern = f"{{{glob_escaped(self._layout.namespace)}[:}}]*"
-        keys, _ = await self._server.scan(pattern, on_page=lambda count: session.report(f"found {count} keys so far"))
-        inventory = await asyncio.to_thread(Inventory, self._layout, {tag: self._old_tags[tag] for tag in old}, keys)
+        keys, _ = await self._server.scan(
+            pattern, on_page=lambda count: session.report(f"found {count} keys so far")
+        )
+        inventory = await asyncio.to_thread(
+            Inventory, self._layout, {tag: self._old_tags[tag] for tag in old}, keys
+        )
         workflows = await asyncio.to_thread(inventory.workflows)
         application_keys = await asyncio.to_thread(inventory.application_keys)
-        wakeups = [await Wakeups.read(session, queue) for queue in inventory.queues | await self._idle_queues(old)]
+        wakeups = [
+            await Wakeups.read(session, queue)
+            for queue in inventory.queues | await self._idle_queues(old)
+        ]
         await asyncio.to_thread(self._check_places, workflows, wakeups)
 
         has_layout = any(one.layout for one in (*old.values(), *new))
@@ -124,29 +168,49 @@ class Migration:
         if is_split:
             if not (has_layout or self._force):
                 await self._check_other_partitions(inventory)
-            # What may be another namespace's is copied once only: since then it may have been deleted here.
+            # What may be another namespace's is copied once only: since then it may have been
+            # deleted here.
             with_shared = not new[0].was_searched
             workflows += await asyncio.to_thread(inventory.split_workflows, with_shared=with_shared)
-            application_keys += await asyncio.to_thread(inventory.split_application_keys, with_shared=with_shared)
-        kinds = {queue.name: "stream" if queue.name in inventory.streams else "set" for queue in inventory.queues}
+            application_keys += await asyncio.to_thread(
+                inventory.split_application_keys, with_shared=with_shared
+            )
+        kinds = {
+            queue.name: "stream" if queue.name in inventory.streams else "set"
+            for queue in inventory.queues
+        }
         return Plan(workflows, application_keys, wakeups, kinds, is_split)
 
     async def _is_split(self, root: Found, *, was_one_store: bool) -> bool:
-        """Says whether the workflows that have a tag of their own are this store's. A `RedisDurable` never had any."""
+        """Says whether the workflows that have a tag of their own are this store's.
+
+        A `RedisDurable` never had any.
+        """
         if self._check.is_split:
             return True
         if root.state == "migrating":
-            return await self._server.send("HGET", f"{self._layout.tags[0]}:layout:migration".encode(), "split") == b"1"
+            return (
+                await self._server.send(
+                    "HGET", f"{self._layout.tags[0]}:layout:migration".encode(), "split"
+                )
+                == b"1"
+            )
         return not was_one_store
 
     async def _idle_queues(self, old: dict[str, Found]) -> set[OldQueue]:
-        """Returns the queues that may have workers but no keys: those that were prepared, and this store's."""
+        """Returns the queues that may have workers but no keys: those that were prepared, and this
+        store's.
+        """
         names = {self._layout.queue}
         for tag in old:
             with suppress(ResponseError):  # format 2 has a hash here
                 members = await self._server.send("SMEMBERS", f"{tag}:queues".encode())
                 names.update(map(text, parts(members)))
-        partitions = [tag for tag in old if self._layout.partitions == 1 or self._old_tags[tag] != self._layout.tags[0]]
+        partitions = [
+            tag
+            for tag in old
+            if self._layout.partitions == 1 or self._old_tags[tag] != self._layout.tags[0]
+        ]
         return {OldQueue(name, tag) for name in names for tag in partitions}
 
     # What is refused before anything is written
@@ -159,8 +223,8 @@ class Migration:
         for tag, one in zip(self._layout.tags, new, strict=True):
             if one.state == "old" and tag not in self._old_tags:
                 raise SchemaMismatch(
-                    f"namespace {self._layout.namespace!r} needs the keys that begin with {tag}, which another namespace has "
-                    "in format 1: open that one first"
+                    f"namespace {self._layout.namespace!r} needs the keys that begin with {tag}, "
+                    "which another namespace has in format 1: open that one first"
                 )
 
     def _check_places(self, workflows: list[OldWorkflow], wakeups: list[Wakeups]) -> None:
@@ -183,17 +247,23 @@ class Migration:
 
     def _other_partitions(self, what: str) -> Misconfigured:
         return Misconfigured(
-            f"namespace {self._layout.namespace!r} has {what} in format 1, which does not fit partitions="
-            f"{self._layout.partitions}: give the store, or both halves of a split one, the number that its scheduler had"
+            f"namespace {self._layout.namespace!r} has {what} in format 1, which does not fit "
+            f"partitions={self._layout.partitions}: give the store, or both halves of a split "
+            "one, the number that its scheduler had"
         )
 
     def _refusal(self, reason: str, advice: str) -> SchemaMismatch:
         layout = self._layout
-        command = f"python -m durable_redis migrate URL {shlex.quote(f'--namespace={layout.namespace}')}"
+        command = (
+            f"python -m durable_redis migrate URL {shlex.quote(f'--namespace={layout.namespace}')}"
+        )
         command += f" --partitions={layout.partitions}"
         if self._check.is_split:
             command += " --split"
-        return SchemaMismatch(f"namespace {layout.namespace!r} has data of format 1, and {reason}. {advice}: {command}")
+        return SchemaMismatch(
+            f"namespace {layout.namespace!r} has data of format 1, and {reason}. {advice}: "
+            f"{command}"
+        )
 
     # The first and the last writes
 
@@ -209,19 +279,25 @@ class Migration:
             if tag in self._layout.tags:
                 continue
             layout = f"{tag}:layout".encode()
-            await self._server.send("UNLINK", layout, *(f"{tag}:{part}" for part in ("i", "f", "queues")))
+            await self._server.send(
+                "UNLINK", layout, *(f"{tag}:{part}" for part in ("i", "f", "queues"))
+            )
             if not _POSSIBLE_IN_FORMAT_2.fullmatch(tag):
-                # The first release would take the namespace for an empty one. It refuses a layout that it does not know.
+                # The first release would take the namespace for an empty one. It refuses a layout
+                # that it does not know.
                 await self._server.send("SET", layout, "a later format")
 
     async def _finish(self, session: Session, plan: Plan) -> None:
         layout = f"partitions {self._layout.partitions}, version {VERSION}"
         root = self._layout.tags[0]
-        for tag in reversed(self._layout.tags):  # the namespace's own tag is the last, since that says whether to resume
+        # the namespace's own tag is the last, since that says whether to resume
+        for tag in reversed(self._layout.tags):
             keys = [f"{tag}:layout".encode(), f"{tag}:queues".encode()]
             if plan.is_split and tag == root:
                 keys.append(f"{root}{NOTE}".encode())
-            await session.write("finish", tuple(keys), layout, *chain.from_iterable(plan.kinds.items()))
+            await session.write(
+                "finish", tuple(keys), layout, *chain.from_iterable(plan.kinds.items())
+            )
 
     def _report(self, plan: Plan) -> None:
         namespace = self._layout.namespace
@@ -229,7 +305,8 @@ class Migration:
         logger.info("migrated namespace %r from format 1", namespace)
         if application_keys:
             logger.warning(
-                "namespace %r: %d keys of the application have new names in format 2; for example %r is %r. See hash_key",
+                "namespace %r: %d keys of the application have new names in format 2; for example "
+                "%r is %r. See hash_key",
                 namespace,
                 len(application_keys),
                 application_keys[0].source.decode(errors="replace"),
@@ -237,8 +314,8 @@ class Migration:
             )
         if copied := [one for one in plan.workflows if one.may_be_shared]:
             logger.warning(
-                "namespace %r: %d workflows were copied and not moved, since keys such as %r may also be another namespace's. "
-                "Delete those keys once all namespaces are migrated",
+                "namespace %r: %d workflows were copied and not moved, since keys such as %r may "
+                "also be another namespace's. Delete those keys once all namespaces are migrated",
                 namespace,
                 len(copied),
                 copied[0].records.decode(),

@@ -1,4 +1,7 @@
-"""Finds out whether workers of the first release still use a namespace. They are not registered anywhere, so it watches them."""
+"""Finds out whether workers of the first release still use a namespace.
+
+They are not registered anywhere, so it watches them.
+"""
 
 from __future__ import annotations
 
@@ -13,17 +16,25 @@ from durable_redis._connection import Reply
 from durable_redis._server import together
 
 _PAUSE = 0.1  # seconds in which an idle worker answers its bell
-_WATCHING = 3.0  # seconds for which passes are watched; one that is silent for longer is fenced by the migration
+# seconds for which passes are watched; one that is silent for longer is fenced by the migration
+_WATCHING = 3.0
 
 
-async def are_old_workers_running(session: Session, queues: Collection[OldQueue], workflows: Collection[OldWorkflow]) -> bool:
+async def are_old_workers_running(
+    session: Session, queues: Collection[OldQueue], workflows: Collection[OldWorkflow]
+) -> bool:
     """Says whether a worker waits on a queue, takes or renews a delivery, or renews a claim."""
     server = session.server
-    old_queues = [queue for queue in queues if not await server.send("HEXISTS", queue.key("x"), b"\0t")]
+    old_queues = [
+        queue for queue in queues if not await server.send("HEXISTS", queue.key("x"), b"\0t")
+    ]
     held, last_lapse = await _held_claims(session, workflows)
     before = await _signs_of_life(session, old_queues, held)
-    # A worker whose machine died can take one token: the server has not noticed yet that its connection is gone.
-    if await _is_bell_answered(session, old_queues) and await _is_bell_answered(session, old_queues):
+    # A worker whose machine died can take one token: the server has not noticed yet that its
+    # connection is gone.
+    if await _is_bell_answered(session, old_queues) and await _is_bell_answered(
+        session, old_queues
+    ):
         return True
     deadline = time.monotonic() + min(last_lapse, _WATCHING)
     while await _signs_of_life(session, old_queues, held) == before:
@@ -33,8 +44,12 @@ async def are_old_workers_running(session: Session, queues: Collection[OldQueue]
     return True
 
 
-async def _held_claims(session: Session, workflows: Collection[OldWorkflow]) -> tuple[list[bytes], float]:
-    """Returns the claims of format 1 that have not lapsed, and in how many seconds the last of them does."""
+async def _held_claims(
+    session: Session, workflows: Collection[OldWorkflow]
+) -> tuple[list[bytes], float]:
+    """Returns the claims of format 1 that have not lapsed, and in how many seconds the last of them
+    does.
+    """
     now = number(await session.server.run_unchecked("now", session.layout.of_partition(0)))
     left = dict[bytes, float]()
 
@@ -47,7 +62,9 @@ async def _held_claims(session: Session, workflows: Collection[OldWorkflow]) -> 
     return list(left), max(left.values(), default=0.0)
 
 
-async def _signs_of_life(session: Session, queues: Sequence[OldQueue], claims: Sequence[bytes]) -> list[Reply]:
+async def _signs_of_life(
+    session: Session, queues: Sequence[OldQueue], claims: Sequence[bytes]
+) -> list[Reply]:
     """Returns what changes when a worker takes, answers or renews."""
     server = session.server
     receipts = [server.send("HKEYS", queue.key("x")) for queue in queues]
@@ -59,7 +76,8 @@ async def _is_bell_answered(session: Session, queues: Sequence[OldQueue]) -> boo
     """Rings each queue's bell, and says whether somebody took a token."""
     server = session.server
     bells = [queue.key("n") for queue in queues]
-    silent = [bell for bell in bells if not await server.send("LLEN", bell)]  # nobody waits on one that has a token
+    # nobody waits on one that has a token
+    silent = [bell for bell in bells if not await server.send("LLEN", bell)]
     for bell in silent:
         await server.send("RPUSH", bell, "1")
     if silent:

@@ -27,19 +27,37 @@ class Wakeups:
         return cls(queue, states, times, leases)
 
     def workflows(self) -> list[str]:
-        """Returns the workflows that have a wakeup, or have failed. Fields that begin with NUL are none."""
-        return [name.decode() for name in self.states.keys() | self.times.keys() if not name.startswith(b"\0")]
+        """Returns the workflows that have a wakeup, or have failed.
+
+        Fields that begin with NUL are none.
+        """
+        return [
+            name.decode()
+            for name in self.states.keys() | self.times.keys()
+            if not name.startswith(b"\0")
+        ]
 
 
 async def migrate_queue(session: Session, wakeups: Wakeups, *, stream: bool) -> None:
     """Converts a queue where it is, or moves it to the tag that it has in format 2."""
     queue, server = wakeups.queue, session.server
-    layout = Layout(server.client, session.layout.namespace, session.layout.partitions, queue.name, stream=stream)
+    layout = Layout(
+        server.client,
+        session.layout.namespace,
+        session.layout.partitions,
+        queue.name,
+        stream=stream,
+    )
     is_moved = queue.tag not in layout.tags
 
     async def migrate(workflow: str) -> None:
         sources = (wakeups.states, wakeups.times, wakeups.leases) if is_moved else ()
-        await session.write("wakeup", layout.of(workflow), workflow, *(one.get(workflow.encode(), b"") for one in sources))
+        await session.write(
+            "wakeup",
+            layout.of(workflow),
+            workflow,
+            *(one.get(workflow.encode(), b"") for one in sources),
+        )
 
     await session.for_each(f"wakeups of queue {queue.name!r}", wakeups.workflows(), migrate)
     if is_moved:

@@ -20,7 +20,8 @@ T = TypeVar("T")
 
 logger = logging.getLogger("durable_redis")
 
-PAGE = 100  # records or fields that one call reads or writes: the server does nothing else meanwhile
+# records or fields that one call reads or writes: the server does nothing else meanwhile
+PAGE = 100
 _AT_ONCE = 16  # workflows or keys
 _LOCK_MILLISECONDS = 4_000  # for how long a killed process keeps the others waiting
 _RENEWING, _POLLING, _REPORTING = 1.0, 0.05, 2.0  # seconds
@@ -33,8 +34,8 @@ class Superseded(Exception):
 class Session:
     """Reads and writes for one attempt to migrate a namespace.
 
-    The lock only saves work. What makes a stalled process harmless is `name`, which every script that writes compares with the
-    name of the process that began last.
+    The lock only saves work. What makes a stalled process harmless is `name`, which every script
+    that writes compares with the name of the process that began last.
     """
 
     def __init__(self, server: Server, layout: Layout) -> None:
@@ -45,7 +46,9 @@ class Session:
 
     @asynccontextmanager
     async def locked(self) -> AsyncGenerator[None]:
-        """Waits for as long as another process is alive and migrating, and holds the lock for the block."""
+        """Waits for as long as another process is alive and migrating, and holds the lock for the
+        block.
+        """
         while not await self._lock(_LOCK_MILLISECONDS):
             self.report("waiting for another process that is migrating it")
             await asyncio.sleep(_POLLING)
@@ -91,7 +94,9 @@ class Session:
             if cursor == b"0":
                 return found
 
-    async def for_each(self, what: str, items: Collection[T], migrate: Callable[[T], Awaitable[None]]) -> None:
+    async def for_each(
+        self, what: str, items: Collection[T], migrate: Callable[[T], Awaitable[None]]
+    ) -> None:
         """Migrates some items at a time, and reports how far it is."""
         numbered = enumerate(items)
 
@@ -103,8 +108,12 @@ class Session:
         await together([work() for _ in range(min(_AT_ONCE, len(items)))])
 
     def report(self, progress: str) -> None:
-        """Logs the progress every two seconds, as a warning: Python shows those without any setup."""
+        """Logs the progress every two seconds, as a warning: Python shows those without any
+        setup.
+        """
         now = time.monotonic()
         if now - self._reported >= _REPORTING:
             self._reported = now
-            logger.warning("migrating namespace %r from format 1: %s", self.layout.namespace, progress)
+            logger.warning(
+                "migrating namespace %r from format 1: %s", self.layout.namespace, progress
+            )

@@ -1,7 +1,7 @@
 """Migrates the records and the claim of a workflow, and the application's keys.
 
-In format 1 the records are the fields of one hash: `key -> position:microseconds:mark encoding`. `lua/include/records.lua` and
-`claims.lua` say what they become.
+In format 1 the records are the fields of one hash: `key -> position:microseconds:mark encoding`.
+`lua/include/records.lua` and `claims.lua` say what they become.
 """
 
 from __future__ import annotations
@@ -37,7 +37,10 @@ class Record(NamedTuple):
     marked: bytes
 
     def as_listed(self) -> bytes:
-        """Returns its entry in the list. Format 1 did not keep who wrote it, or how long that took."""
+        """Returns its entry in the list.
+
+        Format 1 did not keep who wrote it, or how long that took.
+        """
         return b"%s\0%s%s   \0%s" % (self.key, self.marked[:1], self.at, self.marked[1:])
 
 
@@ -72,16 +75,22 @@ async def migrate_workflow(session: Session, coding: RedisCoding, old: OldWorkfl
     )
     if records and first != records[0].at:
         logger.warning(
-            "workflow %r has records in format 1, and others in format 2. It goes on with the latter; the former stay under %r",
+            "workflow %r has records in format 1, and others in format 2. It goes on with the "
+            "latter; the former stay under %r",
             workflow,
             old.records.decode(),
         )
     elif not old.may_be_shared:
-        await server.send("UNLINK", *(key for key in (old.nonces, old.records, old.claim) if key not in keys))
+        await server.send(
+            "UNLINK", *(key for key in (old.nonces, old.records, old.claim) if key not in keys)
+        )
 
 
 def _records(old: OldWorkflow, fields: Mapping[bytes, bytes]) -> list[Record]:
-    """Returns the records in the order in which they were written. Fields that begin with NUL are none."""
+    """Returns the records in the order in which they were written.
+
+    Fields that begin with NUL are none.
+    """
     by_position = dict[int, Record]()
     for key, stored in fields.items():
         if key.startswith(b"\0"):
@@ -89,8 +98,9 @@ def _records(old: OldWorkflow, fields: Mapping[bytes, bytes]) -> list[Record]:
         match = _STORED.fullmatch(stored)
         if match is None:
             raise SchemaMismatch(
-                f"workflow {old.workflow!r} cannot be migrated: the field {key.decode(errors='replace')!r} of "
-                f"{old.records.decode()!r} is no record of format 1. Repair or delete it, and open the store again"
+                f"workflow {old.workflow!r} cannot be migrated: the field "
+                f"{key.decode(errors='replace')!r} of {old.records.decode()!r} is no record of "
+                "format 1. Repair or delete it, and open the store again"
             )
         position, at, mark, encoding = match.groups()
         by_position[int(position)] = Record(key, at, _MARKS[mark] + encoding)
@@ -101,13 +111,17 @@ def _with_format(coding: RedisCoding, workflow: str, records: Sequence[Record]) 
     """Adds the record that tells the engine which records are of format 1."""
     if any(record.key == FORMAT.encode() for record in records):
         return records
-    return [*records, Record(FORMAT.encode(), records[-1].at, _encoding_of_format(coding, workflow, records))]
+    return [
+        *records,
+        Record(FORMAT.encode(), records[-1].at, _encoding_of_format(coding, workflow, records)),
+    ]
 
 
 def _encoding_of_format(coding: RedisCoding, workflow: str, records: Sequence[Record]) -> bytes:
     """Returns an encoding that the workflow's codec can decode, since a load decodes every record.
 
-    That is the value 1, unless this process has another codec than the workflow. Then another record's encoding stands in.
+    That is the value 1, unless this process has another codec than the workflow. Then another
+    record's encoding stands in.
     """
     whole = [record.marked for record in records if not record.marked.startswith(b"t")]
     shortest = min(whole, key=len, default=b" 1")
@@ -120,7 +134,9 @@ def _encoding_of_format(coding: RedisCoding, workflow: str, records: Sequence[Re
     return one if not whole or one[:1] == shortest[:1] else shortest
 
 
-async def _stage(session: Session, workflow: str, records: Sequence[Record], old_fields: Mapping[bytes, bytes]) -> None:
+async def _stage(
+    session: Session, workflow: str, records: Sequence[Record], old_fields: Mapping[bytes, bytes]
+) -> None:
     """Builds the list and the hash of a workflow under other names, part by part."""
     keys = session.layout.of(workflow, 1)
     count = 0
@@ -128,13 +144,26 @@ async def _stage(session: Session, workflow: str, records: Sequence[Record], old
         places = list[Argument]()
         for place, record in enumerate(part, count):
             places += record.key, place
-        await session.write("stage", keys, workflow, count, len(part), *(record.as_listed() for record in part), *places)
+        await session.write(
+            "stage",
+            keys,
+            workflow,
+            count,
+            len(part),
+            *(record.as_listed() for record in part),
+            *places,
+        )
         count += len(part)
 
-    messages = [inbox_number(record.key.decode()) for record in records if record.key.startswith(INBOX.encode())]
+    messages = [
+        inbox_number(record.key.decode())
+        for record in records
+        if record.key.startswith(INBOX.encode())
+    ]
     fields: dict[bytes, Argument] = {
-        # The scripts of format 2 read this with `tonumber`. Those of format 1 increment it before they write a record, which the
-        # decimal point makes fail: a process that was left running gets an error instead of writing what nobody would read.
+        # The scripts of format 2 read this with `tonumber`. Those of format 1 increment it before
+        # they write a record, which the decimal point makes fail: a process that was left running
+        # gets an error instead of writing what nobody would read.
         b"\0n": f"{max(messages, default=0)}.0",
         b"\0f": records[0].at,
         b"\0l": records[-1].at,
@@ -145,7 +174,9 @@ async def _stage(session: Session, workflow: str, records: Sequence[Record], old
             fields[_SENT + field.removeprefix(_OLD_SENT)] = message
     pairs = list(fields.items())
     for start in range(0, len(pairs), PAGE):
-        await session.write("stage", keys, workflow, "", 0, *chain.from_iterable(pairs[start : start + PAGE]))
+        await session.write(
+            "stage", keys, workflow, "", 0, *chain.from_iterable(pairs[start : start + PAGE])
+        )
 
 
 def _in_parts(records: Sequence[Record]) -> Iterator[list[Record]]:
@@ -161,13 +192,16 @@ def _in_parts(records: Sequence[Record]) -> Iterator[list[Record]]:
     yield part
 
 
-def _converted_claim(claim: Mapping[bytes, bytes], *, has_records: bool, is_finished: bool) -> dict[bytes, Argument]:
+def _converted_claim(
+    claim: Mapping[bytes, bytes], *, has_records: bool, is_finished: bool
+) -> dict[bytes, Argument]:
     if not claim:
         return {}
     converted: dict[bytes, Argument] = {**claim, b"o": ""}
     converted.pop(b"w", None)  # the wakeups that were put off for this claim become due again
     if claim[b"l"] != b"0":
-        converted[b"t"] = int(claim[b"t"]) + 1  # should its holder be alive, it must not write in format 1
+        # should its holder be alive, it must not write in format 1
+        converted[b"t"] = int(claim[b"t"]) + 1
         if not has_records:
             converted[b"e"] = "1"
     if b"g" in claim and has_records and not is_finished:
@@ -176,7 +210,9 @@ def _converted_claim(claim: Mapping[bytes, bytes], *, has_records: bool, is_fini
 
 
 def _last_moved(claim: Mapping[bytes, bytes], records: Sequence[Record]) -> int | str:
-    """Returns the workflow's score among the recent ones, or nothing where no pass has left a trace."""
+    """Returns the workflow's score among the recent ones, or nothing where no pass has left a
+    trace.
+    """
     if b"g" not in claim:
         return ""
     granted = int(claim[b"g"])
@@ -186,7 +222,10 @@ def _last_moved(claim: Mapping[bytes, bytes], records: Sequence[Record]) -> int 
 
 
 async def migrate_application_key(session: Session, key: ApplicationKey) -> None:
-    """Gives a key of the application's its new name, with its time to live. It never overwrites one."""
+    """Gives a key of the application's its new name, with its time to live.
+
+    It never overwrites one.
+    """
     server = session.server
     if key.may_be_shared or isinstance(server.client, RedisCluster):
         is_there = await _copy(session, key)
@@ -195,7 +234,11 @@ async def migrate_application_key(session: Session, key: ApplicationKey) -> None
     else:
         is_there = await session.write("rename", (key.target, key.source)) == 1
     if not is_there:
-        logger.warning("the key %r of format 1 stays where it is, since %r exists already", key.source, key.target)
+        logger.warning(
+            "the key %r of format 1 stays where it is, since %r exists already",
+            key.source,
+            key.target,
+        )
 
 
 async def _copy(session: Session, key: ApplicationKey) -> bool:

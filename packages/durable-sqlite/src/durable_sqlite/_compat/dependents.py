@@ -1,4 +1,6 @@
-"""The application's indexes, triggers, views and foreign keys that depend on the tables of data format 1."""
+"""The application's indexes, triggers, views and foreign keys that depend on the tables of data
+format 1.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +10,9 @@ from typing import NamedTuple
 
 from durable_sqlite.schema import unmigrated
 
-_OBJECTS = "SELECT type, name, tbl_name, sql FROM sqlite_schema WHERE sql IS NOT NULL ORDER BY rowid"
+_OBJECTS = (
+    "SELECT type, name, tbl_name, sql FROM sqlite_schema WHERE sql IS NOT NULL ORDER BY rowid"
+)
 _COLUMNS = "SELECT name FROM pragma_table_xinfo(?)"
 _WRITABLE_COLUMNS = "SELECT name FROM pragma_table_info(?)"
 # Without a column, a foreign key refers to the primary key.
@@ -27,19 +31,32 @@ class SchemaObject(NamedTuple):
 
 
 class Dependents:
-    """Carries the application's objects across the replacement of the store's tables, or names those that cannot be kept.
+    """Carries the application's objects across the replacement of the store's tables, or names
+    those that cannot be kept.
 
-    `columns` has the columns of each table of the store. The store's own indexes must be dropped already.
+    `columns` has the columns of each table of the store. The store's own indexes must be dropped
+    already.
     """
 
-    def __init__(self, connection: sqlite3.Connection, path: str, columns: Mapping[str, Set[str]]) -> None:
+    def __init__(
+        self, connection: sqlite3.Connection, path: str, columns: Mapping[str, Set[str]]
+    ) -> None:
         self._connection, self._path, self._columns = connection, path, columns
         self._objects = [SchemaObject._make(row) for row in connection.execute(_OBJECTS)]
-        self._attached = [one for one in self._objects if one.kind != "table" and one.table.lower() in columns]
-        self._working = [(name, statement) for name, statement in self._uses() if self._error_of(statement) is None]
+        self._attached = [
+            one for one in self._objects if one.kind != "table" and one.table.lower() in columns
+        ]
+        self._working = [
+            (name, statement)
+            for name, statement in self._uses()
+            if self._error_of(statement) is None
+        ]
 
     def detach(self) -> None:
-        """Drops the indexes and triggers on the store's tables. Raises: `SchemaMismatch` for what would be lost."""
+        """Drops the indexes and triggers on the store's tables.
+
+        Raises: `SchemaMismatch` for what would be lost.
+        """
         lost = [
             f"column {table}.{column} (the store does not know it)"
             for table, known in self._columns.items()
@@ -49,40 +66,58 @@ class Dependents:
         lost += [
             f"the foreign key of table {one.name} (refer to workflow and key instead of seq)"
             for one in self._objects
-            if one.kind == "table" and self._connection.execute(_REFERS_TO_SEQ, (one.name,)).fetchall()
+            if one.kind == "table"
+            and self._connection.execute(_REFERS_TO_SEQ, (one.name,)).fetchall()
         ]
         self._refuse(lost)
         for one in self._attached:
             self._connection.execute(f"DROP {one.kind} {_quoted(one.name)}")
 
     def attach(self) -> None:
-        """Creates them again on the new tables. Raises: `SchemaMismatch` for what worked before and does not now."""
+        """Creates them again on the new tables.
+
+        Raises: `SchemaMismatch` for what worked before and does not now.
+        """
         broken: dict[str, str] = {}
         for one in self._attached:
             if (error := self._error_of(one.definition)) is not None:
                 broken[f"{one.kind} {one.name}"] = error
         for name, statement in self._working:
-            # `sqlite3` caches statements by their text, and SQLite does not compile an EXPLAIN again when the schema changes.
+            # `sqlite3` caches statements by their text, and SQLite does not compile an EXPLAIN
+            # again when the schema changes.
             if (error := self._error_of(statement + " -- again")) is not None:
                 broken[name] = error
         self._refuse([f"{name} ({error})" for name, error in broken.items()])
 
     def _uses(self) -> list[tuple[str, str]]:
-        """Returns statements that compile each view and trigger without running it: SQLite checks them only then."""
+        """Returns statements that compile each view and trigger without running it: SQLite checks
+        them only then.
+        """
         uses: list[tuple[str, str]] = []
         for one in self._objects:
             table = _quoted(one.table)
             if one.kind == "view":
                 uses.append((f"view {one.name}", f"EXPLAIN SELECT * FROM {table}"))
             elif one.kind == "trigger":
-                names = [other.name for other in self._objects if other.kind == "trigger" and other.table == one.table]
-                uses += [(f"trigger {' or '.join(names)}", f"EXPLAIN {write}") for write in self._writes(one.table)]
+                names = [
+                    other.name
+                    for other in self._objects
+                    if other.kind == "trigger" and other.table == one.table
+                ]
+                uses += [
+                    (f"trigger {' or '.join(names)}", f"EXPLAIN {write}")
+                    for write in self._writes(one.table)
+                ]
         return uses
 
     def _writes(self, table: str) -> list[str]:
         """Returns statements that fire all triggers of a table or view."""
         try:
-            columns = [_quoted(name) for (name,) in self._connection.execute(_WRITABLE_COLUMNS, (table,)) if name != "seq"]
+            columns = [
+                _quoted(name)
+                for (name,) in self._connection.execute(_WRITABLE_COLUMNS, (table,))
+                if name != "seq"
+            ]
         except sqlite3.OperationalError:  # a view that needs a function of the application
             return []
         name = _quoted(table)
@@ -93,14 +128,21 @@ class Dependents:
         try:
             self._connection.execute(statement).fetchall()
         except sqlite3.Error as error:
-            if error.sqlite_errorcode & 0xFF not in (sqlite3.SQLITE_ERROR, sqlite3.SQLITE_CONSTRAINT):
+            if error.sqlite_errorcode & 0xFF not in (
+                sqlite3.SQLITE_ERROR,
+                sqlite3.SQLITE_CONSTRAINT,
+            ):
                 raise
             return str(error)
         return None
 
     def _refuse(self, obstacles: list[str]) -> None:
         if obstacles:
-            raise unmigrated(self._path, f"the migration cannot keep {', '.join(obstacles)}", "change or drop that")
+            raise unmigrated(
+                self._path,
+                f"the migration cannot keep {', '.join(obstacles)}",
+                "change or drop that",
+            )
 
 
 def _quoted(name: str) -> str:

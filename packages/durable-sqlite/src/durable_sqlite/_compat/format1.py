@@ -15,8 +15,10 @@ from durable_sqlite._transaction import clock, moment
 
 log = logging.getLogger("durable_sqlite")
 
-LEASES = 65.0  # seconds to wait for the leases of stopped workers to expire: a little more than the default lease
-WRITE_LOCK = 600.0  # seconds to wait for the write lock, which another process may hold for its migration
+# seconds to wait for the leases of stopped workers to expire: a little more than the default lease
+LEASES = 65.0
+# seconds to wait for the write lock, which another process may hold for its migration
+WRITE_LOCK = 600.0
 PROGRESS = 5.0  # seconds between two lines in the log
 _POLL = 0.05
 
@@ -24,7 +26,17 @@ _COLUMNS = {
     "workflow_checkpoint": {"seq", "workflow", "key", "value", "at", "once"},
     "workflow_claim": {"workflow", "token", "held", "until", "alive", "seen", "wanted"},
     "workflow_counter": {"one", "last"},
-    "workflow_queue": {"workflow", "queue", "due", "look", "attempt", "lapses", "receipt", "newer", "reason"},
+    "workflow_queue": {
+        "workflow",
+        "queue",
+        "due",
+        "look",
+        "attempt",
+        "lapses",
+        "receipt",
+        "newer",
+        "reason",
+    },
     "workflow_schema": {"version"},
 }
 _INDEXES = ("workflow_checkpoint_once", "workflow_checkpoint_outcome", "workflow_queue_look")
@@ -36,14 +48,19 @@ UNION SELECT due, workflow FROM workflow_queue WHERE receipt IS NOT NULL AND due
 """
 _MARKED = "SELECT workflow FROM workflow_checkpoint WHERE key = 'life:format' LIMIT 1"
 _COUNT = "SELECT count(*) FROM format1_checkpoint"
-_HISTORIES = "SELECT workflow, count(*), max(at) FROM format1_checkpoint GROUP BY workflow ORDER BY min(seq)"
+_HISTORIES = (
+    "SELECT workflow, count(*), max(at) FROM format1_checkpoint GROUP BY workflow ORDER BY min(seq)"
+)
 _COPY = """
 INSERT INTO workflow_checkpoint (id, workflow, key, value, at, once)
 SELECT ? + position, workflow, key, value, at, once
 FROM (SELECT seq, row_number() OVER (ORDER BY seq) - 1 AS position FROM format1_checkpoint WHERE workflow = ?)
 CROSS JOIN format1_checkpoint USING (seq)
 """
-_MARK = "INSERT INTO workflow_checkpoint (id, workflow, key, value, at) VALUES (?, ?, 'life:format', '1', ?)"
+_MARK = (
+    "INSERT INTO workflow_checkpoint (id, workflow, key, value, at) VALUES (?, ?, 'life:format', "
+    "'1', ?)"
+)
 
 
 class Lease(NamedTuple):
@@ -61,17 +78,23 @@ class Progress:
         self._last = time.monotonic()
 
     def report(self, message: str, *args: object) -> None:
-        """Logs a message if it is time for one. It is a warning, because Python prints those where no logging is set up."""
+        """Logs a message if it is time for one.
+
+        It is a warning, because Python prints those where no logging is set up.
+        """
         if time.monotonic() - self._last >= PROGRESS:
             self._last = time.monotonic()
             log.warning("migrating %r from data format 1: %s", self._path, message % args)
 
 
 def migrate(path: str) -> None:
-    """Migrates the file, unless another process does it first. The caller must not hold a connection to it.
+    """Migrates the file, unless another process does it first.
+
+    The caller must not hold a connection to it.
 
     Raises:
-        SchemaMismatch: Workers of format 1 are running, or an object of the application cannot be kept. Nothing has changed.
+        SchemaMismatch: Workers of format 1 are running, or an object of the application cannot be
+            kept. Nothing has changed.
     """
     progress = Progress(path)
     abandoned = _wait_for_leases(path, progress)
@@ -82,7 +105,8 @@ def migrate(path: str) -> None:
         _convert(connection, path, progress)
         connection.execute(sql.COMMIT)
         connection.execute(sql.EMPTY_LOG)  # it is as large as the data
-    _run_alone(path, "DROP TRIGGER IF EXISTS workflow_format1_fence")  # it is only for processes that have the file open
+    # it is only for processes that have the file open
+    _run_alone(path, "DROP TRIGGER IF EXISTS workflow_format1_fence")
     log.info("migrated %r from data format 1", path)
 
 
@@ -97,7 +121,8 @@ def _is_busy(error: sqlite3.OperationalError) -> bool:
 def _run_alone(path: str, statement: str) -> bool:
     """Runs a statement if no other connection has the file open, and returns whether it did.
 
-    In WAL mode each connection holds a shared lock until it is closed, which prevents an exclusive one.
+    In WAL mode each connection holds a shared lock until it is closed, which prevents an exclusive
+    one.
     """
     with closing(_connect(path, busy_timeout=0)) as connection:
         try:
@@ -116,7 +141,9 @@ def _run_alone(path: str, statement: str) -> bool:
 
 
 def _wait_for_leases(path: str, progress: Progress) -> set[Lease]:
-    """Waits until no worker can be inside a step, and returns the leases that stopped workers have left."""
+    """Waits until no worker can be inside a step, and returns the leases that stopped workers have
+    left.
+    """
     deadline = time.monotonic() + LEASES
     leases = first = _read_leases(path)
     while leases and not _run_alone(path, sql.SCHEMA_EXISTS):
@@ -124,9 +151,13 @@ def _wait_for_leases(path: str, progress: Progress) -> set[Lease]:
         last = max(leases)
         until = moment(last.ends).isoformat(timespec="seconds")
         if time.monotonic() > deadline:
-            obstacle = f"a worker of the first release holds workflow {last.workflow!r} until {until}"
+            obstacle = (
+                f"a worker of the first release holds workflow {last.workflow!r} until {until}"
+            )
             raise schema.unmigrated(path, obstacle, "stop all programs that have the file open")
-        progress.report("waiting until %s for the lease on workflow %r to expire", until, last.workflow)
+        progress.report(
+            "waiting until %s for the lease on workflow %r to expire", until, last.workflow
+        )
         time.sleep(_POLL)
         leases = _read_leases(path)
     return leases
@@ -135,7 +166,11 @@ def _wait_for_leases(path: str, progress: Progress) -> set[Lease]:
 def _refuse_renewed(path: str, leases: set[Lease], earlier: set[Lease]) -> None:
     if renewed := leases - earlier:
         workflow = min(renewed).workflow
-        raise schema.unmigrated(path, f"a worker of the first release is running workflow {workflow!r}", "stop those workers")
+        raise schema.unmigrated(
+            path,
+            f"a worker of the first release is running workflow {workflow!r}",
+            "stop those workers",
+        )
 
 
 def _read_leases(path: str) -> set[Lease]:
@@ -152,10 +187,14 @@ def _live_leases(connection: sqlite3.Connection) -> set[Lease]:
 
 
 def _lock(connection: sqlite3.Connection, path: str, progress: Progress) -> bool:
-    """Begins the transaction. Returns `False` if another process has migrated the file meanwhile."""
+    """Begins the transaction.
+
+    Returns `False` if another process has migrated the file meanwhile.
+    """
     connection.execute(sql.SYNCHRONOUS["FULL"])
     connection.execute(sql.CACHE_SIZE)
-    # With these two, renaming a table leaves the views, triggers and foreign keys that name it as they are.
+    # With these two, renaming a table leaves the views, triggers and foreign keys that name it as
+    # they are.
     connection.execute("PRAGMA foreign_keys = OFF")
     connection.execute("PRAGMA legacy_alter_table = ON")
     deadline = time.monotonic() + WRITE_LOCK
@@ -176,23 +215,34 @@ def _lock(connection: sqlite3.Connection, path: str, progress: Progress) -> bool
 
 def _convert(connection: sqlite3.Connection, path: str, progress: Progress) -> None:
     if marked := connection.execute(_MARKED).fetchall():
-        obstacle = f"workflow {marked[0][0]!r} has a step named 'life:format', which the migration needs for itself"
-        raise schema.unmigrated(path, obstacle, "finish and delete that workflow with the first release")
+        obstacle = (
+            f"workflow {marked[0][0]!r} has a step named 'life:format', which the migration needs "
+            "for itself"
+        )
+        raise schema.unmigrated(
+            path, obstacle, "finish and delete that workflow with the first release"
+        )
     for index in _INDEXES:
         connection.execute(f"DROP INDEX IF EXISTS {index}")
     dependents = Dependents(connection, path, _COLUMNS)
     dependents.detach()
     for table in _COLUMNS:
-        connection.execute(f"ALTER TABLE {table} RENAME TO {table.replace('workflow_', 'format1_')}")
+        connection.execute(
+            f"ALTER TABLE {table} RENAME TO {table.replace('workflow_', 'format1_')}"
+        )
     schema.apply(connection, path, schema.migrations())
     _copy_records(connection, progress)
-    for statement in schema.statements((files("durable_sqlite._compat") / "format1.sql").read_text(encoding="utf-8")):
+    for statement in schema.statements(
+        (files("durable_sqlite._compat") / "format1.sql").read_text(encoding="utf-8")
+    ):
         connection.execute(statement)
     dependents.attach()
 
 
 def _copy_records(connection: sqlite3.Connection, progress: Progress) -> None:
-    """Copies each history in order, and marks its end: before the mark, sleeps, clocks and reads have their plain names."""
+    """Copies each history in order, and marks its end: before the mark, sleeps, clocks and reads
+    have their plain names.
+    """
     total: int = connection.execute(_COUNT).fetchall()[0][0]
     copied = 0
     for number, (workflow, count, last_at) in enumerate(connection.execute(_HISTORIES), start=1):

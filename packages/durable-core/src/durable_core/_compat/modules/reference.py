@@ -9,7 +9,10 @@ with moved(__name__, "durable_conformance.reference"):
 
 
 def release(state: current.State, holder: Pass) -> current.State:
-    """Gives the claim back. The time of that is only shown to operators, and counts as that of the claim."""
+    """Gives the claim back.
+
+    The time of that is only shown to operators, and counts as that of the claim.
+    """
     return current.release(state, holder.at, holder)
 
 

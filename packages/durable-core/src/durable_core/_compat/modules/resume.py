@@ -12,7 +12,9 @@ __all__ = ["ALIVE", "BUDGET", "resume"]
 
 
 class _CallableModule(ModuleType):
-    """Importing this module puts it in the place of the function `durable_core.resume`, so it has to do that function's work."""
+    """Importing this module puts it in the place of the function `durable_core.resume`, so it has
+    to do that function's work.
+    """
 
     __call__ = staticmethod(resume)
 
