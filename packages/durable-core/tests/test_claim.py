@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 import durable_core
-from durable_core._claim import Claim
+from durable_core._engine.claim import Claim
 from durable_core.contract import Pass
 from durable_core.errors import Fenced
 from probe import Probe
@@ -142,8 +142,7 @@ async def test_step_budget_asks_one_question_for_all_that_ask_at_once(probe: Pro
 
 def test_clock_of_the_wall_is_read_nowhere_in_the_engine() -> None:
     """ANY-CLOCK: the store's clock is the only clock."""
-    engine = ["_calls", "_claim", "_pass", "_records", "_step", "_thread", "parsing", "run"]
     folder = Path(durable_core.__file__).parent
-    for name in engine:
-        source = (folder / f"{name}.py").read_text()
+    for path in (*folder.glob("_engine/*.py"), folder / "parsing.py", folder / "run.py"):
+        name, source = path.name, path.read_text()
         assert not re.search(r"time\.time\(|\.now\(UTC|datetime\.now|utcnow|today\(", source), name

@@ -6,7 +6,7 @@ from datetime import timedelta
 import pytest
 
 from durable_conformance.passes import Completed, Sleeping
-from durable_core import _outside
+from durable_core._engine import outside
 from probe import Effect, Held
 
 HOUR = timedelta(hours=1)
@@ -14,7 +14,7 @@ HOUR = timedelta(hours=1)
 
 @pytest.fixture(autouse=True)
 def short_wait_for_a_slot(monkeypatch):
-    monkeypatch.setattr(_outside, "_SLOT", 0.01)
+    monkeypatch.setattr(outside, "_SLOT", 0.01)
 
 
 def quoting(slots, names=("slow", "quick", "last")):

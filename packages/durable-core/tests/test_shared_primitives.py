@@ -128,8 +128,8 @@ async def test_garbage_does_not_make_a_queue_shared(probe, caplog, monkeypatch):
     """RUN-SUSPEND-SHARED: the frames of an exception that was handled may refer to it until they
     are collected.
     """
-    monkeypatch.setattr("durable_core._sharing._COLLECT_EVERY", 0)
-    monkeypatch.setattr("durable_core._outside._COLLECT", 0)
+    monkeypatch.setattr("durable_core._engine.sharing._COLLECT_EVERY", 0)
+    monkeypatch.setattr("durable_core._engine.outside._COLLECT", 0)
 
     async def body(run):
         queue = asyncio.Queue()

@@ -51,7 +51,7 @@ class Steps:
 def steps(monkeypatch):
     made = Steps()
     monkeypatch.setattr(_drain, "time", made)
-    monkeypatch.setattr("durable_core._step.time", made)
+    monkeypatch.setattr("durable_core._engine.steps.time", made)
     return made
 
 
@@ -201,7 +201,7 @@ async def test_each_step_gets_the_whole_budget(monkeypatch):
     """RUN-STEP-BUDGET: also one that begins when half of the claim is used; fast steps cost no
     call.
     """
-    monkeypatch.setattr("durable_core._worker_loop._MOVED_CLOCK", 0)
+    monkeypatch.setattr("durable_core._worker.loop._MOVED_CLOCK", 0)
     clock, began, extended = ManualClock(), [], []
     store = MemoryDurable(clock=clock)
     extend = store.checkpointer.extend

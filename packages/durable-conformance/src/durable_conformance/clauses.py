@@ -11,18 +11,18 @@ from functools import cache
 from types import ModuleType
 
 ENGINE = (
-    "durable_core._run_steps",
+    "durable_core._engine.replay",
     "durable_core.run",
-    "durable_core._pass",
+    "durable_core._engine.passes",
     "durable_core.execution",
     "durable_core.worker",
     "durable_core.client",
-    "durable_core._stream",
+    "durable_core._engine.streams",
     "durable_conformance.testing",
     "durable_core.errors",
     "durable_core.parsing",
-    "durable_core._calls",
-    "durable_core._order",
+    "durable_core._engine.suspension",
+    "durable_core._engine.order",
     "durable_core.replaying",
 )
 

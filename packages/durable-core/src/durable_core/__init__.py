@@ -8,7 +8,7 @@ import os
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-from durable_core._stream import tell
+from durable_core._engine.streams import tell
 from durable_core.client import (
     Store,
     answer,
@@ -56,7 +56,7 @@ from durable_core.errors import (
 from durable_core.parsing import optional
 
 if TYPE_CHECKING:
-    from durable_core._thread import in_thread
+    from durable_core._engine.threads import in_thread
     from durable_core.execution import Blocked, Completed, Outcome, Sleeping, resume
     from durable_core.run import Again, Run
     from durable_core.worker import Retry, Worker, serve
@@ -99,7 +99,7 @@ __all__ += ["Catalog", "Checkpointer", "Client", "Durable", "Scheduler", "Store"
 _ENGINE = {
     "Again": "run",
     "Run": "run",
-    "in_thread": "_thread",
+    "in_thread": "_engine.threads",
     "Retry": "_backoff",
     "Worker": "worker",
     "serve": "worker",

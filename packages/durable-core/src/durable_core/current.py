@@ -6,8 +6,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Never, cast
 
-from durable_core._branches import running as running
-from durable_core._branches import scope
+from durable_core._engine.branches import running as running
+from durable_core._engine.branches import scope
 
 if TYPE_CHECKING:
     from durable_core.run import Run

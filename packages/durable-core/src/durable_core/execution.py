@@ -7,9 +7,9 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from datetime import datetime, timedelta
 from typing import Generic, TypeAlias, cast
 
-from durable_core._claim import Claim
-from durable_core._pass import BUDGET, ActivePass
-from durable_core._records import Records
+from durable_core._engine.claim import Claim
+from durable_core._engine.passes import BUDGET, ActivePass
+from durable_core._engine.records import Records
 from durable_core.contract import Checkpointer, Durable, E, Finished, Pass, T, T_co, Value, Wait
 from durable_core.deprecation import current_store
 from durable_core.errors import Swallowed

@@ -12,12 +12,12 @@ from datetime import UTC, datetime, timedelta
 from typing import Generic, Never, TypeVar, cast
 
 from durable_core import keys
-from durable_core._calls import Call, Calls, gate
-from durable_core._claim import Claim
+from durable_core._engine.claim import Claim
+from durable_core._engine.passes import BUDGET, ActivePass
+from durable_core._engine.records import Records
+from durable_core._engine.suspension import Call, Calls, gate
+from durable_core._engine.versions import unreached_calls
 from durable_core._failure_report import leaves, reason_of
-from durable_core._pass import BUDGET, ActivePass
-from durable_core._records import Records
-from durable_core._versions import unreached_calls
 from durable_core.client import status
 from durable_core.codec import first_by_value
 from durable_core.contract import (

@@ -11,11 +11,11 @@ from signal import Signals
 from typing import TYPE_CHECKING, Generic, Never
 
 from durable_core._backoff import Retry
-from durable_core._pass import BUDGET
-from durable_core._signals import quiet_interrupt, signals_call
-from durable_core._turn import Body
-from durable_core._worker_loop import Loop, Stage
-from durable_core._worker_start import name_of_process
+from durable_core._engine.passes import BUDGET
+from durable_core._worker.loop import Loop, Stage
+from durable_core._worker.signals import quiet_interrupt, signals_call
+from durable_core._worker.startup import name_of_process
+from durable_core._worker.turn import Body
 from durable_core.client import Store, monotonic_of, open
 from durable_core.contract import Durable, E
 from durable_core.deprecation import current_store, former_argument, former_names

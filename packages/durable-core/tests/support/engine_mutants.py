@@ -18,8 +18,8 @@ import lifecycle_mutants
 import value_mutants
 
 from durable_conformance.passes import Completed, Sleeping, Waiting
-from durable_core._turn import Finish, HandBack
-from durable_core._worker_loop import Stage
+from durable_core._worker.loop import Stage
+from durable_core._worker.turn import Finish, HandBack
 from durable_core.errors import DuplicateStep, NotEncodable, NotParsed, StepFailed, Suspended
 from replacing import Mutants
 
@@ -85,7 +85,7 @@ async def _(real: Real, run: Any, key: str, *rest: object, **options: object) ->
 
 @breaks(
     "RUN-STEP-NAME",
-    "durable_core._run_steps:RunSteps._take",
+    "durable_core._engine.replay:RunSteps._take",
     "a step for the next item gets the result of the last one",
 )
 def _(
@@ -124,7 +124,11 @@ async def _(real: Real, *arguments: object, **options: object) -> object:
     return await real(*arguments, **{**options, "retry": None})
 
 
-@breaks("RUN-STEP-RETRY", "durable_core._records:next_attempt", "the next attempt follows at once")
+@breaks(
+    "RUN-STEP-RETRY",
+    "durable_core._engine.records:next_attempt",
+    "the next attempt follows at once",
+)
 def _(real: Callable[..., object], *arguments: object) -> None:
     return None
 
@@ -156,7 +160,9 @@ async def _(real: Real, *arguments: object, **options: object) -> object:
     return await real(*arguments, **{**options, "return_failures": False})
 
 
-@breaks("RUN-TELL", "durable_core._stream:Stream.publish", "every word is a write of its own")
+@breaks(
+    "RUN-TELL", "durable_core._engine.streams:Stream.publish", "every word is a write of its own"
+)
 async def _(real: Real, stream: Any) -> None:
     waiting = list(stream.entries)
     while waiting:
@@ -201,7 +207,9 @@ def _(_real: object, _run: object) -> None:
 
 
 @breaks(
-    "RUN-AWAIT", "durable_core._run_steps:Unawaited.__bool__", "a call that nobody awaited is true"
+    "RUN-AWAIT",
+    "durable_core._engine.replay:Unawaited.__bool__",
+    "a call that nobody awaited is true",
 )
 def _(_real: object, _call: object) -> bool:
     return True
@@ -262,7 +270,7 @@ async def _(_real: object, client: Any, workflow: str, value: object = None) -> 
 
 @breaks(
     "RUN-STEP-FRESH",
-    "durable_core._claim:Claim.ready",
+    "durable_core._engine.claim:Claim.ready",
     "nothing is asked of the store before an effect",
 )
 async def _(_real: object, *_arguments: object) -> None:
@@ -283,7 +291,7 @@ async def _(real: Real, *arguments: object, **options: object) -> object:
 
 @breaks(
     "RUN-PENDING-FRESH",
-    "durable_core._records:Records.refresh",
+    "durable_core._engine.records:Records.refresh",
     "the inbox is as it was at the top of the pass",
 )
 async def _(_real: object, _run: object) -> None:
@@ -316,7 +324,7 @@ async def _(
 
 @breaks(
     "RUN-SUSPEND-OUTSIDE",
-    "durable_core._outside:waits_outside",
+    "durable_core._engine.outside:waits_outside",
     "a branch that waits for something outside the run is cut off",
 )
 def _(_real: object, *_arguments: object) -> bool:
@@ -325,7 +333,7 @@ def _(_real: object, *_arguments: object) -> bool:
 
 @breaks(
     "RUN-SUSPEND-TIMED",
-    "durable_core._calls:in_timeout",
+    "durable_core._engine.suspension:in_timeout",
     "a workflow waits for ever for a timeout that ended with its pass",
 )
 def _(_real: object, *_arguments: object) -> bool:
@@ -378,13 +386,15 @@ async def _(real: Real, *arguments: object, **options: object) -> object:
 
 
 @breaks(
-    "RUN-CLOSED", "durable_core._calls:Calls.close", "a pass ends while calls of it are at work"
+    "RUN-CLOSED",
+    "durable_core._engine.suspension:Calls.close",
+    "a pass ends while calls of it are at work",
 )
 def _(_real: object, _calls: object) -> None:
     pass
 
 
-@breaks("RUN-WORK", "durable_core._turn:ActiveTurn.renew", "no turn is renewed")
+@breaks("RUN-WORK", "durable_core._worker.turn:ActiveTurn.renew", "no turn is renewed")
 async def _(_real: object, _turn: object) -> bool:
     return True
 
@@ -405,7 +415,7 @@ def _(real: Callable[..., None], *arguments: object, **options: object) -> None:
 
 @breaks(
     "RUN-WORK-UNKNOWN",
-    "durable_core._worker_loop:Loop._without_body",
+    "durable_core._worker.loop:Loop._without_body",
     "a name without a body is handed back without a delay",
 )
 def _(_real: object, *_arguments: object) -> HandBack:
@@ -419,7 +429,7 @@ def _(_real: object, *_arguments: object, **_options: object) -> None:
 
 @breaks(
     "RUN-WORK-DRAIN",
-    "durable_core._worker_loop:Loop.end",
+    "durable_core._worker.loop:Loop.end",
     "a worker that is told to end hands everything back at once",
 )
 def _(real: Callable[..., None], loop: object, _stage: Stage | None = None) -> None:
@@ -466,14 +476,18 @@ def _(_real: object, _sealer: object, text: str, _label: str = "") -> str:
 
 
 @breaks(
-    "RUN-CODEC-NOTE", "durable_core._turn:note_codec", "nothing shows which codec a workflow has"
+    "RUN-CODEC-NOTE",
+    "durable_core._worker.turn:note_codec",
+    "nothing shows which codec a workflow has",
 )
 async def _(_real: object, *_arguments: object) -> None:
     return None
 
 
 @breaks(
-    "RUN-WORK-UNREAD", "durable_core._turn:send", "what comes while the body ends is never read"
+    "RUN-WORK-UNREAD",
+    "durable_core._worker.turn:send",
+    "what comes while the body ends is never read",
 )
 async def _(real: Real, durable: object, turn: object, answer: object) -> object:
     return await real(
@@ -483,7 +497,7 @@ async def _(real: Real, durable: object, turn: object, answer: object) -> object
 
 @breaks(
     "RUN-WORK-HELD",
-    "durable_core._worker_start:tell_what_is_held",
+    "durable_core._worker.startup:tell_what_is_held",
     "a restarted program seems to hang",
 )
 def _(_real: object, _others: object) -> None:
@@ -492,7 +506,7 @@ def _(_real: object, _others: object) -> None:
 
 @breaks(
     "RUN-CANCEL",
-    "durable_core._cancel:Cancellation.holds",
+    "durable_core._engine.cancellation:Cancellation.holds",
     "a cancelled body goes on as if nothing were",
 )
 def _(_real: object, _cancellation: object, _key: str) -> bool:
@@ -501,7 +515,7 @@ def _(_real: object, _cancellation: object, _key: str) -> bool:
 
 @breaks(
     "RUN-CANCEL",
-    "durable_core._pass:ActivePass._dead_ends",
+    "durable_core._engine.passes:ActivePass._dead_ends",
     "a body that cannot read its answer is never told",
 )
 def _(real: Callable[..., object], *arguments: object) -> tuple[()]:
@@ -510,7 +524,7 @@ def _(real: Callable[..., object], *arguments: object) -> tuple[()]:
 
 @breaks(
     "RUN-CHILD",
-    "durable_core._turn:ActiveTurn._tell_parent",
+    "durable_core._worker.turn:ActiveTurn._tell_parent",
     "nobody tells the parent how its child ended",
 )
 async def _(_real: object, *_arguments: object) -> None:
@@ -519,7 +533,7 @@ async def _(_real: object, *_arguments: object) -> None:
 
 @breaks(
     "RUN-CHILD",
-    "durable_core._cancel:cancel_children",
+    "durable_core._engine.cancellation:cancel_children",
     "a cancelled workflow is told before its children have ended",
 )
 async def _(real: Real, *arguments: object) -> bool:
@@ -528,7 +542,9 @@ async def _(real: Real, *arguments: object) -> bool:
 
 
 @breaks(
-    "RUN-CHILD", "durable_core._turn:cancel_children", "a child runs on when its parent has ended"
+    "RUN-CHILD",
+    "durable_core._worker.turn:cancel_children",
+    "a child runs on when its parent has ended",
 )
 async def _(_real: object, *_arguments: object) -> None:
     pass
@@ -536,7 +552,7 @@ async def _(_real: object, *_arguments: object) -> None:
 
 @breaks(
     "RUN-AWAIT-ASKED",
-    "durable_core._turn:ActiveTurn.questions",
+    "durable_core._worker.turn:ActiveTurn.questions",
     "nobody hears what a body waits for beside its steps",
 )
 def _(_real: object, _turn: object) -> None:
@@ -554,7 +570,7 @@ def _(_real: object, _records: object) -> None:
 
 @breaks(
     "RUN-AGAIN",
-    "durable_core._turn:send",
+    "durable_core._worker.turn:send",
     "messages that were read are read again in the next life",
 )
 async def _(real: Real, durable: object, turn: object, answer: object) -> object:
@@ -577,25 +593,29 @@ def _(real: Callable[..., object], url: str, *bodies: object) -> object:
     return real(url, *bodies[:1])
 
 
-@breaks("RUN-STORE", "durable_core._claim:Claim.insist", "a body is told that the store is away")
+@breaks(
+    "RUN-STORE", "durable_core._engine.claim:Claim.insist", "a body is told that the store is away"
+)
 async def _(_real: object, _claim: object, _key: object, ask: Effect) -> object:
     return await ask()
 
 
 @breaks(
     "RUN-OLD-KEYS",
-    "durable_core._records:Records.adopt",
+    "durable_core._engine.records:Records.adopt",
     "a sleep of a migrated history starts again",
 )
 def _(real, *arguments):
     return None
 
 
-ORDER = "durable_core._order:Order"
+ORDER = "durable_core._engine.order:Order"
 
 
 @breaks(
-    "RUN-ORDER", "durable_core._order_log:OrderLog._load", "a later pass ignores the recorded order"
+    "RUN-ORDER",
+    "durable_core._engine.order_log:OrderLog._load",
+    "a later pass ignores the recorded order",
 )
 def _(real, log):
     return None
@@ -649,7 +669,7 @@ def _(real, order):
 
 @breaks(
     "RUN-SUSPEND-SHARED",
-    "durable_core._sharing:shared_among",
+    "durable_core._engine.sharing:shared_among",
     "every lock counts as the body's own",
 )
 def _(real, *arguments, **options):
@@ -658,7 +678,7 @@ def _(real, *arguments, **options):
 
 @breaks(
     "RUN-SUSPEND-SHARED",
-    "durable_core._sharing:_roots",
+    "durable_core._engine.sharing:_roots",
     "a queue that a step was given counts as shared",
 )
 def _(real, branches):
@@ -666,7 +686,9 @@ def _(real, branches):
 
 
 @breaks(
-    "RUN-PATCHED", "durable_core._versions:unreached_calls", "every workflow takes the new path"
+    "RUN-PATCHED",
+    "durable_core._engine.versions:unreached_calls",
+    "every workflow takes the new path",
 )
 async def _(real, *arguments):
     return []
@@ -678,7 +700,9 @@ def _(real, *arguments):
 
 
 @breaks(
-    "RUN-CANCEL-RACE", "durable_core._overlooked:Overlooked.take", "a cancelled call wins its race"
+    "RUN-CANCEL-RACE",
+    "durable_core._engine.overlooked:Overlooked.take",
+    "a cancelled call wins its race",
 )
 def _(real, overlooked):
     return None
@@ -686,7 +710,7 @@ def _(real, overlooked):
 
 @breaks(
     "RUN-SUSPEND-NOTED",
-    "durable_core._pass:_follows_hidden_suspension",
+    "durable_core._engine.passes:_follows_hidden_suspension",
     "a race that suspends fails the workflow",
 )
 def _(real, error):

@@ -8,7 +8,7 @@ breaks = MUTANTS.breaks
 
 @breaks(
     "RUN-WORK-BOUNDARY",
-    "durable_core._drain:Grace.covers",
+    "durable_core._worker.drain:Grace.covers",
     "steps begin until the grace time is over",
 )
 def _(_real, _grace, _seconds):
@@ -17,7 +17,7 @@ def _(_real, _grace, _seconds):
 
 @breaks(
     "RUN-WORK-BOUNDARY",
-    "durable_core._turn:ActiveTurn._has_running_steps",
+    "durable_core._worker.turn:ActiveTurn._has_running_steps",
     "a branch at the boundary cuts off the others",
 )
 def _(_real, _turn):
@@ -25,14 +25,18 @@ def _(_real, _turn):
 
 
 @breaks(
-    "RUN-WORK-THREADS", "durable_core._thread:is_blocking", "a step begins before it has a thread"
+    "RUN-WORK-THREADS",
+    "durable_core._engine.threads:is_blocking",
+    "a step begins before it has a thread",
 )
 def _(_real, _function):
     return False
 
 
 @breaks(
-    "RUN-STEP-BUDGET", "durable_core._claim:Claim.top_up", "a step gets what is left of the budget"
+    "RUN-STEP-BUDGET",
+    "durable_core._engine.claim:Claim.top_up",
+    "a step gets what is left of the budget",
 )
 async def _(_real, _claim, _checkpointer):
     return None
@@ -40,7 +44,7 @@ async def _(_real, _claim, _checkpointer):
 
 @breaks(
     "RUN-SIGNAL",
-    "durable_core._early_answers:EarlyAnswers.carry_over",
+    "durable_core._engine.early_answers:EarlyAnswers.carry_over",
     "Again treats signals as messages",
 )
 async def _(_real, _early, seen):
@@ -53,7 +57,9 @@ async def _(_real, client, _durable, workflow, message, once):
 
 
 @breaks(
-    "RUN-EARLY", "durable_core._early_answers:log_discarded", "Again discards an answer in silence"
+    "RUN-EARLY",
+    "durable_core._engine.early_answers:log_discarded",
+    "Again discards an answer in silence",
 )
 def _(_real, _workflow, _answers):
     return None
@@ -61,14 +67,18 @@ def _(_real, _workflow, _answers):
 
 @breaks(
     "RUN-CANCEL-FAILED",
-    "durable_core._pass:ActivePass._dead_ends",
+    "durable_core._engine.passes:ActivePass._dead_ends",
     "a body that fails at a call does not clean up",
 )
 def _(_real, _pass, _task):
     return ()
 
 
-@breaks("RUN-CANCEL-FAILED", "durable_core._child:revive_failed", "a failed child stays failed")
+@breaks(
+    "RUN-CANCEL-FAILED",
+    "durable_core._engine.children:revive_failed",
+    "a failed child stays failed",
+)
 async def _(_real, _durable, _workflow):
     return False
 

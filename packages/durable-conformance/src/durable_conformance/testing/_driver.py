@@ -15,7 +15,7 @@ from durable_conformance.passes import Completed, Sleeping, Waiting
 from durable_conformance.testing._effects import Effects
 from durable_conformance.testing._observed import observed
 from durable_conformance.testing._one_pass import one_pass
-from durable_core._child import as_record
+from durable_core._engine.children import as_record
 from durable_core.contract import Failed, Finished
 from durable_core.errors import Cancelled
 from durable_core.keys import CHILD, ENDED

@@ -12,11 +12,11 @@ from weakref import ref
 
 from durable_conformance.memory import MemoryEffect
 from durable_conformance.testing._effects import Branch, Effects
-from durable_core._calls import Call
-from durable_core._order import Ticket
-from durable_core._run_steps import Effect
-from durable_core._step import Options
-from durable_core._thread import ReturnedLate
+from durable_core._engine.order import Ticket
+from durable_core._engine.replay import Effect
+from durable_core._engine.steps import Options
+from durable_core._engine.suspension import Call
+from durable_core._engine.threads import ReturnedLate
 from durable_core.contract import Recorded, Wait
 from durable_core.current import running
 from durable_core.parsing import Parser

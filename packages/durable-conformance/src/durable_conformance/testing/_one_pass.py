@@ -7,7 +7,7 @@ from datetime import timedelta
 from typing import TypeVar, cast
 
 from durable_conformance.passes import ALIVE, Outcome, resume
-from durable_core._pass import BUDGET
+from durable_core._engine.passes import BUDGET
 from durable_core.client import monotonic_of
 from durable_core.contract import Checkpointer, Durable
 from durable_core.errors import DurableError

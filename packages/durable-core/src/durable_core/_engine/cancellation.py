@@ -5,9 +5,9 @@ from datetime import datetime
 from typing import Generic, cast
 
 from durable_core import keys
-from durable_core._calls import Call, Calls
-from durable_core._child import cancel_children, how_it_ended
-from durable_core._records import Records
+from durable_core._engine.children import cancel_children, how_it_ended
+from durable_core._engine.records import Records
+from durable_core._engine.suspension import Call, Calls
 from durable_core.contract import Durable, E_contra, Wait
 from durable_core.errors import Cancelled
 

@@ -10,7 +10,7 @@ from itertools import groupby
 from operator import itemgetter
 from typing import Generic, Never
 
-from durable_core._branches import scope
+from durable_core._engine.branches import scope
 from durable_core._plain_form import is_plain
 from durable_core._values.notes import without_notes
 from durable_core._values.verification import verify

@@ -10,13 +10,13 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Generic
 
 from durable_core._backoff import SOON
-from durable_core._child import last_began
-from durable_core._turn import Fail, HandBack
+from durable_core._engine.children import last_began
+from durable_core._worker.turn import Fail, HandBack
 from durable_core.contract import E, Pass, Turn
 from durable_core.keys import BEGAN
 
 if TYPE_CHECKING:
-    from durable_core._worker_loop import Outage
+    from durable_core._worker.loop import Outage
     from durable_core.worker import Worker
 
 

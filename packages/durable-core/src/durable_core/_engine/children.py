@@ -3,8 +3,8 @@
 from collections.abc import Mapping
 from typing import cast
 
+from durable_core._engine.records import Records, last_attempt
 from durable_core._plain_form import is_list
-from durable_core._records import Records, last_attempt
 from durable_core.codec import first_by_value
 from durable_core.contract import Durable, E_contra, Failed, Finished, Reviver
 from durable_core.deprecation import current_store

@@ -4,9 +4,9 @@ from collections.abc import Collection, Iterable
 from typing import Generic
 
 from durable_core import keys
+from durable_core._engine.records import Records
+from durable_core._engine.versions import copied_from_pass
 from durable_core._failure_report import log
-from durable_core._records import Records
-from durable_core._versions import copied_from_pass
 from durable_core.contract import E_contra
 from durable_core.errors import NotParsed
 from durable_core.parsing import Parser, parsed

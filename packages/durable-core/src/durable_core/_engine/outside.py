@@ -9,9 +9,9 @@ from collections.abc import Collection, Mapping
 from contextvars import copy_context
 from dataclasses import dataclass
 
-from durable_core._branches import Task, blocked_at, entered_by, is_parked, waits_outside
-from durable_core._sharing import collect_garbage, shared_among
-from durable_core._timers import timers_in
+from durable_core._engine.branches import Task, blocked_at, entered_by, is_parked, waits_outside
+from durable_core._engine.sharing import collect_garbage, shared_among
+from durable_core._engine.timers import timers_in
 
 # Seconds to wait at a primitive that seems shared, before it is worth a search of the heap, and a
 # garbage collection.

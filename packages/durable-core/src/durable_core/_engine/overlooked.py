@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import Collection
 from dataclasses import dataclass
 
-from durable_core._branches import Task, awaited_by, awaited_futures, is_in_wait
+from durable_core._engine.branches import Task, awaited_by, awaited_futures, is_in_wait
 from durable_core._failure_report import leaves
 from durable_core.errors import Cancelled
 

@@ -14,11 +14,11 @@ from datetime import datetime, timedelta
 from threading import get_ident
 from typing import Protocol, cast
 
-from durable_core._branches import Task, awaited_by, branches_of, line_of, scope
+from durable_core._engine.branches import Task, awaited_by, branches_of, line_of, scope
+from durable_core._engine.outside import Outside, Waiters
+from durable_core._engine.overlooked import Overlooked
+from durable_core._engine.timers import in_timeout
 from durable_core._failure_report import log
-from durable_core._outside import Outside, Waiters
-from durable_core._overlooked import Overlooked
-from durable_core._timers import in_timeout
 from durable_core.contract import Pass, T, Wait
 from durable_core.errors import (
     Cancelled,

@@ -5,8 +5,8 @@ Clauses: [RUN-SEAL] [RUN-CODEC-NOTE]
 
 from collections.abc import Mapping
 
+from durable_core._engine.records import Records, last_attempt
 from durable_core._failure_report import leaves
-from durable_core._records import Records, last_attempt
 from durable_core.contract import Checkpointer, E_contra, Pass
 from durable_core.sealing import CODEC_NOTE, Sealer
 

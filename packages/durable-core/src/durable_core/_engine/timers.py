@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 
-from durable_core._branches import (
+from durable_core._engine.branches import (
     Task,
     awaited_futures,
     frame_of,

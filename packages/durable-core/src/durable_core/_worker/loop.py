@@ -13,12 +13,12 @@ from functools import cache, partial
 from typing import TYPE_CHECKING, Generic, TypeVar, cast
 
 from durable_core._backoff import while_store_is_away, without_body
-from durable_core._crashes import Suspects
-from durable_core._drain import Grace
+from durable_core._engine.threads import executor, slots
 from durable_core._failure_report import reason_of
-from durable_core._thread import executor, slots
-from durable_core._turn import ActiveTurn, Body, HandBack
-from durable_core._worker_start import NO_FUNCTION, look_around
+from durable_core._worker.crash_loops import Suspects
+from durable_core._worker.drain import Grace
+from durable_core._worker.startup import NO_FUNCTION, look_around
+from durable_core._worker.turn import ActiveTurn, Body, HandBack
 from durable_core.errors import Misconfigured, SchemaMismatch
 from durable_core.events import Observer, StoreBack, StoreLost, log, notify
 from durable_core.keys import SCHEDULE

@@ -11,7 +11,7 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Generic, TypeAlias, cast
 
 from durable_core._backoff import SOON
-from durable_core._child import (
+from durable_core._engine.children import (
     as_record,
     cancel_children,
     last_began,
@@ -19,9 +19,10 @@ from durable_core._child import (
     revive_failed,
     send_to_engine,
 )
-from durable_core._claim import Claim
-from durable_core._drain import StepGate
-from durable_core._early_answers import log_discarded
+from durable_core._engine.claim import Claim
+from durable_core._engine.early_answers import log_discarded
+from durable_core._engine.passes import ActivePass
+from durable_core._engine.records import Records
 from durable_core._failure_report import (
     MOST_REASON,
     is_final,
@@ -31,9 +32,8 @@ from durable_core._failure_report import (
     reason_of,
     trace_of,
 )
-from durable_core._pass import ActivePass
-from durable_core._records import Records
-from durable_core._sealed_turn import kind_of, note_codec, observable, seal_failure, seal_retry
+from durable_core._worker.drain import StepGate
+from durable_core._worker.sealing import kind_of, note_codec, observable, seal_failure, seal_retry
 from durable_core.contract import Durable, E, Failed, Finished, Turn, Value, Wait
 from durable_core.errors import Cancelled, DurableError, Fenced, GiveUp, Unread
 from durable_core.events import (
@@ -51,7 +51,7 @@ from durable_core.run import Again, Run
 from durable_core.sealing import Sealer
 
 if TYPE_CHECKING:
-    from durable_core._worker_loop import Loop
+    from durable_core._worker.loop import Loop
 
 Body: TypeAlias = Callable[[Run[E]], Awaitable[object]]
 

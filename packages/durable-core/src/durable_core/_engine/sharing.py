@@ -26,7 +26,7 @@ from contextvars import Context, Token
 from types import CodeType, FrameType, FunctionType, ModuleType
 from weakref import WeakValueDictionary
 
-from durable_core._branches import Task, context_of, running, running_in
+from durable_core._engine.branches import Task, context_of, running, running_in
 
 _MOST_OBJECTS = 50_000
 _COLLECT_EVERY = 10.0  # seconds; a collection stops the whole process for a moment

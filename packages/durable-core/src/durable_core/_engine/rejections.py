@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Generic
 
-from durable_core._records import Records, last_attempt, next_record
+from durable_core._engine.records import Records, last_attempt, next_record
 from durable_core.contract import E_contra
 
 

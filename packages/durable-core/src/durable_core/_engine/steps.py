@@ -12,12 +12,12 @@ from datetime import timedelta
 from typing import Generic, TypeAlias, TypedDict, cast
 
 from durable_core._backoff import Retry
-from durable_core._branches import scope
-from durable_core._calls import Call, Calls, until_done
+from durable_core._engine.branches import scope
+from durable_core._engine.quiet import context_for_effect
+from durable_core._engine.records import Records
+from durable_core._engine.suspension import Call, Calls, until_done
+from durable_core._engine.threads import ReturnedLate, is_blocking, slots
 from durable_core._failure_report import log, message_of
-from durable_core._quiet import context_for_effect
-from durable_core._records import Records
-from durable_core._thread import ReturnedLate, is_blocking, slots
 from durable_core._values.classes import is_sequence, is_set
 from durable_core._values.results import record_result
 from durable_core.contract import E_contra, Recorded

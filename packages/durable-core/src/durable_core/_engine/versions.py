@@ -5,8 +5,8 @@ from functools import partial
 from itertools import takewhile
 
 from durable_core import keys
+from durable_core._engine.records import Records
 from durable_core._plain_form import is_list
-from durable_core._records import Records
 from durable_core.contract import E_contra
 
 

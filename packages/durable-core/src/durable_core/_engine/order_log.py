@@ -22,7 +22,7 @@ from dataclasses import dataclass
 from typing import Generic, Literal, NamedTuple, TypeAlias, cast
 
 from durable_core import keys
-from durable_core._records import Records
+from durable_core._engine.records import Records
 from durable_core.contract import E_contra
 from durable_core.errors import NotParsed, shortened
 

@@ -12,8 +12,8 @@ from contextvars import Context, ContextVar, copy_context
 from operator import attrgetter
 from typing import Protocol
 
-from durable_core._branches import Task, scope
-from durable_core._stream import current
+from durable_core._engine.branches import Task, scope
+from durable_core._engine.streams import current
 
 # how long to wait on an event loop that does not show what it is about to run, such as uvloop
 _BLIND_TURNS = 40

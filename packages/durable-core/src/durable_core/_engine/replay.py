@@ -24,15 +24,23 @@ from operator import attrgetter
 from typing import Generic, Literal, TypeAlias, TypeVar, TypeVarTuple, Unpack, cast, overload
 
 from durable_core import keys
-from durable_core._branches import is_library
-from durable_core._calls import Call, Calls, gate
-from durable_core._cancel import Cancellation
-from durable_core._early_answers import EarlyAnswers
-from durable_core._order import Order, Ticket
-from durable_core._records import Records, given_up, next_attempt, next_record
-from durable_core._rejections import Rejections
-from durable_core._step import EachOptions, Options, Returns, Step, check_options, failed, parser_of
-from durable_core._stream import tell
+from durable_core._engine.branches import is_library
+from durable_core._engine.cancellation import Cancellation
+from durable_core._engine.early_answers import EarlyAnswers
+from durable_core._engine.order import Order, Ticket
+from durable_core._engine.records import Records, given_up, next_attempt, next_record
+from durable_core._engine.rejections import Rejections
+from durable_core._engine.steps import (
+    EachOptions,
+    Options,
+    Returns,
+    Step,
+    check_options,
+    failed,
+    parser_of,
+)
+from durable_core._engine.streams import tell
+from durable_core._engine.suspension import Call, Calls, gate
 from durable_core.contract import Durable, E_contra, Recorded, T, Torn, Wait
 from durable_core.deprecation import rename_argument
 from durable_core.errors import (

@@ -9,7 +9,7 @@ from datetime import datetime, timedelta
 from functools import partial
 
 from durable_core._backoff import while_store_is_away
-from durable_core._drain import StepGate
+from durable_core._worker.drain import StepGate
 from durable_core.contract import Checkpointer, Pass, T
 from durable_core.errors import DurableError, Fenced, Misconfigured, SchemaMismatch
 

@@ -1,0 +1,1 @@
+"""Takes workflows from a queue, runs their passes, and acknowledges them."""
