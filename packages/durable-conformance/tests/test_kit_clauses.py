@@ -3,7 +3,7 @@
 from collections import Counter
 
 from durable_conformance.case import cases
-from durable_conformance.clauses import clause, clauses
+from durable_conformance.clauses import ENGINE, clause, clauses, stated_in
 from mutants.tables import MUTANTS
 
 
@@ -21,6 +21,21 @@ def test_a_clause_of_several_lines_is_one_text() -> None:
     text = clause("CKP-LOAD-PREFIX").text
     assert text.startswith("What a load returned")
     assert text.endswith("the writers of one workflow commit one after the other.")
+
+
+def test_a_citation_does_not_state_a_clause(tmp_path, monkeypatch) -> None:
+    """Ids without words behind them refer to a statement elsewhere."""
+    docstring = "[RUN-ONE] [RUN-TWO]\n[RUN-TWO]\nMore words.\n\n[RUN-ONE] It holds. [RUN-TWO]"
+    (tmp_path / "citing.py").write_text(f'"""{docstring}"""')
+    monkeypatch.syspath_prepend(tmp_path)
+    texts = {name: one.text for name, one in stated_in("citing").items()}
+    assert texts == {"RUN-ONE": "It holds. [RUN-TWO]"}
+
+
+def test_no_two_modules_of_the_engine_state_one_clause() -> None:
+    """A citation that wraps to the start of a line, before more words, reads as a statement."""
+    statements = Counter(name for module in ENGINE for name in stated_in(module))
+    assert [name for name, count in statements.items() if count > 1] == []
 
 
 def test_every_clause_of_a_store_has_a_case() -> None:

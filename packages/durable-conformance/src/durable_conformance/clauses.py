@@ -8,32 +8,34 @@ import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from functools import cache
+from pathlib import Path
 from types import ModuleType
 
-ENGINE = (
-    "durable_core._engine.replay",
-    "durable_core.run",
-    "durable_core._engine.passes",
-    "durable_core.execution",
-    "durable_core.worker",
-    "durable_core.client",
-    "durable_core._engine.streams",
-    "durable_conformance.testing",
-    "durable_core.errors",
-    "durable_core.parsing",
-    "durable_core._engine.suspension",
-    "durable_core._engine.order",
-    "durable_core.replaying",
-)
+import durable_core
 
-_BEGIN = re.compile(r"^\[((?:CKP|SCH|DUR|CAT|STR|PLC|CDC|ANY|RUN)-[A-Z]+(?:-[A-Z]+)*)\]\s*(.*)$")
+_ID = r"(?:CKP|SCH|DUR|CAT|STR|PLC|CDC|ANY|RUN)-[A-Z]+(?:-[A-Z]+)*"
+_LEADING_ID = re.compile(rf"^\[({_ID})\]\s*(.*)$")
+_ONLY_CITATIONS = re.compile(rf"(?:\[{_ID}\]|[\s.,;])*")
+_CONTRACT = "durable_core.contract"
+
+
+def _modules_of_core() -> Iterator[str]:
+    """Yields the modules of core, except the contract and the shims for former names."""
+    folder = Path(durable_core.__file__).parent
+    for file in sorted(folder.rglob("*.py")):
+        parts = file.relative_to(folder.parent).with_suffix("").parts
+        module = ".".join(parts).removesuffix(".__init__")
+        if module != _CONTRACT and "_compat" not in parts:
+            yield module
+
+
+ENGINE = (*_modules_of_core(), "durable_conformance.testing")
+"""The modules that are searched for clauses after the contract."""
 
 
 @dataclass(frozen=True, slots=True)
 class Clause:
-    """One obligation: its id, its words, and where it is stated: the module, and the object with
-    the docstring.
-    """
+    """One obligation: its id, its words, and the module and object that state it."""
 
     id: str
     text: str
@@ -41,16 +43,14 @@ class Clause:
 
     @property
     def by_engine(self) -> bool:
-        """Whether the engine owes it and not a store: core's own tests hold it, and no store can
-        break it.
-        """
+        """Whether the engine owes it, so that no store can break it."""
         return self.id.startswith("RUN-")
 
 
 @cache
 def clauses() -> Mapping[str, Clause]:
     """Returns every clause by its id, in the order of the contract."""
-    return stated_in("durable_core.contract", *ENGINE)
+    return stated_in(_CONTRACT, *ENGINE)
 
 
 def stated_in(*modules: str) -> Mapping[str, Clause]:
@@ -72,21 +72,23 @@ def clause(name: str) -> Clause:
 
 
 def _parsed(where: str, doc: str) -> Iterator[Clause]:
+    """Yields the clauses that a docstring states. Ids that no words follow are citations."""
     name, words = "", list[str]()
     for line in [*doc.splitlines(), ""]:
-        begun = _BEGIN.match(line.strip())
+        begun = _LEADING_ID.match(line.strip())
         if begun or not line.strip():
             if name:
                 yield Clause(name, " ".join(words), where)
-            name, words = (begun[1], [begun[2]]) if begun else ("", [])
+            if begun and not _ONLY_CITATIONS.fullmatch(begun[2]):
+                name, words = begun[1], [begun[2]]
+            else:
+                name, words = "", []
         elif name:
             words.append(line.strip())
 
 
 def _documented(module: ModuleType) -> Iterator[tuple[str, str]]:
-    """Returns the docstrings of a module, of what it defines, and of what its classes define, in
-    the order of the source.
-    """
+    """Yields the docstrings of a module, its definitions and their members, in source order."""
     yield module.__name__, inspect.getdoc(module) or ""
     for name, thing in vars(module).items():
         if getattr(thing, "__module__", None) != module.__name__ or not (
