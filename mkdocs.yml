@@ -51,6 +51,7 @@ nav:
       - Errors: reference/errors.md
       - Testing: reference/testing.md
       - Schedules, limits, graphs and forks: reference/flow.md
+      - The record format: reference/history.md
       - Stores: reference/stores.md
       - The contract: reference/contract.md
 
