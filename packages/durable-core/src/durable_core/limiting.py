@@ -7,7 +7,8 @@ from collections.abc import Awaitable, Callable
 from typing import Protocol
 
 from durable_core._engine.claim import Claim
-from durable_core._engine.suspension import Call, until_done
+from durable_core._engine.introspection import until_done
+from durable_core._engine.suspension import Call
 from durable_core.contract import Recorded, Wait
 
 __all__ = ["Call", "Claim", "Entrance", "Limiting", "until_done"]

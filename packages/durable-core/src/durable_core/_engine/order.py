@@ -44,12 +44,13 @@ from typing import Generic, NamedTuple
 from weakref import ref
 
 from durable_core import keys
-from durable_core._engine.branches import Task, awaited_by, blocked_at, branches_of, scope
+from durable_core._engine.branches import Task, branches_of, scope
+from durable_core._engine.introspection import awaited_by, blocked_at, timers_in, until_done
 from durable_core._engine.order_log import Entry, Event, OrderLog
 from durable_core._engine.quiet import Quiet
 from durable_core._engine.records import Records
-from durable_core._engine.suspension import Calls, until_done
-from durable_core._engine.timers import awaiters_among, timers_around, timers_in
+from durable_core._engine.suspension import Calls
+from durable_core._engine.timers import awaiters_among, timers_around
 from durable_core._failure_report import log, log_timer
 from durable_core.contract import E_contra
 from durable_core.errors import Cancelled, Nondeterministic

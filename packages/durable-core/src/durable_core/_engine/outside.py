@@ -9,9 +9,15 @@ from collections.abc import Collection, Mapping
 from contextvars import copy_context
 from dataclasses import dataclass
 
-from durable_core._engine.branches import Task, blocked_at, entered_by, is_parked, waits_outside
+from durable_core._engine.branches import Task, waits_outside
+from durable_core._engine.introspection import (
+    Primitive,
+    blocked_at,
+    entered_by,
+    is_in_function,
+    timers_in,
+)
 from durable_core._engine.sharing import collect_garbage, shared_among
-from durable_core._engine.timers import timers_in
 
 # Seconds to wait at a primitive that seems shared, before it is worth a search of the heap, and a
 # garbage collection.
@@ -61,32 +67,33 @@ class Waiters:
 
         `is_blocked` says that its replay waits for a call that the body has not made yet.
         """
-        if since != self._since:
-            self._since = since
-            self._deadlines = {
-                task: timer.when
-                for task in branches
-                for timer in timers_in(task)
-                if not timer.cancels
-            }
-        now = asyncio.get_running_loop().time()
+        waited = asyncio.get_running_loop().time() - since
         tasks = [task for task in branches if waits_outside(task, known)]
         timed: list[Task] = []
-        # only the first of each: a loop that polls has no last one
-        for task, deadline in self._deadlines.items():
+        for task, deadline in self._first_deadlines(branches, since).items():
             if deadline > since + self._patience / 2:
                 timed.append(task)
             elif any(timer.when == deadline for timer in timers_in(task)):
                 tasks.append(task)
-        at_shared = self._at_shared(branches, known, now - since)
-        tasks += [
-            task
-            for task, holds_a_slot in at_shared.items()
-            if not holds_a_slot or now - since < _SLOT
-        ]
+        at_shared = self._at_shared(branches, known, waited)
+        tasks += [task for task, has_slot in at_shared.items() if not has_slot or waited < _SLOT]
         contended = _contended(at_shared, known) if is_blocked and at_shared else {}
         tasks += [task for task, will_be_free in contended.items() if will_be_free]
         return Outside(tasks, at_shared, timed, bool(contended))
+
+    def _first_deadlines(self, branches: Collection[Task], since: float) -> dict[Task, float]:
+        """Returns the timeouts of `asyncio.wait` that were set when the pass became idle.
+
+        Later ones do not count: a loop that polls has no last one.
+        """
+        if since != self._since:
+            self._since = since
+            self._deadlines = {}
+            for task in branches:
+                for timer in timers_in(task):
+                    if not timer.cancels:
+                        self._deadlines[task] = timer.when
+        return self._deadlines
 
     def forget(self) -> None:
         """Lets go of the tasks, whose frames refer to the pass."""
@@ -95,29 +102,23 @@ class Waiters:
     def _at_shared(
         self, branches: Collection[Task], known: Collection[Task], waited: float
     ) -> dict[Task, bool]:
-        """Returns the branches that wait at a shared primitive, and whether another branch holds a
-        slot of it.
-        """
-        blocked = {
-            task: primitive for task in branches if (primitive := blocked_at(task)) is not None
-        }
+        """Returns the branches at a shared primitive, and whether the pass holds a slot of it."""
+        blocked: dict[Task, Primitive] = {}
+        for task in branches:
+            if (primitive := blocked_at(task)) is not None:
+                blocked[task] = primitive
         if not blocked:
             return {}
-        self._judge({primitive.id for primitive in blocked.values()}, known, waited)
-        held = {
-            one
-            for task in known
-            for one in entered_by(task)
-            if task not in blocked or blocked[task].id != one
-        }
-        return {
-            task: primitive.id in held
-            for task, primitive in blocked.items()
-            if primitive.id in self._shared
-            and not (primitive.kind == "Lock" and primitive.id in held)
-        }
+        self._find_shared({primitive.id for primitive in blocked.values()}, known, waited)
+        held = {manager for task in known for manager in _held_by(task)}
+        at_shared: dict[Task, bool] = {}
+        for task, primitive in blocked.items():
+            is_held = primitive.id in held
+            if primitive.id in self._shared and not (primitive.kind == "Lock" and is_held):
+                at_shared[task] = is_held
+        return at_shared
 
-    def _judge(self, primitives: set[int], known: Collection[Task], waited: float) -> None:
+    def _find_shared(self, primitives: set[int], known: Collection[Task], waited: float) -> None:
         """Finds out which primitives are shared.
 
         The longer the pass waits for them, the more it spends on being sure.
@@ -125,41 +126,42 @@ class Waiters:
         if waited >= _SEARCH and not self._is_thorough and self._shared:
             self._is_thorough = True
             self._shared.clear()
-        elif (
-            waited >= _COLLECT
-            and self._doubted_since is not None
-            and collect_garbage(self._doubted_since)
-        ):
-            self._doubted_since = None
-            self._shared = shared_among(primitives, known, self._inherited, thorough=True)
-        unknown = primitives - self._shared
-        if unknown and (
-            shared := shared_among(unknown, known, self._inherited, thorough=self._is_thorough)
-        ):
-            self._shared |= shared
-            self._doubted_since = time.monotonic()
+        elif waited >= _COLLECT and self._doubted_since is not None:
+            if collect_garbage(self._doubted_since):
+                self._doubted_since = None
+                self._shared = shared_among(primitives, known, self._inherited, thorough=True)
+        if unknown := primitives - self._shared:
+            shared = shared_among(unknown, known, self._inherited, thorough=self._is_thorough)
+            if shared:
+                self._shared |= shared
+                self._doubted_since = time.monotonic()
+
+
+def _held_by(task: Task) -> set[int]:
+    """Returns the ids of the context managers that a task has entered, and is not waiting for."""
+    wanted = blocked_at(task)
+    return entered_by(task) - (set[int]() if wanted is None else {wanted.id})
+
+
+def _is_parked(task: Task) -> bool:
+    """Says whether a task waits for its turn in the order of its pass."""
+    return is_in_function(task, "Calls.park")
 
 
 def _contended(at_shared: Mapping[Task, bool], known: Collection[Task]) -> dict[Task, bool]:
-    """Returns the branches that wait for a slot which is held outside the pass, and whether it is
-    worth waiting for.
+    """Returns the branches that need a slot from outside the pass, and whether it will be freed.
 
-    It is not if all other holders are parked: they may be replays that wait for the slot of this
-    one.
+    It may not be if all other holders are parked: they may be replays that wait for this one.
     """
     holders: dict[int, list[Task]] = {}
     for task in asyncio.all_tasks().difference(known):
-        wanted = blocked_at(task)
-        for entered in entered_by(task):
-            if wanted is None or wanted.id != entered:
-                holders.setdefault(entered, []).append(task)
+        for manager in _held_by(task):
+            holders.setdefault(manager, []).append(task)
     contended: dict[Task, bool] = {}
-    for task, holds_a_slot in at_shared.items():
+    for task, has_slot in at_shared.items():
         primitive = blocked_at(task)
-        if (
-            primitive is not None
-            and primitive.kind in ("Lock", "Semaphore")
-            and (primitive.id in holders or not holds_a_slot)
-        ):
-            contended[task] = not all(map(is_parked, holders.get(primitive.id, ())))
+        if primitive is None or primitive.kind not in ("Lock", "Semaphore"):
+            continue
+        if primitive.id in holders or not has_slot:
+            contended[task] = not all(map(_is_parked, holders.get(primitive.id, ())))
     return contended

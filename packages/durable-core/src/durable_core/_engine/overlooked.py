@@ -11,7 +11,13 @@ import asyncio
 from collections.abc import Collection
 from dataclasses import dataclass
 
-from durable_core._engine.branches import Task, awaited_by, awaited_futures, is_in_wait
+from durable_core._engine.introspection import (
+    Task,
+    awaited_by,
+    awaited_futures,
+    has_unretrieved_error,
+    is_in_wait,
+)
 from durable_core._failure_report import leaves
 from durable_core.errors import Cancelled
 
@@ -43,16 +49,13 @@ class Overlooked:
         """
         tasks = [task for race in self._races if race.decided.done() for task in race.tasks]
         for task in tasks:
-            # asyncio has no public way to ask whether an exception was retrieved.
-            if (
-                asyncio.isfuture(task)
-                and getattr(task, "_log_traceback", False)
-                and (error := task.exception()) is not None
-            ):
-                for leaf in leaves(error):
-                    if isinstance(leaf, Cancelled):
-                        self.forget()
-                        return leaf
+            if not asyncio.isfuture(task) or not has_unretrieved_error(task):
+                continue
+            error = task.exception()
+            for leaf in () if error is None else leaves(error):
+                if isinstance(leaf, Cancelled):
+                    self.forget()
+                    return leaf
         return None
 
     def forget(self) -> None:

@@ -9,10 +9,11 @@ from weakref import ref
 
 from durable_core._engine.branches import scope
 from durable_core._engine.children import ending
+from durable_core._engine.introspection import until_done
 from durable_core._engine.quiet import begin_body
 from durable_core._engine.records import Records, last_attempt
 from durable_core._engine.streams import current
-from durable_core._engine.suspension import Calls, until_done
+from durable_core._engine.suspension import Calls
 from durable_core._failure_report import is_group, leaves, step_of
 from durable_core.contract import Durable, E_contra, Failed, Finished, T, Wait
 from durable_core.current import running

@@ -1,18 +1,14 @@
-"""Whether a pass is quiet: none of its tasks or callbacks is about to run. asyncio has no public
-way to ask.
-"""
+"""Whether a pass is quiet: none of its tasks or callbacks is about to run."""
 
 from __future__ import annotations
 
 import asyncio
-import sys
 from collections import deque
-from collections.abc import Callable
 from contextvars import Context, ContextVar, copy_context
-from operator import attrgetter
 from typing import Protocol
 
 from durable_core._engine.branches import Task, scope
+from durable_core._engine.introspection import context_of_callback, ready_callbacks, reference_count
 from durable_core._engine.streams import current
 
 # how long to wait on an event loop that does not show what it is about to run, such as uvloop
@@ -21,22 +17,17 @@ _MOST_TURNS = 200  # a task that spins on `sleep(0)` must not hold up the others
 _FEW_CALLBACKS = 16  # to look through more takes longer than to count references
 
 _is_effect: ContextVar[bool] = ContextVar("durable_is_effect", default=False)
-_context_of: Callable[[asyncio.Handle], Context] = attrgetter("_context")
 
 
 def context_for_effect() -> Context:
-    """Returns a copy of the current context, whose tasks do not keep the pass from being quiet:
-    they run no code of the body.
-    """
+    """Returns a copy of the current context, whose tasks do not keep a pass from being quiet."""
     context = copy_context()
     context.run(_is_effect.set, True)
     return context
 
 
 def begin_body() -> None:
-    """Notes that the calling task runs a body, even if an effect of another workflow has called for
-    that.
-    """
+    """Notes that the calling task runs a body, even inside an effect of another workflow."""
     if _is_effect.get():
         _is_effect.set(False)
 
@@ -57,7 +48,7 @@ class Quiet:
     def __init__(self, marked: Marked, stream: object) -> None:
         self._marked, self._stream = marked, stream
         self._loop = asyncio.get_running_loop()
-        self._ready: deque[asyncio.Handle] | None = getattr(self._loop, "_ready", None)
+        self._ready = ready_callbacks(self._loop)
         self._may_be_eager = self._loop.get_task_factory() is not None
         self._last_foreign: asyncio.Handle | None = None
 
@@ -74,14 +65,12 @@ class Quiet:
             return self.is_only_branch()
         if not ready or ready[-1] is self._last_foreign:  # nothing was added since the last look
             return True
-        return (len(ready) > _FEW_CALLBACKS and self.is_only_branch()) or self._has_no_callback(
-            ready
-        )
+        if len(ready) > _FEW_CALLBACKS and self.is_only_branch():
+            return True
+        return self._has_no_callback(ready)
 
     def after(self, turns: int) -> bool:
-        """Says whether the pass is quiet, to a callback that has waited for so many turns of the
-        event loop.
-        """
+        """Says whether the pass is quiet, to a callback that has waited for so many turns."""
         if self._ready is None:
             return turns >= _BLIND_TURNS
         return turns >= _MOST_TURNS or self._has_no_callback(self._ready)
@@ -90,9 +79,8 @@ class Quiet:
         handle = None
         try:
             for handle in ready:
-                if (context := _context_of(handle)).get(
-                    current
-                ) is self._stream and not context.get(_is_effect):
+                context = context_of_callback(handle)
+                if context.get(current) is self._stream and not context.get(_is_effect):
                     return False
         except RuntimeError:  # a thread has added to it
             return False
@@ -100,11 +88,9 @@ class Quiet:
         return True
 
     def is_only_branch(self) -> bool:
-        """Says whether the calling task is the only branch of the body: any other one refers to the
-        mark.
-        """
+        """Says whether the calling task is the only branch: any other one refers to the mark."""
         token = scope.set(None)
         try:
-            return sys.getrefcount(self._marked.mark) <= 3  # its owner, the token and the argument
+            return reference_count(self._marked.mark) <= 3  # its owner, the token and the argument
         finally:
             scope.reset(token)

@@ -6,7 +6,6 @@ Both take their names and records from here.
 from __future__ import annotations
 
 import asyncio
-import sys
 from collections import Counter
 from collections.abc import (
     Awaitable,
@@ -24,9 +23,9 @@ from operator import attrgetter
 from typing import Generic, Literal, TypeAlias, TypeVar, TypeVarTuple, Unpack, cast, overload
 
 from durable_core import keys
-from durable_core._engine.branches import is_library
 from durable_core._engine.cancellation import Cancellation
 from durable_core._engine.early_answers import EarlyAnswers
+from durable_core._engine.introspection import is_called_by_asyncio
 from durable_core._engine.order import Order, Ticket
 from durable_core._engine.records import Records, given_up, next_attempt, next_record
 from durable_core._engine.rejections import Rejections
@@ -116,7 +115,7 @@ class Unawaited(Coroutine[object, object, object]):
 
     def __bool__(self) -> bool:
         # Since Python 3.12 asyncio asks this before it shows a task.
-        if is_library(sys._getframe(1)):  # pyright: ignore[reportPrivateUsage]
+        if is_called_by_asyncio():
             return True
         raise self.forgotten("used the result of")
 

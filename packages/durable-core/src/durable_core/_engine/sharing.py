@@ -1,7 +1,4 @@
-"""Whether a lock, semaphore, queue or event belongs to one pass, or may be used by other workflows
-too.
-
-Clauses: [RUN-SUSPEND-SHARED]
+"""Whether other workflows may use a lock, semaphore, queue or event too. [RUN-SUSPEND-SHARED]
 
 Nothing tells the engine who has made an object. So this does what the garbage collector does: it
 counts the references among the objects that the branches can reach. An object with more references
@@ -15,18 +12,26 @@ began is shared for that reason.
 
 import asyncio
 import builtins
-import gc
 import math
-import sys
 import time
 from collections import Counter, defaultdict, deque
 from collections.abc import Collection, Container, Iterator, Mapping
 from contextlib import suppress
-from contextvars import Context, Token
+from contextvars import Context
 from types import CodeType, FrameType, FunctionType, ModuleType
+from typing import cast
 from weakref import WeakValueDictionary
 
-from durable_core._engine.branches import Task, context_of, running, running_in
+from durable_core._engine.branches import Task, running
+from durable_core._engine.introspection import (
+    collect_cycles,
+    containers_in,
+    context_of,
+    coroutines_of,
+    holders_of,
+    is_part_of_context,
+    reference_count,
+)
 
 _MOST_OBJECTS = 50_000
 _COLLECT_EVERY = 10.0  # seconds; a collection stops the whole process for a moment
@@ -51,21 +56,17 @@ def shared_among(
     references = Counter(target for targets in edges.values() for target in targets)
     holders: defaultdict[int, list[int]] = defaultdict(list)
     for holder, targets in edges.items():
-        for target in (
-            targets if holder in objects and not _is_part_of_context(objects[holder]) else ()
-        ):
-            holders[target].append(holder)
+        if holder in objects and not is_part_of_context(objects[holder]):
+            for target in targets:
+                holders[target].append(holder)
     shared: set[int] = set()
     for candidate in candidates:
         if candidate not in objects or candidate in _confirmed:
             shared.add(candidate)
             continue
         leading = _leading_to(candidate, holders)
-        held = {
-            one: extra
-            for one in leading
-            if (extra := _extra_references(objects, one, references[one])) > 0
-        }
+        extras = {one: _extra_references(objects, one, references[one]) for one in leading}
+        held = {one: extra for one, extra in extras.items() if extra > 0}
         if held and thorough:
             in_contexts = _references_from_contexts([objects[one] for one in held], edges)
             held = {one: extra for one, extra in held.items() if extra > in_contexts[one]}
@@ -91,25 +92,15 @@ def _extra_references(objects: Mapping[int, object], one: int, counted: int) -> 
     """Returns how many references to an object are not among those that were counted."""
     if issubclass(type(objects[one]), _NEVER_HELD):
         return 0
-    # the dict of objects, and the argument of `getrefcount`
-    return sys.getrefcount(objects[one]) - counted - 2
+    # the dict of objects, and the argument
+    return reference_count(objects[one]) - counted - 2
 
 
 def _references_from_contexts(targets: list[object], counted: Container[int]) -> Counter[int]:
     """Returns how often each of some objects is in a context that was not counted yet."""
-    parts = [
-        holder
-        for holder in gc.get_referrers(*targets)
-        if _is_part_of_context(holder) and id(holder) not in counted
-    ]
-    return Counter(map(id, gc.get_referents(*parts)))
-
-
-def _is_part_of_context(one: object) -> bool:
-    kind = type(one)
-    return kind in (Context, Token) or (
-        kind.__module__ == "builtins" and kind.__name__.startswith("hamt")
-    )
+    contexts = filter(is_part_of_context, holders_of(targets))
+    uncounted = [part for part in contexts if id(part) not in counted]
+    return Counter(id(held) for part in uncounted for held in containers_in(part))
 
 
 def collect_garbage(since: float) -> bool:
@@ -119,7 +110,7 @@ def collect_garbage(since: float) -> bool:
     """
     global _collected
     if time.monotonic() - _collected >= _COLLECT_EVERY:
-        gc.collect()
+        collect_cycles()
         _confirmed.clear()
         _collected = time.monotonic()
     return _collected >= since
@@ -132,24 +123,22 @@ def _roots(branches: Collection[Task]) -> Iterator[object]:
     """
     for task in branches:
         yield task
-        yield from running_in(task)
+        yield from coroutines_of(task)
         reference = context_of(task).get(running)
         if (run := None if reference is None else reference()) is not None:
             yield vars(run)
 
 
 def _reachable(roots: dict[int, object]) -> tuple[dict[int, object], dict[int, list[int]]]:
-    """Returns the objects that the roots lead to, the nearest first, and what each of them and each
-    root refers to.
-    """
+    """Returns the objects that the roots lead to, and what each object or root refers to."""
     objects: dict[int, object] = {}
     edges: dict[int, list[int]] = {}
     unvisited = deque(roots.values())
     while unvisited and len(objects) < _MOST_OBJECTS:
         holder = unvisited.popleft()
         targets = edges[id(holder)] = []
-        for held in gc.get_referents(holder):
-            if gc.is_tracked(held) and _is_followed(holder, held):
+        for held in containers_in(holder):
+            if _is_followed(holder, held):
                 targets.append(id(held))
                 if id(held) not in objects and id(held) not in roots:
                     objects[id(held)] = held
@@ -162,10 +151,9 @@ def _is_followed(holder: object, held: object) -> bool:
     if type(holder) is FunctionType and (held is holder.__globals__ or held is vars(builtins)):
         return False
     if issubclass(kind, asyncio.Task):
-        return asyncio.Task.done(held)  # type: ignore[arg-type] # pyright: ignore # a branch is a root already
+        return cast("Task", held).done()  # a branch is a root already
     # also a suspension: its traceback holds the frames of a branch that has ended
     if issubclass(kind, BaseException):
         return True
-    return not issubclass(kind, _NOT_FOLLOWED) and not str(kind.__module__).startswith(
-        "durable_core."
-    )
+    is_engine = str(kind.__module__).startswith("durable_core.")
+    return not is_engine and not issubclass(kind, _NOT_FOLLOWED)

@@ -13,9 +13,10 @@ from typing import Generic, TypeAlias, TypedDict, cast
 
 from durable_core._backoff import Retry
 from durable_core._engine.branches import scope
+from durable_core._engine.introspection import until_done
 from durable_core._engine.quiet import context_for_effect
 from durable_core._engine.records import Records
-from durable_core._engine.suspension import Call, Calls, until_done
+from durable_core._engine.suspension import Call, Calls
 from durable_core._engine.threads import ReturnedLate, is_blocking, slots
 from durable_core._failure_report import log, message_of
 from durable_core._values.classes import is_sequence, is_set

@@ -5,21 +5,19 @@ progress.
 from __future__ import annotations
 
 import asyncio
-import functools
-import sys
-from collections.abc import Awaitable, Callable, Collection, Generator, Mapping
-from contextvars import Context
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from threading import get_ident
 from typing import Protocol, cast
 
-from durable_core._engine.branches import Task, awaited_by, branches_of, line_of, scope
+from durable_core._engine.branches import Task, branches_of, scope
+from durable_core._engine.introspection import awaited_by, line_of, reference_count
 from durable_core._engine.outside import Outside, Waiters
 from durable_core._engine.overlooked import Overlooked
 from durable_core._engine.timers import in_timeout
 from durable_core._failure_report import log
-from durable_core.contract import Pass, T, Wait
+from durable_core.contract import Pass, Wait
 from durable_core.errors import (
     Cancelled,
     Fenced,
@@ -534,7 +532,7 @@ class Calls:
         """
         is_answered = any(call.answer is not None and call.answer.done() for call in self._calls)
         # this object's, and that of the call itself
-        return is_answered or sys.getrefcount(self.mark) > 2 + len(self._calls)
+        return is_answered or reference_count(self.mark) > 2 + len(self._calls)
 
     def _suspend(self, branches: Collection[Task], outside: Outside) -> None:
         """Suspends the pass, unless a wait has its answer, or is in a timeout that would never
@@ -632,41 +630,3 @@ def _retrieved(task: Task) -> None:
     """
     if not task.cancelled():
         task.exception()
-
-
-class until_done:
-    """Waits until a task has ended; what came of it is then read from the task.
-
-    When the waiting task is cancelled meanwhile, `when_cancelled` is called, and the wait goes on.
-    The cancellation is raised at its end, with its message: anyio knows by that whether it was a
-    timeout of its own.
-
-    To asyncio this is a future that cannot be cancelled. Why not a plain future that the task sets
-    when it ends: every step would take one more turn of the event loop.
-    """
-
-    def __init__(self, task: asyncio.Future[T], when_cancelled: Callable[[], object]) -> None:
-        # by this name asyncio knows a future, and that somebody waits for it
-        self._asyncio_future_blocking: bool = True
-        self.get_loop: Callable[[], asyncio.AbstractEventLoop] = task.get_loop
-        self.done: Callable[[], bool] = task.done
-        self._call_when_done, self._when_cancelled = task.add_done_callback, when_cancelled
-
-    def __await__(self) -> Generator[until_done]:
-        if not self.done():
-            yield self
-
-    def add_done_callback(self, wake: Callable[[until_done], object], *, context: Context) -> None:
-        # Calls `wake(self)` without a Python frame: a traceback would keep that frame alive, and
-        # with it the body.
-        self._call_when_done(functools.partial(next, map(wake, [self])), context=context)
-
-    def result(self) -> None:
-        """Never raises: the waiting task reads the result from the task itself."""
-
-    def cancel(self, msg: object = None) -> bool:
-        """Returns `False`, so the wait goes on, and asyncio raises the cancellation afterwards."""
-        # Not at once: the task itself may be the one that cancels, and go on to its end in this
-        # turn.
-        self.get_loop().call_soon(self._when_cancelled)
-        return False

@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable
 from concurrent.futures import Executor
 from typing import ParamSpec, TypeVar
 
-from durable_core._engine.suspension import until_done
+from durable_core._engine.introspection import until_done
 from durable_core.errors import Misconfigured
 
 P = ParamSpec("P")

@@ -1,0 +1,326 @@
+"""Everything that the engine reads from the inside of CPython and asyncio.
+
+asyncio does not say when a task comes to rest, what it waits for, or which timers are around it.
+A sandbox would know, but workflows run on the application's own event loop. So the engine looks,
+and only here. Each function says why it is needed, and what it answers on a Python that lacks the
+detail. Those answers are safe: the engine waits longer than needed, or reports less.
+`test_introspection.py` fails when a detail changes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import gc
+import sys
+from collections import deque
+from collections.abc import Callable, Generator, Iterator
+from contextvars import Context, Token
+from dataclasses import dataclass
+from operator import attrgetter
+from types import AsyncGeneratorType, CoroutineType, FrameType, MethodType
+from typing import TypeAlias, TypeVar
+
+T = TypeVar("T")
+Task: TypeAlias = "asyncio.Task[object]"
+_Running: TypeAlias = "CoroutineType[object, object, object] | AsyncGeneratorType[object, object]"
+
+# These wrap a coroutine or an async generator: in `async for`, `async with` and a call of the run.
+_WRAPPERS = frozenset({"async_generator_asend", "coroutine_wrapper", "Unawaited"})
+# The classes of asyncio and anyio with which one task waits for another.
+_PRIMITIVES = frozenset({"Queue", "Lock", "Semaphore", "Event", "Condition"})
+
+
+# References: they tell what belongs to one pass without a search of all tasks
+
+
+def _unknown_count(_: object) -> int:
+    return sys.maxsize
+
+
+reference_count: Callable[[object], int] = getattr(sys, "getrefcount", _unknown_count)
+"""Returns the number of references to an object, including the argument.
+
+Without reference counts every object seems to be referred to from elsewhere.
+"""
+
+
+def containers_in(holder: object) -> Iterator[object]:
+    """Returns the objects that one refers to directly, if they can refer to others."""
+    return filter(gc.is_tracked, gc.get_referents(holder))
+
+
+def holders_of(targets: list[object]) -> list[object]:
+    """Returns the objects that refer to any of some others. It searches the whole heap."""
+    return gc.get_referrers(*targets)
+
+
+def collect_cycles() -> None:
+    """Frees the garbage whose references would be counted otherwise."""
+    gc.collect()
+
+
+def is_part_of_context(one: object) -> bool:
+    """Says whether an object is a context, a token, or a node of the tree behind a context.
+
+    If the nodes have other names, what a context holds counts as shared.
+    """
+    kind = type(one)
+    is_node = kind.__module__ == "builtins" and kind.__name__.startswith("hamt")
+    return is_node or kind in (Context, Token)
+
+
+# The event loop: its queue tells when a pass has done all that follows from one result
+
+
+def ready_callbacks(loop: asyncio.AbstractEventLoop) -> deque[asyncio.Handle] | None:
+    """Returns the loop's live queue of callbacks, or `None` if it shows none, as uvloop."""
+    return getattr(loop, "_ready", None) if hasattr(asyncio.Handle, "_context") else None
+
+
+context_of_callback: Callable[[asyncio.Handle], Context] = attrgetter("_context")
+"""Returns the context of one of the `ready_callbacks`. Python 3.11 has no `get_context`."""
+
+
+# Tasks: what they wait for decides whether a pass can suspend
+
+if sys.version_info >= (3, 12):
+
+    def context_of(task: Task) -> Context:
+        """Returns the context in which a task runs."""
+        return task.get_context()
+
+else:
+
+    def context_of(task: Task) -> Context:
+        """Returns the context in which a task runs, or an empty one if it cannot be found."""
+        contexts = (held for held in gc.get_referents(task) if type(held) is Context)
+        found = next(contexts, None)
+        return Context() if found is None else found
+
+
+def awaited_by(task: Task) -> asyncio.Future[object] | None:
+    """Returns the future that a task awaits; `None` if it is about to run, or does not say."""
+    awaited: asyncio.Future[object] | None = getattr(task, "_fut_waiter", None)
+    return None if awaited is None or awaited.done() else awaited
+
+
+def has_unretrieved_error(future: object) -> bool:
+    """Says whether a future has failed and nobody has asked it why; `False` if it does not say."""
+    return getattr(future, "_log_traceback", False)
+
+
+def awaited_futures(task: Task) -> list[object]:
+    """Returns what has yet to end for a task to go on.
+
+    It looks through `wait`, `wait_for`, `gather`, `shield` and task groups. Where it cannot, it
+    returns their own future, which the engine takes for something outside the workflow.
+    """
+    awaited: list[object] = [awaited_by(task)]
+    if (frame := _innermost_library_frame(task)) is not None:
+        function, variables = frame.f_code.co_qualname, frame.f_locals
+        if function == "_wait":
+            awaited = list(variables.get("fs", awaited))
+        elif function in ("wait_for", "_cancel_and_wait") and "fut" in variables:
+            awaited = [variables["fut"]]
+        elif function in ("TaskGroup.__aexit__", "TaskGroup._aexit"):
+            awaited = list(getattr(variables.get("self"), "_tasks", awaited))
+    return [leaf for future in awaited for leaf in _unwrap(future)]
+
+
+def _unwrap(future: object) -> list[object]:
+    """Returns the pending futures that a `gather` or `shield` stands for, or the future itself."""
+    if not asyncio.isfuture(future):
+        return [future]
+    if future.done():
+        return []
+    if (gathered := getattr(future, "_children", None)) is not None:
+        return [leaf for child in gathered for leaf in _unwrap(child)]
+    for callback, _ in getattr(future, "_callbacks", None) or ():
+        if getattr(callback, "__qualname__", "") == "shield.<locals>._outer_done_callback":
+            cells = dict(zip(callback.__code__.co_freevars, callback.__closure__, strict=True))
+            if "inner" in cells:
+                return _unwrap(cells["inner"].cell_contents)
+    return [future]
+
+
+def is_in_wait(task: Task) -> bool:
+    """Says whether a task waits in `asyncio.wait`."""
+    frame = _innermost_library_frame(task)
+    return frame is not None and frame.f_code.co_qualname == "_wait"
+
+
+def is_in_task_group(task: Task) -> bool:
+    """Says whether a task waits in a method of a task group, of asyncio or anyio."""
+    frame = _innermost_library_frame(task)
+    return frame is not None and frame.f_code.co_qualname.startswith("TaskGroup.")
+
+
+def is_in_function(task: Task, qualified_name: str) -> bool:
+    """Says whether a task waits inside a function."""
+    return any(frame.f_code.co_qualname == qualified_name for frame in _frames(task))
+
+
+@dataclass(frozen=True, slots=True)
+class Primitive:
+    """A lock, semaphore, queue, event or condition: by its id, as references to it are counted."""
+
+    kind: str
+    id: int
+
+
+def blocked_at(task: Task) -> Primitive | None:
+    """Returns the primitive at which a task waits. One that is not recognized is waited for."""
+    frame = _innermost_library_frame(task)
+    if frame is None or awaited_by(task) is None:
+        return None
+    kind = frame.f_code.co_qualname.partition(".")[0]
+    return Primitive(kind, id(frame.f_locals.get("self"))) if kind in _PRIMITIVES else None
+
+
+def entered_by(task: Task) -> set[int]:
+    """Returns the ids of the context managers that a task is inside, or about to enter."""
+    return {id(manager) for running in coroutines_of(task) for manager in _managers_of(running)}
+
+
+@dataclass(frozen=True, slots=True)
+class Timer:
+    """The timer of an `asyncio.timeout`, a `wait_for`, or a `wait` with a timeout.
+
+    Attributes:
+        of: The `Timeout`, or the future that the timer sets.
+        when: Its deadline, by the event loop's clock.
+        cancels: Whether it cancels what it is around.
+    """
+
+    of: asyncio.Timeout | asyncio.Future[None]
+    when: float
+    cancels: bool = True
+
+    @property
+    def has_fired(self) -> bool:
+        """Whether its time is over."""
+        return self.of.expired() if isinstance(self.of, asyncio.Timeout) else self.of.done()
+
+    def fire(self) -> None:
+        """Ends its time now."""
+        if isinstance(self.of, asyncio.Timeout):
+            self.of.reschedule(asyncio.get_running_loop().time())
+        else:
+            self.of.set_result(None)
+
+
+def timers_in(task: Task) -> Iterator[Timer]:
+    """Returns the timers that a suspended task is inside, the outermost first.
+
+    asyncio keeps them only in frames. A replay waits for one that is not found, instead of
+    firing it.
+    """
+    for running in coroutines_of(task):
+        for manager in _managers_of(running):
+            if isinstance(manager, asyncio.Timeout) and (when := manager.when()) is not None:
+                yield Timer(manager, when)
+        frame = _frame_of(running)
+        if frame is None or not _is_library(frame):
+            continue
+        function = frame.f_code.co_qualname  # `wait_for` has a timer of its own before Python 3.12
+        if function in ("wait_for", "_wait"):
+            handle, waiter = frame.f_locals.get("timeout_handle"), frame.f_locals.get("waiter")
+            if handle is not None and waiter is not None:
+                yield Timer(waiter, handle.when(), cancels=function == "wait_for")
+
+
+def line_of(task: Task) -> str:
+    """Returns the line of the application's own code at which a task waits, or the task's name."""
+    own = [frame for frame in _frames(task) if not _is_library(frame)]
+    if not own:
+        return task.get_name()
+    code = own[-1].f_code
+    return f"{code.co_qualname} ({code.co_filename}:{own[-1].f_lineno})"
+
+
+def coroutines_of(task: Task) -> Iterator[_Running]:
+    """Returns the coroutines and async generators that await each other, the innermost last."""
+    awaited: object = task.get_coro()
+    while awaited is not None:
+        if type(awaited).__name__ in _WRAPPERS:
+            awaited = next(filter(_is_running, gc.get_referents(awaited)), None)
+        if not isinstance(awaited, (CoroutineType, AsyncGeneratorType)):
+            return
+        yield awaited
+        awaited = awaited.cr_await if isinstance(awaited, CoroutineType) else awaited.ag_await
+
+
+def is_called_by_asyncio() -> bool:
+    """Says whether asyncio or anyio has called the function that asks; `False` if unknown."""
+    frame_at: Callable[[int], FrameType] | None = getattr(sys, "_getframe", None)
+    return frame_at is not None and _is_library(frame_at(2))
+
+
+def _is_running(one: object) -> bool:
+    return type(one) in (CoroutineType, AsyncGeneratorType)
+
+
+def _managers_of(running: _Running) -> Iterator[object]:
+    """Returns the context managers that a coroutine is in, also inside an `asynccontextmanager`."""
+    for held in gc.get_referents(running):  # it refers to the `__aexit__` of each
+        if isinstance(held, MethodType) and getattr(held, "__name__", "") == "__aexit__":
+            yield held.__self__
+            if isinstance(generator := getattr(held.__self__, "gen", None), AsyncGeneratorType):
+                yield from _managers_of(generator)
+
+
+def _innermost_library_frame(task: Task) -> FrameType | None:
+    frames = list(_frames(task))
+    return frames[-1] if frames and _is_library(frames[-1]) else None
+
+
+def _frames(task: Task) -> Iterator[FrameType]:
+    return filter(None, map(_frame_of, coroutines_of(task)))
+
+
+def _frame_of(running: _Running) -> FrameType | None:
+    return running.cr_frame if isinstance(running, CoroutineType) else running.ag_frame
+
+
+def _is_library(frame: FrameType) -> bool:
+    return str(frame.f_globals.get("__name__")).partition(".")[0] in ("asyncio", "anyio")
+
+
+class until_done:
+    """Waits until a task has ended; what came of it is then read from the task.
+
+    When the waiting task is cancelled meanwhile, `when_cancelled` is called, and the wait goes on.
+    The cancellation is raised at its end, with its message: anyio knows by that whether it was a
+    timeout of its own.
+
+    To asyncio this is a future that cannot be cancelled. Why not a plain future that the task sets
+    when it ends: every step would take one more turn of the event loop. It needs no fallback:
+    `asyncio.isfuture` documents the attribute by which asyncio knows a future.
+    """
+
+    def __init__(self, task: asyncio.Future[T], when_cancelled: Callable[[], object]) -> None:
+        # by this name asyncio knows a future, and that somebody waits for it
+        self._asyncio_future_blocking: bool = True
+        self.get_loop: Callable[[], asyncio.AbstractEventLoop] = task.get_loop
+        self.done: Callable[[], bool] = task.done
+        self._call_when_done, self._when_cancelled = task.add_done_callback, when_cancelled
+
+    def __await__(self) -> Generator[until_done]:
+        if not self.done():
+            yield self
+
+    def add_done_callback(self, wake: Callable[[until_done], object], *, context: Context) -> None:
+        # Calls `wake(self)` without a Python frame: a traceback would keep that frame alive, and
+        # with it the body.
+        self._call_when_done(functools.partial(next, map(wake, [self])), context=context)
+
+    def result(self) -> None:
+        """Never raises: the waiting task reads the result from the task itself."""
+
+    def cancel(self, msg: object = None) -> bool:
+        """Returns `False`, so the wait goes on, and asyncio raises the cancellation afterwards."""
+        # Not at once: the task itself may be the one that cancels, and go on to its end in this
+        # turn.
+        self.get_loop().call_soon(self._when_cancelled)
+        return False

@@ -1,0 +1,219 @@
+"""Each detail of CPython and asyncio that the engine reads, and what it does without that detail."""
+
+import asyncio
+import contextvars
+import re
+import sys
+from contextlib import asynccontextmanager
+from datetime import timedelta
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from durable_conformance.passes import Completed, Waiting
+from durable_core._engine import introspection
+from probe import Effect
+
+INTERNALS = r"\bgc\.|getrefcount|_getframe|f_locals|_fut_waiter|_log_traceback|_asyncio_future"
+
+
+@asynccontextmanager
+async def waiting(coroutine):
+    """Gives the task of a coroutine, once that waits."""
+    task = asyncio.create_task(coroutine)
+    for _ in range(3):
+        await asyncio.sleep(0)
+    try:
+        yield task
+    finally:
+        task.cancel()
+        await asyncio.wait([task])
+
+
+def test_no_other_module_of_the_engine_or_the_worker_reads_internals():
+    core = Path(introspection.__file__).parents[1]
+    sources = [*core.glob("_engine/*.py"), *core.glob("_worker/*.py"), core / "run.py"]
+    found = [path.name for path in sources if re.search(INTERNALS, path.read_text())]
+    assert found == ["introspection.py"]
+
+
+def test_references_are_counted_and_found():
+    held = [[]]
+    assert introspection.reference_count(held[0]) == 2
+    assert [id(one) for one in introspection.containers_in(held)] == [id(held[0])]
+    assert any(holder is held for holder in introspection.holders_of([held[0]]))
+
+
+def test_a_context_holds_its_values_in_nodes_that_are_recognized():
+    variable, context = contextvars.ContextVar("variable"), contextvars.Context()
+    context.run(variable.set, [])
+    holders = introspection.holders_of([context[variable]])
+    assert any(map(introspection.is_part_of_context, holders))
+
+
+async def test_the_loop_shows_its_callbacks_and_their_contexts():
+    loop, context = asyncio.get_running_loop(), contextvars.Context()
+    handle = loop.call_soon(int, context=context)
+    assert introspection.ready_callbacks(loop)[-1] is handle
+    assert introspection.context_of_callback(handle) is context
+
+
+async def test_a_task_shows_its_context_its_future_and_its_line():
+    future, context = asyncio.Future(), contextvars.Context()
+
+    async def wait():
+        await future
+
+    task = asyncio.create_task(wait(), context=context)
+    await asyncio.sleep(0)
+    assert introspection.context_of(task) is context
+    assert introspection.awaited_by(task) is future
+    assert "test_introspection.py" in introspection.line_of(task)
+    future.set_result(None)
+    await task
+
+
+async def test_a_future_shows_whether_its_error_was_retrieved():
+    future = asyncio.Future()
+    future.set_exception(LookupError())
+    assert introspection.has_unretrieved_error(future)
+    future.exception()
+    assert not introspection.has_unretrieved_error(future)
+
+
+@pytest.mark.parametrize(
+    "through",
+    [
+        lambda future: asyncio.wait([future]),
+        lambda future: asyncio.wait_for(future, 3600),
+        lambda future: asyncio.shield(asyncio.gather(future)),
+    ],
+)
+async def test_it_looks_through_the_ways_to_await_a_future(through):
+    future = asyncio.Future()
+
+    async def wait():
+        await through(future)
+
+    async with waiting(wait()) as task:
+        assert introspection.awaited_futures(task) == [future]
+
+
+async def test_it_looks_through_a_task_group():
+    tasks = []
+
+    async def group():
+        async with asyncio.TaskGroup() as group:
+            tasks.append(group.create_task(asyncio.sleep(3600)))
+
+    async with waiting(group()) as task:
+        assert introspection.is_in_task_group(task)
+        assert introspection.awaited_futures(task) == tasks
+
+
+async def test_it_finds_the_primitive_that_a_task_waits_at_and_those_that_it_holds():
+    lock, queue = asyncio.Lock(), asyncio.Queue()
+
+    @asynccontextmanager
+    async def locked():
+        async with lock:
+            yield
+
+    async def items():
+        yield await queue.get()
+
+    async def consume():
+        async with locked():
+            async for _ in items():
+                pass
+
+    async with waiting(consume()) as task:
+        assert introspection.blocked_at(task) == introspection.Primitive("Queue", id(queue))
+        assert id(lock) in introspection.entered_by(task)
+
+
+async def test_it_finds_timers_and_fires_them():
+    async def inner(future):
+        await asyncio.wait([future], timeout=3600)
+        return "woken"
+
+    async def timed():
+        async with asyncio.timeout(7200):
+            return await inner(asyncio.Future())
+
+    async with waiting(timed()) as task:
+        assert introspection.is_in_wait(task)
+        outer, innermost = introspection.timers_in(task)
+        assert (outer.cancels, innermost.cancels, innermost.has_fired) == (True, False, False)
+        innermost.fire()
+        assert await task == "woken"
+
+
+async def test_it_knows_when_asyncio_is_the_caller():
+    def ask():
+        answers.append(introspection.is_called_by_asyncio())
+
+    answers = []
+    ask()
+    asyncio.get_running_loop().call_soon(ask)
+    await asyncio.sleep(0)
+    assert answers == [False, True]
+
+
+async def test_until_done_outlasts_a_cancellation_and_raises_it_afterwards():
+    future, noticed = asyncio.Future(), asyncio.Event()
+
+    async def wait():
+        await introspection.until_done(future, noticed.set)
+
+    async with waiting(wait()) as task:
+        task.cancel()
+        await noticed.wait()
+        assert not task.done()
+        future.set_result(None)
+        await asyncio.wait([task])
+        assert task.cancelled()
+
+
+def test_objects_without_the_details_get_the_safe_answers(monkeypatch):
+    plain = SimpleNamespace(get_coro=lambda: None, get_name=lambda: "task")
+    assert introspection.ready_callbacks(plain) is None
+    assert introspection.awaited_by(plain) is None
+    assert introspection.blocked_at(plain) is None
+    assert introspection.has_unretrieved_error(plain) is False
+    assert list(introspection.timers_in(plain)) == []
+    assert introspection.line_of(plain) == "task"
+    with monkeypatch.context() as patch:
+        patch.delattr(sys, "_getframe")
+        answer = introspection.is_called_by_asyncio()
+    assert answer is False
+
+
+@pytest.mark.parametrize(
+    ("name", "fallback"),
+    [
+        ("reference_count", introspection._unknown_count),
+        ("ready_callbacks", lambda loop: None),
+        ("awaited_by", lambda task: None),
+        ("coroutines_of", lambda task: iter(())),
+    ],
+)
+async def test_a_race_keeps_its_winner_without_a_detail(probe, monkeypatch, name, fallback):
+    """The pass may wait for longer, which the short lease limits here."""
+    real = getattr(introspection, name)
+    for module in [one for key, one in sys.modules.items() if key.startswith("durable_core.")]:
+        if vars(module).get(name) is real:
+            monkeypatch.setattr(module, name, fallback)
+
+    async def body(run):
+        paid = asyncio.create_task(run.awaiting("paid", bool))
+        quote = asyncio.create_task(run.step("quote", Effect(5), returns=int))
+        done, _ = await asyncio.wait([paid, quote], return_when=asyncio.FIRST_COMPLETED)
+        await paid
+        return quote in done and paid not in done
+
+    lease = timedelta(seconds=0.05)
+    assert await probe.advance(body, alive=lease) == Waiting(("paid",), ())
+    await probe.supply_now("paid", True)
+    assert await probe.advance(body, alive=lease) == Completed(True)
