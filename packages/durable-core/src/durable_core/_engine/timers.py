@@ -1,5 +1,7 @@
 """Which timers of asyncio are around a call, in its own task and in those that await it."""
 
+from __future__ import annotations
+
 from collections.abc import Collection, Mapping
 
 from durable_core._engine.introspection import Task, Timer, awaited_futures, timers_in
