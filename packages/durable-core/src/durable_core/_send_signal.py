@@ -5,8 +5,8 @@ Clauses: [RUN-SIGNAL]
 
 from typing import cast
 
-from durable_core._engine.streams import as_stored
 from durable_core._plain_form import is_dict
+from durable_core._store_calls import as_stored
 from durable_core.codec import first_by_value, is_same_value
 from durable_core.contract import Client, Durable, Entry, Failed, Listed, Recorded
 from durable_core.errors import NotAsked

@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Protocol, cast, overload
 
 from durable_core import keys
 from durable_core._answers import check_answer
-from durable_core._engine.children import ending, parent_of, revive_failed, send_to_engine
-from durable_core._engine.streams import streams_of
+from durable_core._engine.children import ending, parent_of
 from durable_core._failure_report import log
 from durable_core._send_signal import keep_signal, waits_only_for
+from durable_core._store_calls import revive_failed, send_to_engine, streams_of
 from durable_core.codec import first_by_value
 from durable_core.contract import (
     Catalog,

@@ -5,10 +5,10 @@ from typing import cast
 
 from durable_core._engine.records import Records, last_attempt
 from durable_core._plain_form import is_list
+from durable_core._store_calls import revive_failed, send_to_engine
 from durable_core.codec import first_by_value
-from durable_core.contract import Durable, E_contra, Failed, Finished, Reviver
-from durable_core.deprecation import current_store
-from durable_core.errors import Misconfigured, NotAsked
+from durable_core.contract import Durable, E_contra, Failed, Finished
+from durable_core.errors import Misconfigured
 from durable_core.keys import (
     BEGAN,
     CANCEL,
@@ -140,33 +140,6 @@ async def _cancel_child(durable: Durable[E_contra], child: str, reason: str) -> 
     if has_failed and CANCELLED not in await durable.checkpointer.load(child):
         await revive_failed(durable, child)
     return exists
-
-
-async def revive_failed(durable: Durable[E_contra], workflow: str) -> bool:
-    """Makes a failed workflow due, and returns whether it had failed.
-
-    Without DUR-REVIVE it sees only its own queue.
-    """
-    if isinstance(durable, Reviver):
-        return await durable.revive(workflow)
-    has_failed = isinstance(await durable.result(workflow), Failed)
-    if has_failed:
-        await current_store(durable.scheduler).make_due(workflow, revive=True)
-    return has_failed
-
-
-async def send_to_engine(
-    durable: Durable[E_contra], workflow: str, key: str, value: object
-) -> bool:
-    """Sends a record to a workflow's engine, unless it has finished.
-
-    Returns whether the workflow exists. [DUR-ARRIVE-ENGINE]
-    """
-    try:
-        await durable.arrive(workflow, key, value, asked=True)
-    except NotAsked as refused:
-        return refused.state is not None
-    return True
 
 
 def as_record(ended: Finished[object] | Failed) -> object:

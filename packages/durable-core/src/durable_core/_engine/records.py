@@ -11,7 +11,8 @@ from typing import TYPE_CHECKING, Generic, Literal, TypeAlias, cast
 
 from durable_core._backoff import Retry
 from durable_core._engine.claim import Claim
-from durable_core._engine.streams import Stream, as_stored
+from durable_core._engine.streams import Stream
+from durable_core._store_calls import as_stored
 from durable_core.codec import first_by_value
 from durable_core.contract import Checkpointer, E_contra, Recorded, Wait
 from durable_core.keys import AGAIN, CHILD, CLOCK, ENDED, FAILED, FORMAT, INBOX, LIFE, READ

@@ -11,11 +11,10 @@ from operator import itemgetter
 from typing import Generic, Never
 
 from durable_core._engine.branches import scope
-from durable_core._plain_form import is_plain
+from durable_core._store_calls import plain_form_in, streams_of
 from durable_core._values.notes import without_notes
-from durable_core._values.verification import verify
-from durable_core.contract import Checkpointer, E_contra, Pass, Streams
-from durable_core.errors import Fenced, Misconfigured, NotEncodable
+from durable_core.contract import Checkpointer, E_contra, Pass
+from durable_core.errors import Fenced, Misconfigured
 
 _EVERY = 0.1  # seconds for which entries are gathered
 # a store has to keep only this many entries, so buffering more is useless [STR-PUBLISH-KEEP]
@@ -109,41 +108,3 @@ def tell(value: object, /) -> None:
             "Use `run.tell` there"
         )
     stream.add(step, value)
-
-
-def streams_of(checkpointer: object) -> Streams:
-    """Returns the half of a store that has streams. Raises: `Misconfigured` when it has none."""
-    if not isinstance(checkpointer, Streams):
-        raise Misconfigured(
-            f"{type(checkpointer).__name__} has no streams, so `tell` and `told` cannot be used "
-            "with it"
-        )
-    return checkpointer
-
-
-def as_stored(
-    checkpointer: Checkpointer[E_contra], workflow: str, key: str, value: object
-) -> object:
-    """Returns a value as it would come back from the store, and checks it as a write does.
-
-    Clauses: [RUN-VALUE]
-
-    Raises: `NotEncodable`, which names the key.
-    """
-    stored = plain_form_in(checkpointer, workflow, key, value)
-    if not is_plain(value):
-        verify(workflow, key, value, stored)
-    return stored
-
-
-def plain_form_in(
-    checkpointer: Checkpointer[E_contra], workflow: str, key: str, value: object
-) -> object:
-    """Returns what the store's codec makes of a value.
-
-    Raises: `NotEncodable`, which names the key.
-    """
-    try:
-        return checkpointer.roundtrip(value)
-    except NotEncodable as refused:
-        raise NotEncodable(refused.reason, workflow, key) from refused.__cause__

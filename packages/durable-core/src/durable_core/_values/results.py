@@ -11,8 +11,8 @@ from collections.abc import Awaitable
 from datetime import timedelta
 
 from durable_core._engine.records import Records
-from durable_core._engine.streams import plain_form_in
 from durable_core._plain_form import is_plain
+from durable_core._store_calls import plain_form_in
 from durable_core._values.classes import fields_of
 from durable_core._values.comparison import Changed, Comparison, Place, difference_from_record
 from durable_core._values.hints import name_of

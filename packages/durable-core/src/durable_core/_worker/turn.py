@@ -11,14 +11,7 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Generic, TypeAlias, cast
 
 from durable_core._backoff import SOON
-from durable_core._engine.children import (
-    as_record,
-    cancel_children,
-    last_began,
-    parent_of,
-    revive_failed,
-    send_to_engine,
-)
+from durable_core._engine.children import as_record, cancel_children, last_began, parent_of
 from durable_core._engine.claim import Claim
 from durable_core._engine.early_answers import log_discarded
 from durable_core._engine.passes import ActivePass
@@ -32,6 +25,7 @@ from durable_core._failure_report import (
     reason_of,
     trace_of,
 )
+from durable_core._store_calls import revive_failed, send_to_engine
 from durable_core._worker.drain import StepGate
 from durable_core._worker.sealing import kind_of, note_codec, observable, seal_failure, seal_retry
 from durable_core.contract import Durable, E, Failed, Finished, Turn, Value, Wait

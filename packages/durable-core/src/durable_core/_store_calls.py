@@ -1,0 +1,72 @@
+"""Calls to a store that both the client and the engine make."""
+
+from durable_core._plain_form import is_plain
+from durable_core._values.verification import verify
+from durable_core.contract import Checkpointer, Durable, E_contra, Failed, Reviver, Streams
+from durable_core.deprecation import current_store
+from durable_core.errors import Misconfigured, NotAsked, NotEncodable
+
+
+async def revive_failed(durable: Durable[E_contra], workflow: str) -> bool:
+    """Makes a failed workflow due, and returns whether it had failed.
+
+    Without DUR-REVIVE it sees only its own queue.
+    """
+    if isinstance(durable, Reviver):
+        return await durable.revive(workflow)
+    has_failed = isinstance(await durable.result(workflow), Failed)
+    if has_failed:
+        await current_store(durable.scheduler).make_due(workflow, revive=True)
+    return has_failed
+
+
+async def send_to_engine(
+    durable: Durable[E_contra], workflow: str, key: str, value: object
+) -> bool:
+    """Sends a record to a workflow's engine, unless it has finished.
+
+    Returns whether the workflow exists. [DUR-ARRIVE-ENGINE]
+    """
+    try:
+        await durable.arrive(workflow, key, value, asked=True)
+    except NotAsked as refused:
+        return refused.state is not None
+    return True
+
+
+def streams_of(checkpointer: object) -> Streams:
+    """Returns the half of a store that has streams. Raises: `Misconfigured` when it has none."""
+    if not isinstance(checkpointer, Streams):
+        raise Misconfigured(
+            f"{type(checkpointer).__name__} has no streams, so `tell` and `told` cannot be used "
+            "with it"
+        )
+    return checkpointer
+
+
+def as_stored(
+    checkpointer: Checkpointer[E_contra], workflow: str, key: str, value: object
+) -> object:
+    """Returns a value as it would come back from the store, and checks it as a write does.
+
+    Clauses: [RUN-VALUE]
+
+    Raises: `NotEncodable`, which names the key.
+    """
+    stored = plain_form_in(checkpointer, workflow, key, value)
+    if not is_plain(value):
+        verify(workflow, key, value, stored)
+    return stored
+
+
+def plain_form_in(
+    checkpointer: Checkpointer[E_contra], workflow: str, key: str, value: object
+) -> object:
+    """Returns what the store's codec makes of a value.
+
+    Raises: `NotEncodable`, which names the key.
+    """
+    try:
+        return checkpointer.roundtrip(value)
+    except NotEncodable as refused:
+        raise NotEncodable(refused.reason, workflow, key) from refused.__cause__
