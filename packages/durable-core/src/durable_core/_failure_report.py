@@ -12,7 +12,7 @@ from types import FrameType, TracebackType
 from typing import TypeGuard
 
 from durable_core.contract import Delivery
-from durable_core.errors import SAME_EVERY_PASS, GiveUp, NotParsed, Swallowed
+from durable_core.errors import GiveUp, Swallowed
 from durable_core.keys import storable
 
 MOST_REASON = 4_000
@@ -20,7 +20,6 @@ _MOST_TRACE = 16_000
 _MOST_LEAVES = 10
 _MOST_SHOWN = 10_000
 
-_CORE = os.path.dirname(__file__)
 _OURS = tuple(
     f"durable_{name}"
     for name in ("core", "sqlite", "postgres", "redis", "split", "flow", "ai", "conformance")
@@ -146,40 +145,12 @@ def _is_ours(frame: FrameType) -> bool:
     return str(frame.f_globals.get("__name__")).startswith(_OURS)
 
 
-def is_final(error: BaseException, give_up_on: tuple[type[BaseException], ...]) -> bool:
-    """Says whether a retry is useless.
-
-    For a group, that must be true of every exception in it. [RUN-WORK-RETRY]
-    """
-    if is_group(error):
-        return all(is_final(inner, give_up_on) for inner in error.exceptions)
-    if is_marked_final(error):
-        return True
-    # another version of the code may be able to read an older record
-    if isinstance(error, NotParsed):
-        return error.fresh or isinstance(error, give_up_on)
-    return isinstance(error, (*SAME_EVERY_PASS, *give_up_on)) or _is_misuse(error)
-
-
 def is_marked_final(error: BaseException) -> bool:
     """Says whether a library marked the exception, or all in a group, as not worth a retry.
 
     It keeps its type for the body.
     """
     return all(getattr(leaf, "durable_final", False) is True for leaf in leaves(error))
-
-
-def _is_misuse(error: BaseException) -> bool:
-    """Says whether this library raised it itself because of what it was given: `run.sleep("x", 5)`
-    will not get better.
-    """
-    # Python raised it at the call
-    if type(error) is TypeError and str(error).startswith(("Run.", "RunSteps.")):
-        return True
-    files = [frame.f_code.co_filename for frame, _ in traceback.walk_tb(error.__traceback__)]
-    return (
-        isinstance(error, (TypeError, ValueError)) and bool(files) and files[-1].startswith(_CORE)
-    )
 
 
 def place_of(error: BaseException) -> str:

@@ -18,8 +18,8 @@ import lifecycle_mutants
 import value_mutants
 
 from durable_conformance.passes import Completed, Sleeping, Waiting
+from durable_core._worker.decisions import Finish, HandBack
 from durable_core._worker.loop import Stage
-from durable_core._worker.turn import Finish, HandBack
 from durable_core.errors import DuplicateStep, NotEncodable, NotParsed, StepFailed, Suspended
 from replacing import Mutants
 

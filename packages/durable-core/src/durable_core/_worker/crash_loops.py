@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING, Generic
 
 from durable_core._backoff import SOON
 from durable_core._engine.children import last_began
-from durable_core._worker.turn import Fail, HandBack
+from durable_core._worker.decisions import Fail, HandBack
 from durable_core.contract import E, Pass, Turn
 from durable_core.keys import BEGAN
 
 if TYPE_CHECKING:
-    from durable_core._worker.loop import Outage
+    from durable_core._worker.outage import Outage
     from durable_core.worker import Worker
 
 

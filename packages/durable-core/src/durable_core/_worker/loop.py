@@ -4,23 +4,26 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Coroutine, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from datetime import timedelta
 from enum import IntEnum
-from functools import cache, partial
+from functools import partial
 from typing import TYPE_CHECKING, Generic, TypeVar, cast
 
-from durable_core._backoff import while_store_is_away, without_body
+from durable_core._backoff import without_body
 from durable_core._engine.threads import executor, slots
 from durable_core._failure_report import reason_of
 from durable_core._worker.crash_loops import Suspects
+from durable_core._worker.decisions import HandBack
 from durable_core._worker.drain import Grace
+from durable_core._worker.outage import Outage
+from durable_core._worker.routing import body_of_schedules
 from durable_core._worker.startup import NO_FUNCTION, look_around
-from durable_core._worker.turn import ActiveTurn, Body, HandBack
+from durable_core._worker.turn import ActiveTurn, Body
 from durable_core.errors import Misconfigured, SchemaMismatch
-from durable_core.events import Observer, StoreBack, StoreLost, log, notify
+from durable_core.events import log
 from durable_core.keys import SCHEDULE
 
 if TYPE_CHECKING:
@@ -32,24 +35,6 @@ _MOST_PUT_OFF = 10_000  # how many workflows without a body the worker remembers
 _MOVED_CLOCK = 0.02  # how often to look at a clock that a test moves
 
 
-@cache
-def body_of_schedules() -> Callable[..., object] | None:
-    """Returns the function that makes the body of all schedules, or says once what is missing."""
-    from importlib.metadata import entry_points  # most workers never meet a schedule
-
-    why = "need the package durable-flow: pip install durable-flow"
-    for point in entry_points(group="durable.bodies", name="schedule"):
-        try:
-            return cast("Callable[..., object]", point.load())
-        except Exception as error:  # the other workflows of the worker go on
-            why = (
-                f"are left to other workers, because {point.value} cannot be imported: "
-                f"{reason_of(error)}"
-            )
-    log.warning("schedules %s", why)
-    return None
-
-
 class Stage(IntEnum):
     """How far the worker is on its way to its end. [RUN-WORK-DRAIN]"""
 
@@ -57,51 +42,6 @@ class Stage(IntEnum):
     DRAINING = 1  # nothing more is taken, and passes may end or come to a step boundary
     HANDING_BACK = 2  # passes end now, except for `at_most_once` steps
     LEAVING = 3  # everything ends now
-
-
-class Outage:
-    """Tracks whether the store answers, separately for `begin` and `renew`."""
-
-    def __init__(self, lease: timedelta, observer: Observer | None) -> None:
-        self._retry, self._lease, self._observer = (
-            while_store_is_away(lease),
-            lease.total_seconds(),
-            observer,
-        )
-        self._failing: dict[str, int] = {}
-        self._began = self._ended = float("-inf")
-
-    @property
-    def is_recent(self) -> bool:
-        """Whether the store was unreachable so recently that workflows may have lapsed because of
-        that.
-        """
-        return bool(self._failing) or time.monotonic() - self._ended < 2 * self._lease
-
-    def lost(self, asked: str, error: Exception) -> float:
-        """Notes that a call failed, and returns after how many seconds to ask again."""
-        if not self._failing:
-            self._began = time.monotonic()
-            reason = reason_of(error)
-            log.warning(
-                "the store does not answer (%s): %s; the worker keeps trying", asked, reason
-            )
-            notify(self._observer, StoreLost(reason))
-        self._failing[asked] = self._failing.get(asked, 0) + 1
-        return self.delay(self._failing[asked])
-
-    def answered(self, asked: str) -> None:
-        """Notes that a call was answered."""
-        if self._failing.pop(asked, None) is not None and not self._failing:
-            self._ended = time.monotonic()
-            log.warning(
-                "the store answers again, %.1f s after the first error", self._ended - self._began
-            )
-            notify(self._observer, StoreBack())
-
-    def delay(self, failures: int) -> float:
-        """Returns how many seconds to wait after so many failures in a row."""
-        return self._retry.delay(failures).total_seconds()
 
 
 class Loop(Generic[E]):

@@ -7,7 +7,7 @@ import sys
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
-from datetime import datetime, timedelta
+from datetime import timedelta
 from typing import TYPE_CHECKING, Generic, TypeAlias, cast
 
 from durable_core._backoff import SOON
@@ -18,7 +18,6 @@ from durable_core._engine.passes import ActivePass
 from durable_core._engine.records import Records
 from durable_core._failure_report import (
     MOST_REASON,
-    is_final,
     log_failure,
     log_hidden,
     log_unasked,
@@ -26,9 +25,10 @@ from durable_core._failure_report import (
     trace_of,
 )
 from durable_core._store_calls import revive_failed, send_to_engine
+from durable_core._worker.decisions import Answer, Fail, Finish, HandBack, Pause, is_final, send
 from durable_core._worker.drain import StepGate
-from durable_core._worker.sealing import kind_of, note_codec, observable, seal_failure, seal_retry
-from durable_core.contract import Durable, E, Failed, Finished, Turn, Value, Wait
+from durable_core._worker.sealing import kind_of, note_codec, observable, seal_retry
+from durable_core.contract import E, Failed, Finished, Turn, Wait
 from durable_core.errors import Cancelled, DurableError, Fenced, GiveUp, Unread
 from durable_core.events import (
     ClaimLost,
@@ -42,7 +42,6 @@ from durable_core.events import (
 )
 from durable_core.keys import BEGAN, CANCEL, CANCELLED, ENDED, PARENT
 from durable_core.run import Again, Run
-from durable_core.sealing import Sealer
 
 if TYPE_CHECKING:
     from durable_core._worker.loop import Loop
@@ -55,89 +54,6 @@ _MOST_WAITING = 20
 # for a worker with another version of the body to take a cancelled workflow that fails here
 _CANCEL_ATTEMPTS = 5
 _LAST_ANSWER = 5.0  # seconds for an answer, once the worker is to end at once
-
-
-class Finish(Value):
-    """The workflow has an outcome; or it begins again, with a value that is `Again`. [RUN-AGAIN]
-
-    `seen` is the last message that the body read. [DUR-FINISH-UNREAD]
-    """
-
-    value: object
-    seen: str | None
-    ending: str = "completed"
-
-
-class Pause(Value):
-    """The workflow waits."""
-
-    due: datetime | None
-    waiting: tuple[Wait, ...]
-    ending: str
-    reason: str | None = None
-    trace: str = ""
-
-
-class Fail(Value):
-    """The attempt failed: the workflow is tried again as `attempt`, or failed when `again_in` is
-    `None`.
-    """
-
-    reason: str
-    again_in: timedelta | None
-    attempt: int | None = None
-    error: BaseException | None = None
-    trace: str = ""
-    ending: str = "failed"
-
-
-class HandBack(Value):
-    """The attempt does not count.
-
-    With `is_shown` operators see the workflow as one that is tried again, and the reason.
-    """
-
-    reason: str
-    again_in: timedelta = timedelta(0)
-    ending: str = "handed back"
-    is_shown: bool = False
-
-
-Answer: TypeAlias = Finish | Pause | Fail | HandBack
-
-
-async def send(durable: Durable[E], turn: Turn, answer: Answer) -> None:
-    """Sends an answer to the store."""
-    match answer:
-        case Finish(value, seen) if isinstance(value, Again):
-            await durable.restart(turn, cast("Again[object]", value).value, after=seen)
-        case Finish(value, seen):
-            await durable.finish(turn, value, seen=seen)
-        case Pause(due, waiting, reason=reason, trace=trace):
-            sealer = Sealer.of(durable)
-            await durable.pause(
-                turn,
-                due,
-                waiting=sealer.seal_waits(waiting),
-                reason=reason,
-                trace=sealer.seal(trace),
-            )
-        case Fail(reason, again_in, attempt, error, trace):
-            sealer = Sealer.of(durable)
-            await durable.fail(
-                turn,
-                seal_failure(sealer, reason, error),
-                again_in,
-                trace=sealer.seal(trace),
-                attempt=attempt,
-            )
-        # Not after a failure, whose reason says more; and `fail` would forget the lapses.
-        case HandBack(reason, again_in, is_shown=True) if (
-            turn.delivery.attempt == 1 and not turn.delivery.lapses
-        ):
-            await durable.fail(turn, reason, again_in, attempt=turn.delivery.attempt)
-        case HandBack(again_in=again_in):
-            await durable.hand_back(turn, again_in)
 
 
 class ActiveTurn(Generic[E]):
