@@ -1,6 +1,4 @@
-"""One pass of a workflow over a bare checkpointer: for applications that have a queue of their own,
-and no `Worker`.
-"""
+"""Runs single passes of a workflow: for test tools, and applications with their own queue."""
 
 import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping
@@ -8,7 +6,8 @@ from datetime import datetime, timedelta
 from typing import Generic, TypeAlias, cast
 
 from durable_core._engine.claim import Claim
-from durable_core._engine.passes import BUDGET, ActivePass
+from durable_core._engine.interception import StepInterceptor
+from durable_core._engine.passes import BUDGET, ActivePass, PassResult
 from durable_core._engine.records import Records
 from durable_core.contract import Checkpointer, Durable, E, Finished, Pass, T, T_co, Value, Wait
 from durable_core.deprecation import current_store
@@ -17,7 +16,19 @@ from durable_core.events import Observer
 from durable_core.keys import INPUT, check_duration
 from durable_core.run import Again, Run
 
-__all__ = ["ALIVE", "BUDGET", "Blocked", "Completed", "Outcome", "Sleeping", "resume"]
+__all__ = [
+    "ALIVE",
+    "BUDGET",
+    "ActivePass",
+    "Blocked",
+    "Completed",
+    "Outcome",
+    "PassResult",
+    "Sleeping",
+    "StepInterceptor",
+    "execute_pass",
+    "resume",
+]
 
 ALIVE = timedelta(minutes=1)
 
@@ -70,6 +81,7 @@ async def resume(
     monotonic: Callable[[], float] = time.monotonic,
     durable: Durable[E] | None = None,
     inspect_only: bool = False,
+    interceptor: StepInterceptor[E] | None = None,
 ) -> Outcome[T]:
     """Advances a workflow by one pass, and returns how the pass ended.
 
@@ -95,6 +107,7 @@ async def resume(
         durable: The whole store, which `run.child` needs.
         inspect_only: For tests: a hidden suspension is returned like any other, and `Again` as the
             value of `Completed`.
+        interceptor: For test tools: observes the calls, and decides what the steps do.
 
     Returns:
         `Completed`, `Sleeping` or `Blocked`.
@@ -122,28 +135,56 @@ async def resume(
             f"resume() was given {holder!r} for a pass: `claim` returns None while another one "
             "holds the workflow"
         )
-    checkpointer, arrived = current_store(checkpointer), monotonic()
+    checkpointer = current_store(checkpointer)
+    arrived = monotonic()
     claim = Claim(holder, budget, alive, monotonic, arrived, arrived)
-    loaded = await checkpointer.load(holder.workflow) if records is None else records
-    active = ActivePass(
-        Records(checkpointer, claim, loaded, observer),
-        None if durable is None else current_store(durable),
-    )
-    ended = await active.outcome(body)
-    if not isinstance(ended, Finished):
-        if active.hidden and not inspect_only:
-            raise Swallowed(holder.workflow, active.hidden)
-        return folded(ended)
-    value: object = ended.value
-    if isinstance(value, Again) and not inspect_only:
-        await checkpointer.restart(
-            holder, cast("Again[object]", value).value, after=active.run.seen
-        )
+    if records is None:
+        records = await checkpointer.load(holder.workflow)
+    if durable is not None:
+        durable = current_store(durable)
+    known = Records(checkpointer, claim, records, observer)
+    active = ActivePass(known, durable, interceptor=interceptor)
+    result = await execute_pass(active, body)
+    if not isinstance(result.outcome, Finished):
+        if result.hidden and not inspect_only:
+            raise Swallowed(holder.workflow, result.hidden)
+        return folded(result.outcome)
+    completed = Completed(result.outcome.value)
+    if inspect_only:
+        return completed
+    value: object = completed.value
+    if isinstance(value, Again):
+        await checkpointer.restart(holder, cast("Again[object]", value).value, after=result.seen)
         return Sleeping(INPUT, claim.now(), (), ())
     # no outcome is recorded here, and another delivery must not read a message that came since
-    if not inspect_only:
-        await active.run.record_looks()
-    return Completed(ended.value)
+    await active.record_empty_reads()
+    return completed
+
+
+async def execute_pass(
+    active: ActivePass[E], body: Callable[[Run[E]], Awaitable[T]]
+) -> PassResult[T]:
+    """Calls a workflow's function for one pass, and returns how the pass ended.
+
+    `resume`, `replay` and the `Worker` are built on it. It records no outcome and releases no
+    claim. Cancelling it cancels the function, and waits for its calls.
+
+    Args:
+        active: A pass that has not been executed yet.
+        body: The workflow's function.
+
+    Raises:
+        Fenced: Another pass has taken the workflow, or the store did not answer.
+        NotEncodable: The store cannot hold what the body returned.
+        BaseException: Whatever the body raises.
+    """
+    outcome = await active.outcome(body)
+    return PassResult(
+        outcome,
+        active.hidden,
+        active.run.unasked if isinstance(outcome, Finished) else (),
+        active.run.seen,
+    )
 
 
 def folded(waits: Iterable[Wait]) -> Sleeping | Blocked:

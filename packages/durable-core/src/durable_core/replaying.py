@@ -9,13 +9,11 @@ import time
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from typing import Generic, Never, TypeVar, cast
+from typing import Generic, TypeVar, cast
 
 from durable_core import keys
 from durable_core._engine.claim import Claim
-from durable_core._engine.passes import BUDGET, ActivePass
 from durable_core._engine.records import Records
-from durable_core._engine.suspension import Call, Calls, gate
 from durable_core._engine.versions import unreached_calls
 from durable_core._failure_report import leaves, reason_of
 from durable_core.client import status
@@ -32,6 +30,7 @@ from durable_core.contract import (
 )
 from durable_core.deprecation import current_store
 from durable_core.errors import Cancelled, GiveUp, Misconfigured, OutcomeUnknown, StepFailed
+from durable_core.execution import BUDGET, ActivePass, StepInterceptor, execute_pass
 from durable_core.run import Again, Run
 
 __all__ = ["Replayed", "replay"]
@@ -120,14 +119,15 @@ async def replay(
     if not history:
         raise LookupError(f"workflow {workflow!r} has no records")
     outcome = history.pop(keys.OUTCOME, None)
-    active = _dry_pass(checkpointer, workflow, history)
-    run = cast("_DryRun[E]", active.run)
+    dry_run = _DryRun[E]()
+    active = ActivePass(_copy_records(checkpointer, workflow, history), interceptor=dry_run)
+    run = active.run
     ending: object = None
     problems: list[str] = []
     deadline = asyncio.timeout(timeout.total_seconds())
     try:
         async with deadline:
-            ending = await active.outcome(function)
+            ending = (await execute_pass(active, function)).outcome
     except Cancelled:
         pass
     except Exception as error:
@@ -139,7 +139,7 @@ async def replay(
             problems.append(f"it raises {reason_of(error)}")
     unanswered = [wait.key for wait in active.calls.suspended if wait.kind == "value"]
     begun = {*map(keys.call_of, history), *waiting}
-    new = tuple(key for key in dict.fromkeys([*run.stopped, *unanswered]) if key not in begun)
+    new = tuple(key for key in dict.fromkeys([*dry_run.stopped, *unanswered]) if key not in begun)
     if keys.CANCEL in history and keys.CANCELLED not in history:  # it begins none of them
         new = ()
     unread = tuple(await unreached_calls(active.records, run.reached))
@@ -180,23 +180,18 @@ def _listed(names: tuple[str, ...], most: int = 5) -> str:
     return ", ".join(map(repr, names[:most])) + more
 
 
-def _dry_pass(
+def _copy_records(
     checkpointer: Checkpointer[E], workflow: str, history: dict[str, Written]
-) -> ActivePass[E]:
-    copy = _Copy(checkpointer, history)
-    now = max([datetime.now(UTC), *(written.at for written in history.values())])  # noqa: TID251 - only a claim has the store's time
-    claim = Claim(
-        Pass(workflow, 0, now),
-        BUDGET,
-        _PATIENCE,
-        time.monotonic,
-        time.monotonic(),
-        time.monotonic(),
-    )
+) -> Records[E]:
+    """Returns the records of a history, detached from the store."""
+    local_time = datetime.now(UTC)  # noqa: TID251 - only a claim has the store's time
+    now = max([local_time, *(written.at for written in history.values())])
+    began = time.monotonic()
+    claim = Claim(Pass(workflow, 0, now), BUDGET, _PATIENCE, time.monotonic, began, began)
     loaded = {key: written.value for key, written in history.items()}
     # a dry run asks for nothing else
-    records = Records(cast("Checkpointer[E]", copy), claim, loaded, None)
-    return ActivePass(records, run_type=_DryRun)
+    copy = cast("Checkpointer[E]", _Copy(checkpointer, history))
+    return Records(copy, claim, loaded, None)
 
 
 class _Copy(Generic[E]):
@@ -221,25 +216,15 @@ class _Copy(Generic[E]):
         return Recorded(self.roundtrip(value), True)
 
 
-class _DryRun(Run[E]):
-    """A run in which a call that would begin something waits instead."""
+class _DryRun(StepInterceptor[E]):
+    """Stops each call that would begin something, and notes its key."""
 
-    def __init__(
-        self, calls: Calls, records: Records[E], durable: Durable[E] | None = None
-    ) -> None:
-        super().__init__(calls, records, durable)
+    def __init__(self) -> None:
         self.stopped: list[str] = []
 
-    async def _begin(self, call: Call) -> None:
-        if not call.key.startswith(keys.PATCH):
-            await self._stop(call)
+    def may_run(self, key: str) -> bool:
+        self.stopped.append(key)
+        return False
 
-    async def _stepped(self, call: Call, *_: object) -> Never:
-        await self._stop(call)
-
-    async def _stop(self, call: Call) -> Never:
-        self.stopped.append(call.key)
-        if self._cancellation is not None and self._cancellation.stops(call):
-            await self._calls.hold(call, gate(call))
-        while True:
-            await self._calls.hold(call, Wait("value", call.key, None))
+    def may_record(self, key: str) -> bool:
+        return key.startswith(keys.PATCH) or self.may_run(key)

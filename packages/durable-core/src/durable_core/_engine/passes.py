@@ -2,20 +2,24 @@
 
 import asyncio
 import inspect
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
+from dataclasses import dataclass
 from datetime import timedelta
 from typing import Generic, cast
 from weakref import ref
 
 from durable_core._engine.branches import scope
 from durable_core._engine.children import ending
+from durable_core._engine.early_answers import EarlyAnswers
+from durable_core._engine.interception import StepInterceptor
 from durable_core._engine.introspection import until_done
 from durable_core._engine.quiet import begin_body
 from durable_core._engine.records import Records, last_attempt
+from durable_core._engine.rejections import Rejections
 from durable_core._engine.streams import current
 from durable_core._engine.suspension import Calls
 from durable_core._failure_report import is_group, leaves, step_of
-from durable_core.contract import Durable, E_contra, Failed, Finished, T, Wait
+from durable_core.contract import Durable, E_contra, Failed, Finished, T, T_co, Wait
 from durable_core.current import running
 from durable_core.errors import (
     Cancelled,
@@ -34,10 +38,29 @@ from durable_core.run import Again, Run
 BUDGET = timedelta(minutes=15)
 
 
-class ActivePass(Generic[E_contra]):
-    """A pass under way: its calls, its records, and the run of its body.
+@dataclass(frozen=True, slots=True)
+class PassResult(Generic[T_co]):
+    """How a pass ended, if it did not raise.
 
-    `ActiveTurn` runs it for a worker.
+    Attributes:
+        outcome: What the workflow returned, as it would come back from the store; or all that it
+            waits for.
+        hidden: The keys that the workflow waits for, if it hid the suspension and ended anyway.
+        unasked: If it returned, the names of recorded results that it did not ask for.
+        seen: The key of the last message that it read. It is empty if the workflow found none, and
+            `None` if it did not read its inbox.
+    """
+
+    outcome: Finished[T_co] | tuple[Wait, ...]
+    hidden: tuple[str, ...]
+    unasked: tuple[str, ...]
+    seen: str | None
+
+
+class ActivePass(Generic[E_contra]):
+    """One pass of a workflow, which `execute_pass` runs.
+
+    Its owner uses it to interrupt the pass, and to record what the pass leaves to be recorded.
     """
 
     def __init__(
@@ -45,16 +68,44 @@ class ActivePass(Generic[E_contra]):
         records: Records[E_contra],
         durable: Durable[E_contra] | None = None,
         run_type: type[Run[E_contra]] = Run,
+        *,
+        interceptor: StepInterceptor[E_contra] | None = None,
     ) -> None:
         claim = records.claim
         self._workflow = claim.holder.workflow
         self.records = records
         self.calls = Calls(claim.holder, claim.now, claim.alive.total_seconds())
         self.run = run_type(self.calls, records, durable)
+        self.run.interceptor = interceptor
+        self.early: EarlyAnswers[E_contra] = self.run.early
+        self.rejections: Rejections[E_contra] = self.run.rejections
         # the keys that the pass waits for, if the body returned all the same
         self.hidden: tuple[str, ...] = ()
         # whether a cancellation is left to a version of the body that reads more records
         self.waits_for_other_code = True
+
+    @property
+    def called(self) -> Collection[str]:
+        """The names of the calls that the body has made, in that order."""
+        return self.run.called
+
+    @property
+    def has_unrecorded_reads(self) -> bool:
+        """Whether a read of the inbox found nothing, and that is not recorded yet."""
+        return bool(self.run.empty_looks)
+
+    @property
+    def is_cancellation_delivered(self) -> bool:
+        """Whether this pass has raised `Cancelled` in the body."""
+        return self.calls.is_told
+
+    async def record_empty_reads(self) -> None:
+        """Records the reads of the inbox that found nothing. [RUN-RECEIVE-NONE]"""
+        await self.run.record_looks()
+
+    async def reset_attempts(self) -> None:
+        """Gives the calls that made the workflow fail all their attempts, in case it is revived."""
+        await self.run.allow_attempts()
 
     @property
     def retrying(self) -> tuple[str, str] | None:

@@ -25,6 +25,7 @@ from typing import Generic, Literal, TypeAlias, TypeVar, TypeVarTuple, Unpack, c
 from durable_core import keys
 from durable_core._engine.cancellation import Cancellation
 from durable_core._engine.early_answers import EarlyAnswers
+from durable_core._engine.interception import StepInterceptor, intercept_effect
 from durable_core._engine.introspection import is_called_by_asyncio
 from durable_core._engine.order import Order, Ticket
 from durable_core._engine.records import Records, given_up, next_attempt, next_record
@@ -159,6 +160,7 @@ class RunSteps(Generic[E_contra]):
         keys.check_workflow(self._workflow)
         self.order: Order[E_contra] = Order(calls, records)
         calls.order = self.order
+        self.interceptor: StepInterceptor[E_contra] | None = None
         self._patch_calls = Counter[str]()
         # what was called, and how many had failed; `None` if it is free
         self._names: dict[str, tuple[object, ...] | None] = {}
@@ -415,6 +417,8 @@ class RunSteps(Generic[E_contra]):
         """
         if within is not None:
             keys.check_duration(within, "within")
+        if self.interceptor is not None:
+            effect = self.interceptor.wrap_transaction(key, effect)
         return await self._recorded(
             key, key, check_parser(returns), self._transacted, effect, within
         )
@@ -477,6 +481,9 @@ class RunSteps(Generic[E_contra]):
         except asyncio.CancelledError:
             work.close()  # in case it has not begun
             self._free(key)
+            if self.interceptor is not None:
+                parts = [part for part in self._calls.together if self._calls.whole_of(part) == key]
+                self.interceptor.on_cancelled([key, *parts])
             await order.finish_cancelled(ticket)
             raise
         finally:
@@ -524,6 +531,8 @@ class RunSteps(Generic[E_contra]):
         `what` and `given` show whether a call repeats an earlier one. For a step they are its
         effect and its arguments.
         """
+        if self.interceptor is not None:
+            self.interceptor.on_call(key)
         self._calls.reached()
         self._given_up.clear()
         self.rejections.pending.clear()
@@ -595,12 +604,21 @@ class RunSteps(Generic[E_contra]):
 
         Raises if the pass is about to end.
         """
+        if self.interceptor is not None and not self.interceptor.may_record(call.key):
+            await self._stop(call)
         self._calls.refuse()
         if (wait := await self._cancelled(call)) is not None:
             await self._calls.hold(call, wait)
         if self.order.is_unsaved:
             await self.order.save()
             self._calls.refuse()
+
+    async def _stop(self, call: Call) -> None:
+        """Holds a call that the interceptor has refused until the pass suspends."""
+        if self._cancellation is not None and self._cancellation.stops(call):
+            await self._calls.hold(call, gate(call))
+        while True:
+            await self._calls.hold(call, Wait("value", call.key, None))
 
     def _notice(self) -> Cancellation[E_contra]:
         """Takes note that the workflow was cancelled."""
@@ -674,7 +692,9 @@ class RunSteps(Generic[E_contra]):
 
         `crash_everywhere` puts something else in its place.
         """
-        return effect
+        if self.interceptor is None:
+            return effect
+        return intercept_effect(self.interceptor, key, effect)
 
     async def _stepped(
         self,
@@ -689,6 +709,8 @@ class RunSteps(Generic[E_contra]):
         While the call waits it has no place, neither under a limit nor in `each`.
         """
         key, records = call.key, self._records
+        if self.interceptor is not None and not self.interceptor.may_run(key):
+            await self._stop(call)
         if options:
             check_options(key, options)
         effect, limit = self._doing(key, partial(function, *args)), options.get("limit")
@@ -726,6 +748,8 @@ class RunSteps(Generic[E_contra]):
 
     async def _transacted(self, call: Call, effect: E_contra, within: timedelta | None) -> Recorded:
         records, claim = self._records, self._records.claim
+        if self.interceptor is not None and not self.interceptor.may_run(call.key):
+            await self._stop(call)
         await self._begin(call)
         await claim.ready(records.checkpointer, call.key, within)
         self._calls.refuse()
