@@ -194,7 +194,8 @@ async def test_idle_worker_asks_seldom(
     """
     operator.execute("CREATE EXTENSION IF NOT EXISTS pg_stat_statements")
     calls = b"""
-        SELECT coalesce(sum(calls), 0)::int FROM pg_stat_statements JOIN pg_database d ON d.oid = dbid
+        SELECT coalesce(sum(calls), 0)::int
+        FROM pg_stat_statements JOIN pg_database d ON d.oid = dbid
         WHERE query LIKE 'SELECT%workflow_begin%' AND datname = current_database()
     """
     waiting = asyncio.ensure_future(durable.begin(LONG, LONG))

@@ -34,7 +34,8 @@ TIMES = 200
 NOW = timedelta(0)
 LONG = timedelta(hours=1)
 BARE = """
-CREATE TABLE bare (workflow text COLLATE "C", key text COLLATE "C", value text COLLATE "C", at timestamptz,
+CREATE TABLE bare (workflow text COLLATE "C", key text COLLATE "C", value text COLLATE "C",
+    at timestamptz,
     PRIMARY KEY (workflow, key))
 """
 INSERT = b"""

@@ -39,9 +39,11 @@ EXPLAINED = {
 }
 
 QUEUE = """
-INSERT INTO workflow_queue (workflow, queue, due, attempt, lapses, newer, look, receipt, seen, lease, reason)
+INSERT INTO workflow_queue (workflow, queue, due, attempt, lapses, newer, look, receipt, seen,
+    lease, reason)
 SELECT 'w/' || n, 'default', at, 1, 0, false, {taken}, {reason}
-FROM (SELECT n, {at} + n * interval '1 microsecond' AS at FROM generate_series(1, {count}) AS n) AS rows
+FROM (SELECT n, {at} + n * interval '1 microsecond' AS at
+    FROM generate_series(1, {count}) AS n) AS rows
 """
 CLAIM = """
 INSERT INTO workflow_claim (workflow, token, held, until, alive, seen, wanted, moved)
@@ -49,7 +51,8 @@ SELECT 'w/' || n, n, false, now(), '30 s', now(), false, now() FROM generate_ser
 """
 RECORDS = """
 INSERT INTO workflow_checkpoint (workflow, key, value, position, at)
-SELECT 'w/' || n, {key}, '1', 1, now() - interval '1 day' + n * interval '1 microsecond' FROM generate_series(1, {count}) AS n
+SELECT 'w/' || n, {key}, '1', 1, now() - interval '1 day' + n * interval '1 microsecond'
+FROM generate_series(1, {count}) AS n
 """
 
 
@@ -433,7 +436,8 @@ async def test_no_function_is_compiled_for_a_cost_that_nobody_pays(
     """
     asked = operator.execute("""
         SELECT proname FROM pg_proc WHERE pronamespace = 'public'::regnamespace
-        AND array_to_string(proconfig, ' ') LIKE '%enable\\_%=off%' AND NOT 'jit=off' = ANY (proconfig)
+        AND array_to_string(proconfig, ' ') LIKE '%enable\\_%=off%'
+        AND NOT 'jit=off' = ANY (proconfig)
     """)
     assert asked.fetchall() == []
 

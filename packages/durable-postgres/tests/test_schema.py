@@ -254,9 +254,7 @@ async def test_migrating_waits_for_nobody_long(
     end what is in its way.
     """
     async with PostgresDurable.on(pool) as old:
-        monkeypatch.setattr(
-            schema, "_MIGRATION", getattr(schema, "_MIGRATION").replace("3s", "100ms")
-        )  # noqa: B009
+        monkeypatch.setattr(schema, "_MIGRATION", schema._MIGRATION.replace("3s", "100ms"))
         monkeypatch.setattr(schema, "PATIENCE", 0.0)
         following(monkeypatch, NEXT)
         with psycopg.connect(url) as reader:

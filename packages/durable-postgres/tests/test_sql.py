@@ -113,10 +113,13 @@ def test_every_table_and_column_is_explained(
     plain = {"workflow", "queue", "lease", "version", "id", "never", "trace", "failed"}
     unsaid = operator.execute(
         """
-        SELECT c.relname, a.attname FROM pg_class c JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum >= 0
+        SELECT c.relname, a.attname
+        FROM pg_class c JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum >= 0
         WHERE c.relname LIKE 'workflow%' AND c.relkind IN ('r', 'v') AND NOT a.attisdropped
-            AND col_description(c.oid, a.attnum) IS NULL AND strpos(coalesce(obj_description(c.oid), ''), a.attname) = 0
-        UNION ALL SELECT relname, '' FROM pg_class WHERE relname LIKE 'workflow%' AND relkind IN ('r', 'v')
+            AND col_description(c.oid, a.attnum) IS NULL
+            AND strpos(coalesce(obj_description(c.oid), ''), a.attname) = 0
+        UNION ALL SELECT relname, '' FROM pg_class
+        WHERE relname LIKE 'workflow%' AND relkind IN ('r', 'v')
             AND obj_description(oid) IS NULL
         """
     ).fetchall()

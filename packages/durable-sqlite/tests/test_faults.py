@@ -341,13 +341,15 @@ async def main():
     for create in (True, False):
         durable = SqliteDurable.at(path, create=create)
         await durable.prepare()
-        print(len(await durable.checkpointer.load("w")), len(await durable.workflows()), await durable.result("w"))
+        records = await durable.checkpointer.load("w")
+        print(len(records), len(await durable.workflows()), await durable.result("w"))
         try:
             await durable.arrive("w", f"{create}", 1)
         except sqlite3.OperationalError as error:
             print(error.sqlite_errorname)
         await durable.aclose()
-        for name in os.listdir(os.path.dirname(path)):  # SQLite gave the files of the log the same rights
+        # SQLite gave the files of the log the same rights
+        for name in os.listdir(os.path.dirname(path)):
             os.chmod(f"{os.path.dirname(path)}/{name}", 0o644)
         async with SqliteDurable.at(path) as durable:
             print((await durable.arrive("w", f"{create}", 1)).first)

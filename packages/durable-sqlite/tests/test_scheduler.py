@@ -288,8 +288,8 @@ async def test_wake_newer_is_due_at_once(scheduler: SqliteScheduler) -> None:
 async def test_stale_and_cancelled_answers_change_nothing(
     scheduler: SqliteScheduler, hasty: SqliteScheduler
 ) -> None:
-    """[SCH-WAKE-STALE] [SCH-WAKE-CANCELLED] [SCH-DONE-STALE] [SCH-DONE-CANCELLED] [SCH-BURY-STALE] [SCH-BURY-CANCELLED]
-    [SCH-CANCEL-ALL] Case 14.
+    """[SCH-WAKE-STALE] [SCH-WAKE-CANCELLED] [SCH-DONE-STALE] [SCH-DONE-CANCELLED]
+    [SCH-BURY-STALE] [SCH-BURY-CANCELLED] [SCH-CANCEL-ALL] Case 14.
     """
     await scheduler.make_due("w")
     old = await taken(hasty)

@@ -19,8 +19,9 @@ Ts = TypeVarTuple("Ts")
 _OLDEST = (3, 37, 0)  # STRICT tables
 _PAUSE = 0.0005  # seconds between two tries to get a lock
 _NETWORK_NAMES = """
-9p afs ceph cifs coda davfs drvfs fuse.davfs fuse.glusterfs fuse.grpcfuse fuse.gvfsd-fuse fuse.rclone fuse.s3fs fuse.sshfs
-glusterfs gpfs lustre ncpfs nfs nfs4 prl_fs smb3 smbfs vboxsf virtiofs
+9p afs ceph cifs coda davfs drvfs fuse.davfs fuse.glusterfs fuse.grpcfuse fuse.gvfsd-fuse
+fuse.rclone fuse.s3fs fuse.sshfs glusterfs gpfs lustre ncpfs nfs nfs4 prl_fs smb3 smbfs
+vboxsf virtiofs
 """
 _NETWORK = frozenset(_NETWORK_NAMES.split())
 

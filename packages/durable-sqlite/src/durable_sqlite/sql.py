@@ -62,7 +62,8 @@ ON CONFLICT (workflow, key) DO NOTHING
 RECORD_USUAL = f"""
 INSERT OR IGNORE INTO workflow_checkpoint (id, workflow, key, value, took, token, worker, at)
 VALUES (ifnull({_LAST}, {_NEW}) + 1, ?1, ?2, ?3, ?5, ?6, ?7, (
-    SELECT ?4 FROM workflow_claim WHERE workflow = ?1 AND token = ?6 AND worker = ?7 AND listed AND ?4 - seen < alive / 3
+    SELECT ?4 FROM workflow_claim
+    WHERE workflow = ?1 AND token = ?6 AND worker = ?7 AND listed AND ?4 - seen < alive / 3
 ))
 """
 # Runs for a record from outside, and for the first record of a pass that found no
@@ -83,17 +84,21 @@ LAST_MESSAGE = (
 )
 LAST_NUMBERED = """
 SELECT max(key) FROM (
-    SELECT max(key) AS key FROM workflow_checkpoint WHERE workflow = ?1 AND key > 'inbox:' AND key < 'inbox;'
+    SELECT max(key) AS key FROM workflow_checkpoint
+    WHERE workflow = ?1 AND key > 'inbox:' AND key < 'inbox;'
     UNION ALL SELECT key FROM workflow_sent WHERE workflow = ?1 AND once = ''
 )
 """
 
 CLAIM = """
-INSERT INTO workflow_claim (workflow, token, held, until, alive, seen, wanted, worker, process, began, listed)
-VALUES (?1, ?2, 1, ?3, ?4, ?5, 0, ?6, ?7, ?5, EXISTS (SELECT 1 FROM workflow_open WHERE workflow = ?1))
+INSERT INTO workflow_claim
+    (workflow, token, held, until, alive, seen, wanted, worker, process, began, listed)
+VALUES (?1, ?2, 1, ?3, ?4, ?5, 0, ?6, ?7, ?5,
+        EXISTS (SELECT 1 FROM workflow_open WHERE workflow = ?1))
 ON CONFLICT (workflow) DO UPDATE
-SET token = excluded.token, held = 1, until = excluded.until, alive = excluded.alive, seen = excluded.seen, wanted = 0,
-    worker = excluded.worker, process = excluded.process, began = excluded.began, listed = excluded.listed
+SET token = excluded.token, held = 1, until = excluded.until, alive = excluded.alive,
+    seen = excluded.seen, wanted = 0, worker = excluded.worker, process = excluded.process,
+    began = excluded.began, listed = excluded.listed
 """
 CLAIM_ROW = (
     "SELECT token, held, until, alive, seen, wanted, worker, process, listed FROM workflow_claim "
@@ -106,7 +111,9 @@ SEEN = "UPDATE workflow_claim SET seen = ? WHERE workflow = ?"
 KEEP = "UPDATE workflow_claim SET until = ?, alive = ?, seen = ? WHERE workflow = ?"
 RELEASE = "UPDATE workflow_claim SET held = 0, wanted = 0, ended = ? WHERE workflow = ?"
 RELEASE_SAID = """
-UPDATE workflow_claim SET held = 0, wanted = 0, ended = ?, waiting = ifnull(?, waiting), reason = ?, failed = ?, trace = ?,
+UPDATE workflow_claim
+SET held = 0, wanted = 0, ended = ?, waiting = ifnull(?, waiting),
+    reason = ?, failed = ?, trace = ?,
     queue = ifnull(?, queue)
 WHERE workflow = ?
 """
@@ -122,8 +129,10 @@ PROCESSES = "SELECT DISTINCT process FROM workflow_claim WHERE held = 1"
 DEAD_DELIVERIES = """
 UPDATE workflow_queue
 SET due = iif(receipt IS NULL, due, min(due, ?1)), look = iif(receipt IS NULL, due, min(due, ?1))
-WHERE workflow IN (SELECT workflow FROM workflow_claim WHERE held = 1 AND process = ?2) AND reason IS NULL
-    AND ifnull(receipt = (SELECT token FROM workflow_claim AS claim WHERE claim.workflow = workflow_queue.workflow), 1)
+WHERE workflow IN (SELECT workflow FROM workflow_claim WHERE held = 1 AND process = ?2)
+    AND reason IS NULL
+    AND ifnull(receipt = (SELECT token FROM workflow_claim AS claim
+        WHERE claim.workflow = workflow_queue.workflow), 1)
 """
 DEAD_CLAIMS = "UPDATE workflow_claim SET until = 0, process = '' WHERE held = 1 AND process = ?"
 HOLDS = "SELECT 1 FROM workflow_claim WHERE held = 1 AND process = ? LIMIT 1"
@@ -141,13 +150,15 @@ STAYING = """
 SELECT key, value, at, once FROM workflow_checkpoint
 WHERE workflow = ?1 AND (
     key > max('inbox:', ?2) AND key < 'inbox;' OR key = 'parent:'
-    OR key = 'cancel:' AND NOT EXISTS (SELECT 1 FROM workflow_checkpoint WHERE workflow = ?1 AND key = 'cancelled:')
+    OR key = 'cancel:' AND NOT EXISTS (SELECT 1 FROM workflow_checkpoint
+        WHERE workflow = ?1 AND key = 'cancelled:')
 ) ORDER BY position
 """
 FORGET_SENT = "DELETE FROM workflow_sent WHERE workflow = ? AND at < ?"
 SENT = """
 INSERT OR REPLACE INTO workflow_sent (workflow, once, key, at)
-SELECT workflow, once, key, ? FROM workflow_checkpoint WHERE workflow = ? AND once IS NOT NULL AND key <= ?
+SELECT workflow, once, key, ? FROM workflow_checkpoint
+WHERE workflow = ? AND once IS NOT NULL AND key <= ?
 """
 LAST_GONE = """
 INSERT OR REPLACE INTO workflow_sent (workflow, once, key, at)
@@ -165,7 +176,8 @@ PUBLISH = (
 )
 FORGET_PUBLISHED = "DELETE FROM workflow_stream WHERE workflow = ? AND number <= ?"
 PUBLISHED = """
-SELECT number, at, step, token, value FROM workflow_stream WHERE workflow = ? AND number > ? ORDER BY number LIMIT ?
+SELECT number, at, step, token, value FROM workflow_stream
+WHERE workflow = ? AND number > ? ORDER BY number LIMIT ?
 """
 
 PLACES_OVER = "DELETE FROM workflow_place WHERE name = ? AND until > 0 AND until <= ?"
@@ -181,14 +193,16 @@ LEAVE_ALL = "DELETE FROM workflow_place WHERE name = ? AND until = 0 AND workflo
 # Removes places that have ended, also under names that nobody uses any more. [CAT-SWEEP]
 SWEEP_PLACES = """
 DELETE FROM workflow_place WHERE iif(until > 0, until <= ?, NOT EXISTS (
-    SELECT 1 FROM workflow_claim AS claim WHERE claim.workflow = workflow_place.workflow AND claim.token = workflow_place.token
+    SELECT 1 FROM workflow_claim AS claim
+    WHERE claim.workflow = workflow_place.workflow AND claim.token = workflow_place.token
         AND held = 1))
 """
 
 # ---------------------------------------------------------------------------------------- Scheduler
 
 MAKE_DUE = """
-INSERT INTO workflow_queue (workflow, queue, due, look, attempt, lapses, newer) VALUES (?, ?, ?, ?, 1, 0, 0)
+INSERT INTO workflow_queue (workflow, queue, due, look, attempt, lapses, newer)
+VALUES (?, ?, ?, ?, 1, 0, 0)
 ON CONFLICT (workflow, queue) DO UPDATE
 SET newer = receipt IS NOT NULL OR reason IS NOT NULL,
     due = iif(receipt IS NULL AND reason IS NULL, min(due, excluded.due), due),
@@ -208,7 +222,8 @@ WHERE workflow = ? AND queue = ?
 
 DELIVERY_ROW = "SELECT newer FROM workflow_queue WHERE workflow = ? AND queue = ? AND receipt = ?"
 RENEW_DELIVERY = """
-UPDATE workflow_queue SET due = max(due, ?), look = max(look, ?) WHERE workflow = ? AND queue = ? AND receipt = ?
+UPDATE workflow_queue SET due = max(due, ?), look = max(look, ?)
+WHERE workflow = ? AND queue = ? AND receipt = ?
 """
 WAKE_AT = """
 UPDATE workflow_queue SET due = ?, look = ?, attempt = ?, lapses = ?, receipt = NULL, newer = 0
@@ -227,8 +242,10 @@ GIVEN_UP = "SELECT reason FROM workflow_queue WHERE workflow = ? AND queue = ?"
 # With each wakeup: whether its workflow has ended, and when the claim on it lapses, if one is held.
 NEXT_TURNS = """
 SELECT workflow, due, attempt, lapses, receipt,
-       EXISTS (SELECT 1 FROM workflow_checkpoint AS outcome WHERE outcome.workflow = queue.workflow AND key = 'outcome:'),
-       (SELECT min(seen + alive, until) FROM workflow_claim AS claim WHERE claim.workflow = queue.workflow AND held = 1)
+       EXISTS (SELECT 1 FROM workflow_checkpoint AS outcome
+           WHERE outcome.workflow = queue.workflow AND key = 'outcome:'),
+       (SELECT min(seen + alive, until) FROM workflow_claim AS claim
+           WHERE claim.workflow = queue.workflow AND held = 1)
 FROM workflow_queue AS queue WHERE queue = ? AND look <= ? AND reason IS NULL ORDER BY look LIMIT ?
 """
 LOAD_SOME = f"SELECT key, value {_IN_ORDER} LIMIT ?2"
@@ -258,24 +275,30 @@ SNAPSHOT = "BEGIN" + _OURS  # so that several statements read the same state
 # One workflow as operators see it. If it has wakeups in several queues, the first state that
 # applies is shown. [CAT-LIST]
 FIND = f"""
-SELECT state, records, first, last, due, held_until, attempt, reason, failed, waiting, worker, moved, home
+SELECT state, records, first, last, due, held_until, attempt, reason, failed, waiting, worker,
+       moved, home
 FROM (
     SELECT first.at AS first, last.at AS last, ifnull(last.position + 1, 0) AS records,
-           iif(queue.reason IS NULL, queue.due, NULL) AS due, queue.attempt, held.until AS held_until, held.worker,
+           iif(queue.reason IS NULL, queue.due, NULL) AS due, queue.attempt,
+           held.until AS held_until, held.worker,
            ifnull(queue.reason, claim.reason) AS reason, claim.failed, claim.waiting,
-           iif(claim.held, claim.began, claim.ended) AS moved, ifnull(queue.queue, claim.queue) AS home,
+           iif(claim.held, claim.began, claim.ended) AS moved,
+           ifnull(queue.queue, claim.queue) AS home,
            CASE WHEN outcome.key IS NOT NULL THEN 'finished'
                 WHEN queue.reason IS NOT NULL THEN 'failed'
-                WHEN held.until IS NOT NULL OR (queue.receipt IS NOT NULL AND queue.due > :now) THEN 'running'
+                WHEN held.until IS NOT NULL OR (queue.receipt IS NOT NULL AND queue.due > :now)
+                    THEN 'running'
                 WHEN queue.due <= :now THEN 'due'
                 WHEN queue.due > :now THEN iif(claim.reason IS NULL, 'sleeping', 'retrying')
                 WHEN last.at IS NOT NULL THEN 'waiting' END AS state
     FROM (SELECT :workflow AS workflow) AS found
     LEFT JOIN workflow_checkpoint AS first ON first.id = {_LOWEST.replace("?1", ":workflow")}
     LEFT JOIN workflow_checkpoint AS last ON last.id = {_LAST.replace("?1", ":workflow")}
-    LEFT JOIN workflow_checkpoint AS outcome ON outcome.workflow = found.workflow AND outcome.key = 'outcome:'
+    LEFT JOIN workflow_checkpoint AS outcome
+        ON outcome.workflow = found.workflow AND outcome.key = 'outcome:'
     LEFT JOIN workflow_claim AS claim ON claim.workflow = found.workflow
-    LEFT JOIN (SELECT workflow, worker, min(seen + alive, until) AS until FROM workflow_claim WHERE held = 1) AS held
+    LEFT JOIN (SELECT workflow, worker, min(seen + alive, until) AS until FROM workflow_claim
+        WHERE held = 1) AS held
         ON held.workflow = found.workflow AND held.until > :now
     LEFT JOIN workflow_queue AS queue ON queue.workflow = found.workflow AND queue.queue = (
         SELECT queue FROM workflow_queue WHERE workflow = found.workflow
@@ -310,7 +333,8 @@ def _next(*places: str) -> str:
     return f"""
 WITH RECURSIVE found (workflow) AS (
     SELECT min(x'', {", ".join(looks).format(">= :low")})
-    UNION ALL SELECT min(x'', {", ".join(looks).format("> found.workflow")}) FROM found WHERE found.workflow < :high
+    UNION ALL SELECT min(x'', {", ".join(looks).format("> found.workflow")}) FROM found
+    WHERE found.workflow < :high
 )
 SELECT workflow FROM found WHERE workflow < :high LIMIT :limit
 """
@@ -344,7 +368,8 @@ UNION SELECT workflow FROM {_HELD} AND {_RANGE} ORDER BY workflow LIMIT :limit
         f"{_FAILED}"
     ),
     "waiting": f"""
-SELECT workflow FROM workflow_open WHERE {_RANGE} EXCEPT SELECT workflow FROM workflow_queue WHERE {_RANGE}
+SELECT workflow FROM workflow_open WHERE {_RANGE}
+EXCEPT SELECT workflow FROM workflow_queue WHERE {_RANGE}
 ORDER BY workflow LIMIT :limit
 """,
 }
@@ -357,7 +382,8 @@ FINISHED = (
 # Nearly every workflow that has not finished has one wakeup, which tells its state, or none. The
 # others are looked at one by one.
 WAKEUPS = """
-SELECT count(*), min(queue) = max(queue), ifnull(sum(reason IS NOT NULL), 0), ifnull(sum(reason IS NULL AND due <= :now), 0),
+SELECT count(*), min(queue) = max(queue), ifnull(sum(reason IS NOT NULL), 0),
+       ifnull(sum(reason IS NULL AND due <= :now), 0),
        ifnull(sum(reason IS NULL AND due > :now AND receipt IS NOT NULL), 0)
 FROM workflow_queue
 """
@@ -374,12 +400,17 @@ NOT_OPEN = (
 IN_QUEUES = "SELECT workflow, count(*) FROM workflow_queue GROUP BY workflow HAVING count(*) > 1"
 HELD = "SELECT workflow FROM workflow_claim INDEXED BY workflow_claim_held WHERE held = 1"
 COUNTED_AS = """
-SELECT CASE WHEN queue.workflow IS NULL THEN 'waiting' WHEN queue.reason IS NOT NULL THEN 'failed' WHEN due <= :now THEN 'due'
-            WHEN receipt IS NOT NULL THEN 'running' WHEN failed IS NOT NULL THEN 'retrying' ELSE 'sleeping' END
+SELECT CASE WHEN queue.workflow IS NULL THEN 'waiting'
+            WHEN queue.reason IS NOT NULL THEN 'failed'
+            WHEN due <= :now THEN 'due'
+            WHEN receipt IS NOT NULL THEN 'running'
+            WHEN failed IS NOT NULL THEN 'retrying'
+            ELSE 'sleeping' END
 FROM (SELECT :workflow AS workflow) AS one
 LEFT JOIN workflow_queue AS queue ON queue.workflow = one.workflow
 LEFT JOIN workflow_claim AS claim ON claim.workflow = one.workflow
-WHERE queue.workflow IS NOT NULL OR EXISTS (SELECT 1 FROM workflow_open WHERE workflow = one.workflow)
+WHERE queue.workflow IS NOT NULL
+    OR EXISTS (SELECT 1 FROM workflow_open WHERE workflow = one.workflow)
 """
 
 RECENT = """
@@ -403,21 +434,26 @@ GROUP BY workflow ORDER BY min(due), workflow LIMIT :limit OFFSET :passed_over
 # Skips empty minutes: it jumps to the next minute in which a workflow finished.
 ENDED = """
 WITH RECURSIVE minutes (minute) AS (
-    SELECT min(at) / 60000000 FROM workflow_checkpoint INDEXED BY workflow_checkpoint_outcome
+    SELECT min(at) / 60000000
+            FROM workflow_checkpoint INDEXED BY workflow_checkpoint_outcome
     WHERE key = 'outcome:' AND at >= :since
     UNION ALL
-    SELECT (SELECT min(at) / 60000000 FROM workflow_checkpoint INDEXED BY workflow_checkpoint_outcome
+    SELECT (SELECT min(at) / 60000000
+            FROM workflow_checkpoint INDEXED BY workflow_checkpoint_outcome
             WHERE key = 'outcome:' AND at >= (minute + 1) * 60000000)
     FROM minutes WHERE minute IS NOT NULL
 )
 SELECT minute, (SELECT count(*) FROM workflow_checkpoint INDEXED BY workflow_checkpoint_outcome
-                WHERE key = 'outcome:' AND at >= max(:since, minute * 60000000) AND at < (minute + 1) * 60000000)
+                WHERE key = 'outcome:' AND at >= max(:since, minute * 60000000)
+                    AND at < (minute + 1) * 60000000)
 FROM minutes WHERE minute IS NOT NULL
 """
 GIVEN_UP_AT = """
 SELECT failed / 60000000, count(*) FROM workflow_claim AS one INDEXED BY workflow_claim_failed
-WHERE failed >= :since AND EXISTS (SELECT 1 FROM workflow_queue WHERE workflow = one.workflow AND reason IS NOT NULL)
-    AND NOT EXISTS (SELECT 1 FROM workflow_checkpoint WHERE workflow = one.workflow AND key = 'outcome:')
+WHERE failed >= :since
+    AND EXISTS (SELECT 1 FROM workflow_queue WHERE workflow = one.workflow AND reason IS NOT NULL)
+    AND NOT EXISTS (SELECT 1 FROM workflow_checkpoint
+        WHERE workflow = one.workflow AND key = 'outcome:')
 GROUP BY 1
 """
 
@@ -427,7 +463,8 @@ WORKERS = """
 SELECT worker, max(at), sum(holds) FROM (
     SELECT worker, at, 0 AS holds FROM workflow_worker WHERE at >= :lately
     UNION ALL
-    SELECT worker, seen, 1 FROM workflow_claim INDEXED BY workflow_claim_held WHERE held = 1 AND min(seen + alive, until) > :now
+    SELECT worker, seen, 1 FROM workflow_claim INDEXED BY workflow_claim_held
+    WHERE held = 1 AND min(seen + alive, until) > :now
 )
 WHERE worker <> '' GROUP BY worker ORDER BY worker
 """

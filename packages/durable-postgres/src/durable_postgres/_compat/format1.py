@@ -48,13 +48,16 @@ _LOCK = "SELECT pg_advisory_xact_lock(7041988311)"  # of every migration
 # of other roles began.
 _LEASES = """
 SELECT lease.workflow, lease.ends AT TIME ZONE 'UTC' AS ends FROM (
-    SELECT c.workflow, least(c.seen + c.alive, c.until), c.seen FROM @schema@.workflow_claim c WHERE c.held
+    SELECT c.workflow, least(c.seen + c.alive, c.until), c.seen FROM @schema@.workflow_claim c
+    WHERE c.held
     UNION ALL
     SELECT q.workflow, q.lease, q.lease FROM @schema@.workflow_queue q WHERE q.receipt IS NOT NULL
-        AND NOT EXISTS (SELECT FROM @schema@.workflow_claim c WHERE c.workflow = q.workflow AND c.token = q.receipt)
+        AND NOT EXISTS (SELECT FROM @schema@.workflow_claim c
+            WHERE c.workflow = q.workflow AND c.token = q.receipt)
 ) AS lease (workflow, ends, seen)
 WHERE lease.ends > clock_timestamp() AND EXISTS (
-    SELECT FROM pg_stat_activity a WHERE a.datname = current_database() AND a.pid <> pg_backend_pid() AND a.usesysid IS NOT NULL
+    SELECT FROM pg_stat_activity a
+    WHERE a.datname = current_database() AND a.pid <> pg_backend_pid() AND a.usesysid IS NOT NULL
         AND coalesce(a.backend_start <= lease.seen, true))
 ORDER BY lease.ends DESC
 """

@@ -17,7 +17,8 @@ _COLUMNS = "SELECT name FROM pragma_table_xinfo(?)"
 _WRITABLE_COLUMNS = "SELECT name FROM pragma_table_info(?)"
 # Without a column, a foreign key refers to the primary key.
 _REFERS_TO_SEQ = """
-SELECT 1 FROM pragma_foreign_key_list(?) WHERE lower("table") = 'workflow_checkpoint' AND lower(ifnull("to", 'seq')) = 'seq'
+SELECT 1 FROM pragma_foreign_key_list(?)
+WHERE lower("table") = 'workflow_checkpoint' AND lower(ifnull("to", 'seq')) = 'seq'
 """
 
 

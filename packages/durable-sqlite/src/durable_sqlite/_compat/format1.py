@@ -43,7 +43,8 @@ _INDEXES = ("workflow_checkpoint_once", "workflow_checkpoint_outcome", "workflow
 _POSITION_BITS = 28  # of the id of a record: see the schema
 
 _LIVE_LEASES = """
-SELECT min(seen + alive, until), workflow FROM workflow_claim WHERE held = 1 AND min(seen + alive, until) > :now
+SELECT min(seen + alive, until), workflow FROM workflow_claim
+WHERE held = 1 AND min(seen + alive, until) > :now
 UNION SELECT due, workflow FROM workflow_queue WHERE receipt IS NOT NULL AND due > :now
 """
 _MARKED = "SELECT workflow FROM workflow_checkpoint WHERE key = 'life:format' LIMIT 1"
@@ -54,7 +55,8 @@ _HISTORIES = (
 _COPY = """
 INSERT INTO workflow_checkpoint (id, workflow, key, value, at, once)
 SELECT ? + position, workflow, key, value, at, once
-FROM (SELECT seq, row_number() OVER (ORDER BY seq) - 1 AS position FROM format1_checkpoint WHERE workflow = ?)
+FROM (SELECT seq, row_number() OVER (ORDER BY seq) - 1 AS position
+      FROM format1_checkpoint WHERE workflow = ?)
 CROSS JOIN format1_checkpoint USING (seq)
 """
 _MARK = (
