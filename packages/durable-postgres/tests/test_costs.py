@@ -22,7 +22,7 @@ from durable_conformance.proxy import Proxy
 from durable_conformance.servers.fixtures import or_say_so
 from durable_core.contract import Turn
 from durable_postgres import PostgresDurable
-from durable_postgres._bell import Bell
+from durable_postgres._notifications import Bell
 
 SETTINGS = {
     "shared_preload_libraries": "pg_stat_statements",

@@ -14,7 +14,7 @@ from durable_core import joined
 from durable_core.contract import Recorded
 from durable_core.errors import Misconfigured, NotEncodable, ReservedKey
 from durable_core.keys import inbox_key
-from durable_postgres import PostgresDurable, _bell
+from durable_postgres import PostgresDurable, _notifications
 
 NOW = timedelta(0)
 LONG = timedelta(hours=1)
@@ -182,8 +182,8 @@ async def test_joined_nudge_wakes_takers_of_other_processes(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """[DUR-JOINED] After the commit `nudge` has them look at once, here and elsewhere."""
-    monkeypatch.setattr(_bell, "TOLD_POLL", 1000.0)
-    monkeypatch.setattr(_bell, "UNTOLD_POLL", 1000.0)
+    monkeypatch.setattr(_notifications, "TOLD_POLL", 1000.0)
+    monkeypatch.setattr(_notifications, "UNTOLD_POLL", 1000.0)
     async with asyncio.timeout(30), asyncio.TaskGroup() as group:
         waiting = group.create_task(other.begin(LONG, LONG))
         while not other.checkpointer.bell.told:  # noqa: ASYNC110 - the server's word

@@ -13,7 +13,7 @@ from psycopg_pool import AsyncConnectionPool
 from durable_conformance import servers
 from durable_conformance.proxy import Proxy
 from durable_postgres import PostgresDurable
-from durable_postgres._bell import Bell
+from durable_postgres._notifications import Bell
 
 NOW = timedelta(0)
 LONG = timedelta(hours=1)

@@ -6,8 +6,8 @@ from datetime import timedelta
 
 from durable_core.contract import Description, Word
 from durable_postgres import sql
-from durable_postgres._bell import Bell
 from durable_postgres._connection import Connections
+from durable_postgres._notifications import Bell
 
 
 async def describe(connections: Connections, bell: Bell) -> Description:

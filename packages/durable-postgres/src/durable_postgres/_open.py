@@ -14,7 +14,7 @@ from psycopg.rows import TupleRow
 from durable_core.contract import CheckpointCodec
 from durable_core.errors import Misconfigured
 from durable_core.keys import check_url
-from durable_postgres._bell import is_pooled
+from durable_postgres._notifications import is_pooled
 from durable_postgres._pool import WarmPool
 from durable_postgres.durable import PostgresDurable
 from durable_postgres.scheduler import LEASE

@@ -13,9 +13,9 @@ from typing import Generic, TypeVar
 from durable_core.contract import Wait
 from durable_core.keys import storable
 from durable_postgres import sql
-from durable_postgres._bell import READY, Bell
 from durable_postgres._coding import span
 from durable_postgres._connection import UNREACHABLE, Connections
+from durable_postgres._notifications import READY, Bell
 
 T = TypeVar("T")
 

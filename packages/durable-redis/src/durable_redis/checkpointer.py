@@ -38,7 +38,7 @@ from durable_core.keys import (
     inbox_number,
     storable,
 )
-from durable_redis import _places, effect
+from durable_redis import _slots, effect
 from durable_redis._coding import RedisCodec, RedisCoding, micros, moment, number, parts
 from durable_redis._connection import Argument, Reply
 from durable_redis._deprecated import accepts_workflow_first, check_argument_order, partitions_of
@@ -410,13 +410,13 @@ class RedisCheckpointer:
         check_limit(most, "most")
         if keep is not None:
             check_duration(keep, "keep")
-        left = await _places.enter(self._server, self._layout, holder, name, step, most, keep)
+        left = await _slots.enter(self._server, self._layout, holder, name, step, most, keep)
         return timedelta(microseconds=left) if left else None
 
     async def leave(self, holder: Pass, name: str, step: str, /) -> None:
         """Gives the place back, unless it was taken with `keep`. [PLC-END]"""
         check_place(holder.workflow, name, step)
-        await _places.leave(self._server, self._layout, holder, name, step)
+        await _slots.leave(self._server, self._layout, holder, name, step)
 
     async def describe(self, /) -> Description:
         """Says what the store promises now. [DUR-DESCRIBE]"""

@@ -18,12 +18,12 @@ from durable_core.keys import (
     check_workflow,
     storable,
 )
-from durable_redis._bell import Bell, Partitions
 from durable_redis._coding import RedisCoding, micros, micros_at, moment, number, parts, text
 from durable_redis._connection import Argument, Reply
 from durable_redis._deprecated import partitions_of
 from durable_redis._describe import describe, prepare
 from durable_redis._format import FormatCheck
+from durable_redis._notifications import Bell, Partitions
 from durable_redis._server import Client, Server, nonce
 from durable_redis.schema import Layout
 

@@ -15,8 +15,8 @@ from typing import Generic, TypeVar, cast
 
 from durable_core.errors import DurableError, Interruption
 from durable_sqlite import _claims
-from durable_sqlite._bell import POLL, Bell
 from durable_sqlite._database import Database
+from durable_sqlite._notifications import POLL, Bell
 from durable_sqlite._thread import FileThread, Handover, another
 from durable_sqlite._transaction import Tx
 

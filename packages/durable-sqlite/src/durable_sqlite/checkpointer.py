@@ -34,7 +34,7 @@ from durable_core.keys import (
     check_workflow,
     storable,
 )
-from durable_sqlite import _claims, _places, _records, _streams, effect
+from durable_sqlite import _claims, _records, _slots, _streams, effect
 from durable_sqlite._coding import SqliteCodec, SqliteCoding, Stored
 from durable_sqlite._connection import SqliteConnection
 from durable_sqlite._transaction import Tx, duration, micros, moment
@@ -293,14 +293,14 @@ class SqliteCheckpointer:
             check_duration(keep, "keep")
         kept = None if keep is None else micros(keep)
         left = await self.connection.write(
-            _places.enter, holder.workflow, holder.token, name, step, most, kept
+            _slots.enter, holder.workflow, holder.token, name, step, most, kept
         )
         return None if left is None else timedelta(microseconds=left)
 
     async def leave(self, holder: Pass, name: str, step: str, /) -> None:
         """Gives the place back, unless it was taken with `keep`. [PLC-END]"""
         check_place(holder.workflow, name, step)
-        await self.connection.write(_places.leave, holder.workflow, holder.token, name, step)
+        await self.connection.write(_slots.leave, holder.workflow, holder.token, name, step)
 
     async def describe(self, /) -> Description:
         """Says what the store promises now. [DUR-DESCRIBE]"""

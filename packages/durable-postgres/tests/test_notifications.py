@@ -18,7 +18,7 @@ import durable_postgres
 from durable_conformance import servers
 from durable_conformance.servers.fixtures import or_say_so
 from durable_core.contract import Finished
-from durable_postgres import PostgresDurable, _bell
+from durable_postgres import PostgresDurable, _notifications
 
 Pool = AsyncConnectionPool[AsyncConnection[TupleRow]]
 MakePool = Callable[..., AbstractAsyncContextManager[Pool]]
@@ -29,8 +29,8 @@ LONG = timedelta(hours=1)
 @pytest.fixture
 def no_poll(monkeypatch: pytest.MonkeyPatch) -> None:
     """Nobody looks by himself: what is seen was told."""
-    monkeypatch.setattr(_bell, "TOLD_POLL", 1000.0)
-    monkeypatch.setattr(_bell, "UNTOLD_POLL", 1000.0)
+    monkeypatch.setattr(_notifications, "TOLD_POLL", 1000.0)
+    monkeypatch.setattr(_notifications, "UNTOLD_POLL", 1000.0)
 
 
 async def listens(durable: PostgresDurable) -> None:
@@ -79,7 +79,7 @@ async def test_hint_listening_survives_a_lost_connection(
     """When the connection that listens is lost the store listens again, and looks by itself
     meanwhile.
     """
-    monkeypatch.setattr(_bell, "_AGAIN", 0.01)
+    monkeypatch.setattr(_notifications, "_AGAIN", 0.01)
     async with asyncio.timeout(30), asyncio.TaskGroup() as group:
         begun = group.create_task(durable.begin(LONG, LONG))
         await listens(durable)
@@ -104,7 +104,7 @@ async def test_hint_a_small_pool_is_left_to_the_application(
             await asyncio.sleep(0)
             await durable.arrive("w", "input", 1)
             await begun
-        assert (await small.describe()).poll == timedelta(seconds=_bell.UNTOLD_POLL)
+        assert (await small.describe()).poll == timedelta(seconds=_notifications.UNTOLD_POLL)
 
 
 async def test_hint_behind_a_pooler_it_polls(
@@ -126,7 +126,7 @@ async def test_hint_behind_a_pooler_it_polls(
                 async with make_pool(1) as direct, PostgresDurable.on(direct) as other:
                     await other.arrive("w", "input", 1)
                     await begun
-            assert (await durable.describe()).poll == timedelta(seconds=_bell.UNTOLD_POLL)
+            assert (await durable.describe()).poll == timedelta(seconds=_notifications.UNTOLD_POLL)
     listening = (
         "SELECT count(*) FROM pg_stat_activity WHERE query ILIKE 'listen%' AND query NOT ILIKE "
         "'%pg_stat%'"

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from durable_sqlite import _bell
-from durable_sqlite._bell import Bell
+from durable_sqlite import _notifications
+from durable_sqlite._notifications import Bell
 
 
 @pytest.fixture
@@ -16,7 +16,7 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     """The monotonic clock of the bell, in a list of one."""
     now = [time.monotonic()]
     monkeypatch.setattr(
-        _bell, "time", SimpleNamespace(monotonic=lambda: now[0], time_ns=time.time_ns)
+        _notifications, "time", SimpleNamespace(monotonic=lambda: now[0], time_ns=time.time_ns)
     )
     return now
 
@@ -36,7 +36,7 @@ def test_bell_says_when_the_log_changed(path: Path, clock: list[float]) -> None:
     bell = Bell(str(path))
     bell.begin()
     for _ in range(10):
-        clock[0] += _bell.POLL
+        clock[0] += _notifications.POLL
         assert not bell.rings()
     log_of(path).write_bytes(b"two")
     assert bell.rings()
@@ -53,7 +53,7 @@ def test_bell_looks_again_after_a_change(path: Path, clock: list[float]) -> None
     looks: list[float] = []
     began = clock[0]
     while clock[0] < began + 12:
-        clock[0] += _bell.POLL
+        clock[0] += _notifications.POLL
         if bell.rings():
             looks.append(clock[0] - began)
     assert 6 <= len(looks) <= 8
@@ -74,5 +74,5 @@ def test_bell_of_a_log_that_comes_and_goes(path: Path, clock: list[float]) -> No
         clock[0] = long_gone + 30
         bell.begin()
         change()
-        clock[0] += _bell.POLL
+        clock[0] += _notifications.POLL
         assert bell.rings()
