@@ -58,8 +58,8 @@ VALUES: list[object] = [
 
 
 @pytest.mark.parametrize("value", VALUES, ids=[str(number) for number in range(len(VALUES))])
-async def test_case_58_61_132_values_come_back(durable: PostgresDurable, value: object) -> None:
-    """Cases 58, 61, 132: NUL, emoji, large numbers and what is empty come back as they are, through
+async def test_values_come_back(durable: PostgresDurable, value: object) -> None:
+    """NUL, emoji, large numbers and what is empty come back as they are, through
     every door.
     """
     cp, holder = durable.checkpointer, await claimed(durable)
@@ -73,10 +73,10 @@ async def test_case_58_61_132_values_come_back(durable: PostgresDurable, value: 
     assert all(type(one) is type(value) for one in loaded.values())
 
 
-async def test_case_60_a_lone_surrogate_is_refused_before_anything_is_sent(
+async def test_a_lone_surrogate_is_refused_before_anything_is_sent(
     durable: PostgresDurable,
 ) -> None:
-    """Case 60: what UTF-8 cannot hold is refused by name, an effect's result undoes it, and the
+    """What UTF-8 cannot hold is refused by name, an effect's result undoes it, and the
     next record works.
     """
     holder = await claimed(durable)
@@ -87,8 +87,8 @@ async def test_case_60_a_lone_surrogate_is_refused_before_anything_is_sent(
     assert (await durable.checkpointer.record(holder, "k", "x")).first
 
 
-async def test_case_64_large_values(durable: PostgresDurable) -> None:
-    """Case 64: ten megabytes as a result and as a message, beside small ones; `begin` leaves such a
+async def test_large_values(durable: PostgresDurable) -> None:
+    """Ten megabytes as a result and as a message, beside small ones; `begin` leaves such a
     history to `load`.
     """
     large = "x" * 10_000_000
@@ -107,8 +107,8 @@ async def test_case_64_large_values(durable: PostgresDurable) -> None:
     assert len(loaded) == 6
 
 
-async def test_case_66_long_names(durable: PostgresDurable) -> None:
-    """Case 66: the longest id and key that are allowed fit into every index; one byte more is
+async def test_long_names(durable: PostgresDurable) -> None:
+    """The longest id and key that are allowed fit into every index; one byte more is
     refused before anything is done.
     """
     name = "".join(chr(33 + (number * 7919) % 90) for number in range(MAX_BYTES))
@@ -123,10 +123,10 @@ async def test_case_66_long_names(durable: PostgresDurable) -> None:
             await call
 
 
-async def test_case_69_the_column_holds_what_the_codec_gave(
+async def test_the_column_holds_what_the_codec_gave(
     durable: PostgresDurable, operator: psycopg.Connection[TupleRow]
 ) -> None:
-    """Case 69: the column holds exactly what the codec gave, so the same value again is a tie."""
+    """The column holds exactly what the codec gave, so the same value again is a tie."""
     value = {"b": 1, "a": [1.0, 1.10, 1e2]}
     first = await durable.checkpointer.record(await claimed(durable), "k", value)
     stored = operator.execute(
@@ -138,18 +138,16 @@ async def test_case_69_the_column_holds_what_the_codec_gave(
     assert await durable.checkpointer.supply("w", "k", value) == first
 
 
-async def test_case_77_before_any_pass(durable: PostgresDurable) -> None:
-    """Case 77: what arrives before a workflow ever ran is there when it does, in order."""
+async def test_before_any_pass(durable: PostgresDurable) -> None:
+    """What arrives before a workflow ever ran is there when it does, in order."""
     await durable.arrive("w", "payment", 5)
     entry = await durable.deliver("w", "m")
     (turn,) = await durable.begin(NOW, LONG)
     assert dict(turn.records or {}) == {"payment": 5, entry.key: "m"}
 
 
-async def test_case_80_two_hundred_senders(
-    durable: PostgresDurable, other: PostgresDurable
-) -> None:
-    """Case 80: of two hundred arrivals at once one is first; of two hundred messages none is lost,
+async def test_two_hundred_senders(durable: PostgresDurable, other: PostgresDurable) -> None:
+    """Of two hundred arrivals at once one is first; of two hundred messages none is lost,
     and an id makes one.
     """
     stores = (durable, other)
@@ -173,8 +171,8 @@ async def test_case_80_two_hundred_senders(
     assert len({task.result().key for task in repeats}) == 1
 
 
-async def test_case_86_made_ready_while_it_runs(durable: PostgresDurable) -> None:
-    """Case 86: wakeups during a delivery are one further delivery, after it is answered."""
+async def test_made_ready_while_it_runs(durable: PostgresDurable) -> None:
+    """Wakeups during a delivery are one further delivery, after it is answered."""
     scheduler = durable.scheduler
     await scheduler.make_due("w")
     delivery = await scheduler.next_delivery(NOW)
@@ -198,10 +196,10 @@ CREATE TRIGGER gate AFTER DELETE ON workflow_queue FOR EACH ROW EXECUTE FUNCTION
 """
 
 
-async def test_case_14_done_and_a_taker_at_one_moment(
+async def test_done_and_a_taker_at_one_moment(
     durable: PostgresDurable, make_pool: MakePool, operator: psycopg.Connection[TupleRow]
 ) -> None:
-    """Case 14: whoever takes passes over what `done` is answering; what was answered is given to
+    """Whoever takes passes over what `done` is answering; what was answered is given to
     nobody, lapsed or not.
     """
     async with (
@@ -228,8 +226,8 @@ async def test_case_14_done_and_a_taker_at_one_moment(
     assert await durable.workflows() == []
 
 
-async def test_case_14_answered_too_late(durable: PostgresDurable, make_pool: MakePool) -> None:
-    """Case 14: a lapsed delivery that somebody else has is not answered by its old receipt; a
+async def test_answered_too_late(durable: PostgresDurable, make_pool: MakePool) -> None:
+    """A lapsed delivery that somebody else has is not answered by its old receipt; a
     finished one runs nothing.
     """
     async with (
@@ -255,10 +253,8 @@ class Broken(JsonCodec):
 
 
 @pytest.mark.parametrize("call", ["load", "record", "supply", "arrive", "transact", "result"])
-async def test_case_50_a_decode_error_surfaces(
-    durable: PostgresDurable, pool: Pool, call: str
-) -> None:
-    """Case 50: through every door it names workflow and key and chains the original, and never
+async def test_a_decode_error_surfaces(durable: PostgresDurable, pool: Pool, call: str) -> None:
+    """Through every door it names workflow and key and chains the original, and never
     becomes a value.
     """
     await durable.arrive("w", "input", 1)
@@ -286,10 +282,10 @@ async def test_case_50_a_decode_error_surfaces(
     await broken.aclose()
 
 
-async def test_case_90_a_backlog_of_one_workflow_is_one_delivery(
+async def test_a_backlog_of_one_workflow_is_one_delivery(
     durable: PostgresDurable, make_pool: MakePool
 ) -> None:
-    """Case 90: a wakeup of three days ago, five more, and a delivery that lapsed, before
+    """A wakeup of three days ago, five more, and a delivery that lapsed, before
     anybody works: one delivery.
     """
     async with (
@@ -312,8 +308,8 @@ async def test_case_90_a_backlog_of_one_workflow_is_one_delivery(
 
 
 @pytest.mark.parametrize("zone", ["UTC", "Pacific/Auckland", "America/New_York"])
-async def test_case_97_100_instants_in_any_zone(make_pool: MakePool, zone: str) -> None:
-    """Cases 97, 100: whatever zone and style the sessions have, instants are in UTC; the last one
+async def test_instants_in_any_zone(make_pool: MakePool, zone: str) -> None:
+    """Whatever zone and style the sessions have, instants are in UTC; the last one
     there is can be slept until.
     """
     async with make_pool(
@@ -349,8 +345,8 @@ async def test_case_97_100_instants_in_any_zone(make_pool: MakePool, zone: str) 
 
 @pytest.mark.slow
 @pytest.mark.timeout(300)
-async def test_case_126_ten_thousand_steps(durable: PostgresDurable) -> None:
-    """Case 126: a pass of ten thousand steps, and a replay of it that runs none of them and asks
+async def test_ten_thousand_steps(durable: PostgresDurable) -> None:
+    """A pass of ten thousand steps, and a replay of it that runs none of them and asks
     for the history once.
     """
     ran = 0

@@ -22,7 +22,7 @@ from durable_conformance.proxy import Proxy
 from durable_conformance.servers.fixtures import or_say_so
 from durable_core.contract import Turn
 from durable_postgres import PostgresDurable
-from durable_postgres._notifications import Bell
+from durable_postgres._notifications import Notifier
 
 SETTINGS = {
     "shared_preload_libraries": "pg_stat_statements",
@@ -105,10 +105,10 @@ def own() -> Iterator[servers.PostgresServer]:
 async def metered(
     own: servers.PostgresServer, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncGenerator[Meter]:
-    def silent(_: Bell, name: str) -> None:
+    def silent(_: Notifier, name: str) -> None:
         assert name  # hints are beside the calls
 
-    monkeypatch.setattr(Bell, "_owe", silent)
+    monkeypatch.setattr(Notifier, "_send_later", silent)
     with Proxy(own.url) as proxy, psycopg.connect(own.url, autocommit=True) as operator:
         operator.execute(BARE.encode())
         operator.execute("CREATE TABLE mine (n int)")

@@ -182,11 +182,11 @@ async def test_joined_nudge_wakes_takers_of_other_processes(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """[DUR-JOINED] After the commit `nudge` has them look at once, here and elsewhere."""
-    monkeypatch.setattr(_notifications, "TOLD_POLL", 1000.0)
-    monkeypatch.setattr(_notifications, "UNTOLD_POLL", 1000.0)
+    monkeypatch.setattr(_notifications, "POLL_WITH_LISTEN", 1000.0)
+    monkeypatch.setattr(_notifications, "POLL_WITHOUT_LISTEN", 1000.0)
     async with asyncio.timeout(30), asyncio.TaskGroup() as group:
         waiting = group.create_task(other.begin(LONG, LONG))
-        while not other.checkpointer.bell.told:  # noqa: ASYNC110 - the server's word
+        while not other.checkpointer.bell.is_listening:  # noqa: ASYNC110 - the server's word
             await asyncio.sleep(0.01)
         await durable.joined(connection).arrive("w", "input", 1)
         await connection.commit()

@@ -29,12 +29,12 @@ LONG = timedelta(hours=1)
 @pytest.fixture
 def no_poll(monkeypatch: pytest.MonkeyPatch) -> None:
     """Nobody looks by himself: what is seen was told."""
-    monkeypatch.setattr(_notifications, "TOLD_POLL", 1000.0)
-    monkeypatch.setattr(_notifications, "UNTOLD_POLL", 1000.0)
+    monkeypatch.setattr(_notifications, "POLL_WITH_LISTEN", 1000.0)
+    monkeypatch.setattr(_notifications, "POLL_WITHOUT_LISTEN", 1000.0)
 
 
 async def listens(durable: PostgresDurable) -> None:
-    while not durable.checkpointer.bell.told:  # noqa: ASYNC110 - the server's word
+    while not durable.checkpointer.bell.is_listening:  # noqa: ASYNC110 - the server's word
         await asyncio.sleep(0.01)
 
 
@@ -87,7 +87,7 @@ async def test_hint_listening_survives_a_lost_connection(
             "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE query LIKE 'LISTEN%' "
             "AND pid <> pg_backend_pid()"
         )
-        while durable.checkpointer.bell.told:  # noqa: ASYNC110 - the server's word
+        while durable.checkpointer.bell.is_listening:  # noqa: ASYNC110 - the server's word
             await asyncio.sleep(0.01)
         await listens(durable)
         await other.arrive("w", "input", 1)
@@ -104,7 +104,9 @@ async def test_hint_a_small_pool_is_left_to_the_application(
             await asyncio.sleep(0)
             await durable.arrive("w", "input", 1)
             await begun
-        assert (await small.describe()).poll == timedelta(seconds=_notifications.UNTOLD_POLL)
+        assert (await small.describe()).poll == timedelta(
+            seconds=_notifications.POLL_WITHOUT_LISTEN
+        )
 
 
 async def test_hint_behind_a_pooler_it_polls(
@@ -126,7 +128,9 @@ async def test_hint_behind_a_pooler_it_polls(
                 async with make_pool(1) as direct, PostgresDurable.on(direct) as other:
                     await other.arrive("w", "input", 1)
                     await begun
-            assert (await durable.describe()).poll == timedelta(seconds=_notifications.UNTOLD_POLL)
+            assert (await durable.describe()).poll == timedelta(
+                seconds=_notifications.POLL_WITHOUT_LISTEN
+            )
     listening = (
         "SELECT count(*) FROM pg_stat_activity WHERE query ILIKE 'listen%' AND query NOT ILIKE "
         "'%pg_stat%'"

@@ -27,8 +27,8 @@ LONG = timedelta(hours=1)
 
 
 @pytest.mark.parametrize("size", [1, 2])
-async def test_pool_case_111_fifty_workflows_at_once(make_pool: MakePool, size: int) -> None:
-    """Case 111: no call needs two connections; fifty workflows get through a pool of one or two."""
+async def test_pool_fifty_workflows_at_once(make_pool: MakePool, size: int) -> None:
+    """No call needs two connections; fifty workflows get through a pool of one or two."""
 
     async def body(run: Run[SqlEffect]) -> int:
         async def effect() -> int:
@@ -53,10 +53,10 @@ async def test_pool_case_111_fifty_workflows_at_once(make_pool: MakePool, size: 
         assert [task.result() for task in tasks] == [3] * 50
 
 
-async def test_pool_case_111_a_call_inside_an_effect(
+async def test_pool_a_call_inside_an_effect(
     make_pool: MakePool, operator: psycopg.Connection[TupleRow]
 ) -> None:
-    """Case 111: an effect that holds the only connection of the pool may call the store all the
+    """An effect that holds the only connection of the pool may call the store all the
     same.
     """
     operator.execute("CREATE TABLE done (n int)")
@@ -186,8 +186,8 @@ async def test_pool_connections_that_died_are_replaced(
             assert await durable.checkpointer.load(f"w{number % 6}") == {"k": 1}
 
 
-async def test_pool_case_34_cancelled_calls_leave_it_clean(make_pool: MakePool) -> None:
-    """Case 34: 300 cancelled calls on a pool of one: each later answer belongs to its question, and
+async def test_pool_cancelled_calls_leave_it_clean(make_pool: MakePool) -> None:
+    """300 cancelled calls on a pool of one: each later answer belongs to its question, and
     the pool keeps its size.
     """
     chance = random.Random(34)
@@ -262,8 +262,8 @@ async def test_pool_a_cancelled_begin_leaves_no_turn_behind(make_pool: MakePool)
         assert (turn.delivery.attempt, turn.delivery.lapses) == (1, 0)
 
 
-def test_pool_case_108_one_store_in_three_loops(url: str) -> None:
-    """Case 108: a store is used in one loop after the other, as often as its pool can be: each run
+def test_pool_one_store_in_three_loops(url: str) -> None:
+    """A store is used in one loop after the other, as often as its pool can be: each run
     has a pool of its own.
     """
 
@@ -275,8 +275,8 @@ def test_pool_case_108_one_store_in_three_loops(url: str) -> None:
     assert [asyncio.run(use()) for _ in range(3)] == [1, 1, 1]
 
 
-def test_pool_case_113_a_loop_that_the_driver_cannot_use(url: str) -> None:
-    """Case 113: a Proactor loop, the default on Windows, is refused at once and with the way
+def test_pool_a_loop_that_the_driver_cannot_use(url: str) -> None:
+    """A Proactor loop, the default on Windows, is refused at once and with the way
     out.
     """
 
@@ -301,8 +301,8 @@ async def test_pool_a_closed_one_says_so(make_pool: MakePool) -> None:
         await durable.checkpointer.load("w")
 
 
-async def test_pool_case_29_two_pools_are_refused(make_pool: MakePool) -> None:
-    """Case 29 [DUR-CO-COMMIT] Halves on two pools of one address, or in two schemas, are no store
+async def test_pool_two_pools_are_refused(make_pool: MakePool) -> None:
+    """[DUR-CO-COMMIT] Halves on two pools of one address, or in two schemas, are no store
     of one commit.
     """
     async with make_pool() as one, make_pool() as other:

@@ -13,7 +13,7 @@ from psycopg_pool import AsyncConnectionPool
 from durable_conformance import servers
 from durable_conformance.proxy import Proxy
 from durable_postgres import PostgresDurable
-from durable_postgres._notifications import Bell
+from durable_postgres._notifications import Notifier
 
 NOW = timedelta(0)
 LONG = timedelta(hours=1)
@@ -30,10 +30,10 @@ def proxy(server: servers.PostgresServer) -> Iterator[Proxy]:
 def no_hints(monkeypatch: pytest.MonkeyPatch) -> None:
     """Hints are beside the calls, and not counted."""
 
-    def silent(_: Bell, name: str) -> None:
+    def silent(_: Notifier, name: str) -> None:
         assert name
 
-    monkeypatch.setattr(Bell, "_owe", silent)
+    monkeypatch.setattr(Notifier, "_send_later", silent)
 
 
 @pytest.fixture(params=["read committed", "repeatable read"])

@@ -55,10 +55,10 @@ async def used(durable: PostgresDurable) -> None:
 
 
 @pytest.mark.slow
-def test_prepare_case_124_processes_at_the_same_moment(
+def test_prepare_processes_at_the_same_moment(
     url: str, operator: psycopg.Connection[TupleRow]
 ) -> None:
-    """Case 124: ten processes set up the same empty schemas at once: all succeed, and each is there
+    """Ten processes set up the same empty schemas at once: all succeed, and each is there
     once.
     """
     schemas = [f"s{number}" for number in range(5)]

@@ -237,13 +237,13 @@ async def test_transact_supplied_meanwhile_undoes_the_effect(
 
 
 @pytest.mark.parametrize("level", ["read committed", "repeatable read", "serializable"])
-async def test_transact_case_27_opposite_orders(
+async def test_transact_opposite_orders(
     durable: PostgresDurable,
     other: PostgresDurable,
     operator: psycopg.Connection[TupleRow],
     level: str,
 ) -> None:
-    """Case 27: effects that update the same rows in opposite order deadlock at times; each is
+    """Effects that update the same rows in opposite order deadlock at times; each is
     applied once all the same.
     """
     operator.execute(

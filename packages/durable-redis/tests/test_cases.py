@@ -25,10 +25,8 @@ KINDS = pytest.mark.parametrize("kind", [RedisScheduler, RedisStreamScheduler])
 
 
 @KINDS
-async def test_case_14_answered_too_late(
-    client: Redis, namespace: str, kind: type[RedisScheduler]
-) -> None:
-    """Case 14: a lapsed delivery that somebody else has is not answered by its old receipt; what
+async def test_answered_too_late(client: Redis, namespace: str, kind: type[RedisScheduler]) -> None:
+    """A lapsed delivery that somebody else has is not answered by its old receipt; what
     was answered is over.
     """
     hasty = RedisDurable(client, namespace=namespace, scheduler=kind, lease=MOMENT)
@@ -53,10 +51,10 @@ class Broken(JsonCodec):
 
 
 @pytest.mark.parametrize("call", ["load", "record", "supply", "arrive", "transact", "result"])
-async def test_case_50_a_decode_error_surfaces(
+async def test_a_decode_error_surfaces(
     durable: RedisDurable, client: Redis, namespace: str, call: str
 ) -> None:
-    """Case 50: through every door it names workflow and key and chains the original, and never
+    """Through every door it names workflow and key and chains the original, and never
     becomes a value.
     """
     await durable.arrive("w", "input", 1)
@@ -86,10 +84,10 @@ async def test_case_50_a_decode_error_surfaces(
 
 
 @KINDS
-async def test_case_90_a_backlog_of_one_workflow_is_one_delivery(
+async def test_a_backlog_of_one_workflow_is_one_delivery(
     client: Redis, namespace: str, kind: type[RedisScheduler]
 ) -> None:
-    """Case 90: a wakeup of three days ago, five more, and a delivery that lapsed, before
+    """A wakeup of three days ago, five more, and a delivery that lapsed, before
     anybody works: one delivery.
     """
     hasty = RedisDurable(client, namespace=namespace, scheduler=kind, lease=MOMENT)
@@ -111,10 +109,10 @@ async def test_case_90_a_backlog_of_one_workflow_is_one_delivery(
 
 
 @KINDS
-async def test_case_92_a_new_life_sees_nothing_of_the_old_one(
+async def test_a_new_life_sees_nothing_of_the_old_one(
     client: Redis, namespace: str, kind: type[RedisScheduler]
 ) -> None:
-    """Case 92: deleted is gone, wholly and in one script: records, ids of senders, wakeups; tokens
+    """Deleted is gone, wholly and in one script: records, ids of senders, wakeups; tokens
     rise.
     """
     async with RedisDurable(client, namespace=namespace, scheduler=kind) as durable:
@@ -131,10 +129,8 @@ async def test_case_92_a_new_life_sees_nothing_of_the_old_one(
         assert again.holder.token > turn.holder.token
 
 
-def test_case_108_a_second_event_loop_is_told_what_to_do(
-    shared_redis: Address, namespace: str
-) -> None:
-    """Case 108: a store that has been used in one loop is refused at once in another, and closed in
+def test_a_second_event_loop_is_told_what_to_do(shared_redis: Address, namespace: str) -> None:
+    """A store that has been used in one loop is refused at once in another, and closed in
     its own.
     """
     durable = open(shared_redis.url, namespace=namespace)
@@ -149,10 +145,10 @@ def test_case_108_a_second_event_loop_is_told_what_to_do(
 
 @pytest.mark.parametrize("decode", [True, False])
 @pytest.mark.parametrize("protocol", [2, 3])
-async def test_case_123_however_the_client_answers(
+async def test_however_the_client_answers(
     shared_redis: Address, namespace: str, decode: bool, protocol: int
 ) -> None:
-    """Case 123: bytes or text, RESP2 or RESP3, another database: the same results, on the shared
+    """Bytes or text, RESP2 or RESP3, another database: the same results, on the shared
     connection and call by call.
     """
     options = {"decode_responses": decode, "protocol": protocol, "db": 5}
@@ -168,10 +164,10 @@ async def test_case_123_however_the_client_answers(
 
 
 @pytest.mark.slow
-async def test_case_126_a_step_costs_the_same_however_long_the_history(
+async def test_a_step_costs_the_same_however_long_the_history(
     own_redis: RedisServer,
 ) -> None:
-    """Case 126: the last of ten thousand steps run as many commands as the first; a pass that
+    """The last of ten thousand steps run as many commands as the first; a pass that
     replays them loads once.
     """
     counts = list[int]()

@@ -34,10 +34,10 @@ async def _all(client: Redis, pattern: str) -> list[bytes]:
     return keys
 
 
-async def test_case_74_the_order_outlives_the_conversion_of_the_list(
+async def test_the_order_outlives_the_conversion_of_the_list(
     durable: RedisDurable, client: Redis
 ) -> None:
-    """case 74: 600 records, and 3 of which one is longer than a listpack takes, come in the order
+    """600 records, and 3 of which one is longer than a listpack takes, come in the order
     in which they were written.
     """
     names = [f"k{(number * 7919) % 600:03}" for number in range(600)]
@@ -98,7 +98,7 @@ async def test_tokens_are_not_behind_the_clock_and_keep_every_digit(
         await durable.checkpointer.release(again)
 
 
-async def test_case_8_of_two_holders_one_writes(durable: RedisDurable, client: Redis) -> None:
+async def test_of_two_holders_one_writes(durable: RedisDurable, client: Redis) -> None:
     """A store that a failover took back lets the last token write and no other, older or newer.
 
     Clauses: [CKP-RECORD-FENCED]

@@ -46,10 +46,8 @@ async def lossy(proxy: Proxy, namespace: str, **options: object) -> AsyncGenerat
 
 
 @pytest.mark.parametrize("retries", [0, 3])
-async def test_case_30_and_31_a_lost_reply_is_asked_for_again(
-    proxy: Proxy, namespace: str, retries: int
-) -> None:
-    """case 30, case 31: claim, record, append, transact, discard, release, each reply lost once,
+async def test_a_lost_reply_is_asked_for_again(proxy: Proxy, namespace: str, retries: int) -> None:
+    """Claim, record, append, transact, discard, release, each reply lost once,
     whatever the client's policy.
     """
     async with lossy(proxy, namespace, retry=Retry(NoBackoff(), retries)) as durable:
@@ -146,10 +144,10 @@ async def test_calls_that_share_a_lost_connection_are_all_answered(
 
 
 @pytest.mark.parametrize("size", [1, 2, 6])
-async def test_case_34_every_answer_belongs_to_its_question(
+async def test_every_answer_belongs_to_its_question(
     shared_redis: Address, namespace: str, size: int
 ) -> None:
-    """case 34: callers are cancelled at any moment; the next call gets its own answer, also where
+    """Callers are cancelled at any moment; the next call gets its own answer, also where
     the pool has one connection.
     """
     pool = BlockingConnectionPool.from_url(shared_redis.url, max_connections=size, timeout=5)
@@ -189,10 +187,10 @@ async def test_the_store_takes_no_connection_of_the_pool(
 
 
 @pytest.mark.slow
-async def test_case_122_a_server_that_restarts_is_found_again(
+async def test_a_server_that_restarts_is_found_again(
     own_redis: RedisServer, namespace: str
 ) -> None:
-    """case 122: killed and started again, without its scripts: what was acknowledged is there, and
+    """Killed and started again, without its scripts: what was acknowledged is there, and
     the store goes on.
     """
     async with open(own_redis.url, namespace=namespace) as durable:
@@ -288,10 +286,10 @@ def _in_sync(watched: Watched) -> None:
         pass
 
 
-async def test_case_6_what_a_failover_drops_is_a_suffix(
+async def test_what_a_failover_drops_is_a_suffix(
     own_redis_replica: Replicated, namespace: str
 ) -> None:
-    """case 6: a record is not replicated and the replica is promoted: a prefix is left, and tokens
+    """A record is not replicated and the replica is promoted: a prefix is left, and tokens
     go on rising by the clock.
     """
     async with open(own_redis_replica.primary.url, namespace=namespace) as old:

@@ -208,10 +208,10 @@ async def _through_the_others(durable: RedisDurable) -> None:
 
 
 @pytest.mark.usefixtures("own_redis")
-async def test_case_122_scripts_that_the_server_has_forgotten_change_nothing(
+async def test_scripts_that_the_server_has_forgotten_change_nothing(
     durable: RedisDurable, client: Redis
 ) -> None:
-    """case 122: SCRIPT FLUSH between every call; every operation works, and an effect is applied
+    """SCRIPT FLUSH between every call; every operation works, and an effect is applied
     once.
     """
 
@@ -234,8 +234,8 @@ async def test_case_122_scripts_that_the_server_has_forgotten_change_nothing(
 
 
 @pytest.mark.usefixtures("own_redis")
-async def test_case_122_many_sources_are_one_script(durable: RedisDurable, client: Redis) -> None:
-    """case 122: 200 different effects leave the server with no script more than one."""
+async def test_many_sources_are_one_script(durable: RedisDurable, client: Redis) -> None:
+    """200 different effects leave the server with no script more than one."""
     await client.script_flush()
     holder = await durable.checkpointer.claim("w", HOUR, HOUR)
     assert holder is not None

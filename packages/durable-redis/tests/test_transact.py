@@ -19,10 +19,10 @@ COUNT = "redis.call('HINCRBY', KEYS[1], 'n', ARGV[1]) return redis.call('HGET', 
 
 
 @pytest.mark.parametrize("start", [99_999_999_999_999, 100_000_000_000_000, 2**53 + 1, 2**62])
-async def test_case_71_a_number_that_is_read_back_keeps_every_digit(
+async def test_a_number_that_is_read_back_keeps_every_digit(
     durable: RedisDurable, holder: Pass, start: int
 ) -> None:
-    """case 71: with the documented form integers come back exact, however large."""
+    """With the documented form integers come back exact, however large."""
     effect = LuaEffect(COUNT, [durable.hash_key("ledger")], [start])
     assert await durable.checkpointer.transact(holder, "k", effect) == start
 
@@ -47,10 +47,10 @@ async def test_case_71_a_number_that_is_read_back_keeps_every_digit(
         "return '[1] 2'",
     ],
 )
-async def test_case_71_what_is_no_encoding_is_refused(
+async def test_what_is_no_encoding_is_refused(
     durable: RedisDurable, holder: Pass, source: str
 ) -> None:
-    """case 71: numbers, tables and what is not JSON are refused; torn where the effect had written,
+    """Numbers, tables and what is not JSON are refused; torn where the effect had written,
     else nothing is left.
     """
     effect = LuaEffect(source, [durable.hash_key("n")])
@@ -132,10 +132,10 @@ async def test_an_effect_reaches_no_further_than_its_keys(
     assert await durable.checkpointer.load("w") == {"after": 1}
 
 
-async def test_case_24_an_effect_that_fails_half_way_is_torn(
+async def test_an_effect_that_fails_half_way_is_torn(
     durable: RedisDurable, holder: Pass, client: Redis
 ) -> None:
-    """case 24: the mark takes key, place and time; nothing repeats the effect, and what it wrote
+    """The mark takes key, place and time; nothing repeats the effect, and what it wrote
     stays.
 
     Clauses: [CKP-TRANSACT-TORN]
@@ -187,10 +187,10 @@ async def test_what_python_cannot_read_is_refused_or_mended(
     assert await durable.checkpointer.load("w") == {"a": "found", "b": 1, "c": "found"}
 
 
-async def test_case_24_an_error_before_the_first_write_leaves_nothing(
+async def test_an_error_before_the_first_write_leaves_nothing(
     durable: RedisDurable, holder: Pass
 ) -> None:
-    """case 24: a refused command and a check that failed leave the key free, and the next call runs
+    """A refused command and a check that failed leave the key free, and the next call runs
     the effect.
     """
     key = durable.hash_key("n")
@@ -203,10 +203,10 @@ async def test_case_24_an_error_before_the_first_write_leaves_nothing(
     assert await durable.checkpointer.transact(holder, "k", LuaEffect("return '1'")) == 1
 
 
-async def test_case_24_a_stale_token_runs_nothing(
+async def test_a_stale_token_runs_nothing(
     durable: RedisDurable, holder: Pass, client: Redis
 ) -> None:
-    """case 24: the fence is asked before the effect. [CKP-TRANSACT-FENCED]"""
+    """The fence is asked before the effect. [CKP-TRANSACT-FENCED]"""
     await durable.checkpointer.release(holder)
     assert await durable.checkpointer.claim("w", HOUR, HOUR) is not None
     with pytest.raises(Fenced):
@@ -261,10 +261,10 @@ def _claim(durable: RedisDurable) -> str:
     return durable._layout.names("w")[2].decode()
 
 
-async def test_case_118_at_the_memory_limit_nothing_is_half_written(
+async def test_at_the_memory_limit_nothing_is_half_written(
     own_redis: RedisServer, namespace: str
 ) -> None:
-    """case 118: a script is refused before it starts; finish still works; when memory is there
+    """A script is refused before it starts; finish still works; when memory is there
     again so does the rest.
     """
     async with (
@@ -313,10 +313,8 @@ async def test_at_the_memory_limit_a_turn_can_pause_or_be_handed_back(
     assert [listed.state for listed in await durable.workflows()] == ["waiting", "sleeping", "due"]
 
 
-async def test_case_118_a_server_that_evicts_is_refused(
-    own_redis: RedisServer, namespace: str
-) -> None:
-    """case 118: any policy but noeviction is refused in words, unless told otherwise; volatile ones
+async def test_a_server_that_evicts_is_refused(own_redis: RedisServer, namespace: str) -> None:
+    """Any policy but noeviction is refused in words, unless told otherwise; volatile ones
     only with a retention.
     """
     async with Redis.from_url(own_redis.url) as client:

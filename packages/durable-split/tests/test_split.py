@@ -265,7 +265,7 @@ async def test_finish_refused_by_the_codec_changes_nothing(split: Split) -> None
 
 
 async def test_wakeup_during_a_pass_leads_to_one_further_delivery(split: Split) -> None:
-    """Case 86, and against a chosen deadline. [SCH-WAKE-NEWER] [SCH-DONE-NEWER]"""
+    """Also against a chosen deadline. [SCH-WAKE-NEWER] [SCH-DONE-NEWER]"""
     turn = await split.started()
     for _ in range(3):
         await split.durable.arrive("w", "answer", 2)
@@ -275,7 +275,7 @@ async def test_wakeup_during_a_pass_leads_to_one_further_delivery(split: Split) 
 
 
 async def test_delete_while_a_pass_is_inside(split: Split) -> None:
-    """Cases 91 and 92. [DUR-DELETE]"""
+    """[DUR-DELETE]"""
     turn = await split.started()
     assert await split.durable.delete("w") == 1
     with pytest.raises(Fenced):

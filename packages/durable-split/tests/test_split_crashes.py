@@ -247,7 +247,7 @@ async def nothing(world: World) -> None:
 
 @pytest.mark.parametrize(("after", "dead"), HOW)
 async def test_arrive_records_before_it_wakes_and_the_repeat_heals(after: bool, dead: bool) -> None:
-    """Case 88: there is never a wakeup without its value. [DUR-SPLIT-ORDER] [DUR-ARRIVE]"""
+    """There is never a wakeup without its value. [DUR-SPLIT-ORDER] [DUR-ARRIVE]"""
 
     async def check(world: World, _: None) -> None:
         if await world.scheduler.next_delivery(ZERO) is not None:
@@ -282,7 +282,7 @@ async def test_deliver_once_appends_before_it_wakes_and_the_repeat_heals(
 
 @pytest.mark.parametrize(("after", "dead"), HOW)
 async def test_delete_repeated_leaves_nothing_for_a_new_life(after: bool, dead: bool) -> None:
-    """Case 92: cancel before discard, so what is left between the two is not woken.
+    """Cancel before discard, so what is left between the two is not woken.
 
     Clauses: [DUR-SPLIT-ORDER] [DUR-DELETE]
     """

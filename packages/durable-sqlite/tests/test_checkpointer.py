@@ -136,7 +136,7 @@ async def test_load_shared_with_a_store_that_opens_later(
 async def test_record_once_in_every_interleaving(
     checkpointer: SqliteCheckpointer, other: SqliteDurable
 ) -> None:
-    """[CKP-RECORD-ONCE] Case 17: of two at once one is first, both get its value, and it stays
+    """[CKP-RECORD-ONCE] Of two at once one is first, both get its value, and it stays
     where it is.
     """
     holder = await claimed(checkpointer)
@@ -294,7 +294,7 @@ async def test_append_full_is_refused_before_anything_is_written(
 
 
 async def test_append_once_gives_the_first_entry(checkpointer: SqliteCheckpointer) -> None:
-    """[CKP-APPEND-ONCE] Case 31: a repeat gives the first entry and adds none; the id is no record,
+    """[CKP-APPEND-ONCE] A repeat gives the first entry and adds none; the id is no record,
     and belongs to one workflow.
     """
     first = await checkpointer.append("w", "hello", once="m1")
@@ -313,7 +313,7 @@ async def test_append_once_gives_the_first_entry(checkpointer: SqliteCheckpointe
 
 
 async def test_history_is_the_load_with_rising_times(checkpointer: SqliteCheckpointer) -> None:
-    """[CKP-HISTORY-SAME] [CKP-HISTORY-TIME] [CKP-HISTORY-RISING] Case 139: the same records, with
+    """[CKP-HISTORY-SAME] [CKP-HISTORY-TIME] [CKP-HISTORY-RISING] The same records, with
     aware times that neither replays nor losers move.
     """
     holder = await claimed(checkpointer)
@@ -368,7 +368,7 @@ async def test_discard_unknown_creates_nothing(checkpointer: SqliteCheckpointer)
 async def test_valid_is_asked_before_anything_is_done(
     durable: SqliteDurable, statements: list[str]
 ) -> None:
-    """[ANY-VALID] Cases 66 and 97: bad ids, keys, durations and instants are refused before the
+    """[ANY-VALID] Bad ids, keys, durations and instants are refused before the
     file hears of them.
     """
     checkpointer, scheduler = durable.checkpointer, durable.scheduler
@@ -411,7 +411,7 @@ async def test_valid_is_asked_before_anything_is_done(
 
 
 async def test_names_of_the_greatest_length_work(checkpointer: SqliteCheckpointer) -> None:
-    """[ANY-VALID] Case 66: a thousand bytes of UTF-8 are taken in an id, a key and an id of a
+    """[ANY-VALID] A thousand bytes of UTF-8 are taken in an id, a key and an id of a
     sender.
     """
     name = "é" * 500

@@ -49,7 +49,7 @@ def verbs(statements: Sequence[str]) -> list[str]:
 
 
 async def test_arrive_before_anything_ran(durable: SqliteDurable) -> None:
-    """[DUR-ARRIVE] [DUR-DELIVER] Case 77: what came before the first pass is there for it; a second
+    """[DUR-ARRIVE] [DUR-DELIVER] What came before the first pass is there for it; a second
     arrive loses and wakes all the same.
     """
     assert await durable.arrive("w", "input", {"sum": 3}) == Recorded({"sum": 3}, True)
@@ -65,7 +65,7 @@ async def test_arrive_before_anything_ran(durable: SqliteDurable) -> None:
 async def test_arrive_from_two_hundred_senders(
     durable: SqliteDurable, other: SqliteDurable
 ) -> None:
-    """Case 80: one value and one delivery; of messages with an id one entry, of those without as
+    """One value and one delivery; of messages with an id one entry, of those without as
     many as were sent.
     """
     async with asyncio.TaskGroup() as group:
@@ -100,7 +100,7 @@ async def test_client_refuses_reserved_keys(durable: SqliteDurable) -> None:
 
 
 async def test_delete_while_a_pass_is_at_it(durable: SqliteDurable) -> None:
-    """[DUR-DELETE] Case 91: the pass is fenced, its answers reinstate nothing, and the id may begin
+    """[DUR-DELETE] The pass is fenced, its answers reinstate nothing, and the id may begin
     a new life that sees nothing.
     """
     turn = await started(durable)
@@ -202,7 +202,7 @@ async def test_begin_idle_asks_the_database_hardly_ever(
 
 
 async def test_begin_answers_for_the_finished_without_a_turn(durable: SqliteDurable) -> None:
-    """[DUR-BEGIN] Case 79: a message to a finished workflow stays readable and makes no turn."""
+    """[DUR-BEGIN] A message to a finished workflow stays readable and makes no turn."""
     await durable.finish(await started(durable), "done")
     for number in range(3):
         await durable.deliver("w", number)
@@ -354,7 +354,7 @@ def halves(path: Path) -> object:
 async def test_a_kill_before_any_statement_shows_both_halves_or_none(
     durable: SqliteDurable, path: Path, tmp_path: Path, method: str
 ) -> None:
-    """[DUR-CO-COMMIT] Cases 88 and 92: killed before each statement in turn, a transition is whole
+    """[DUR-CO-COMMIT] Killed before each statement in turn, a transition is whole
     or absent.
 
     A process that is killed leaves its files as they are. So the files are copied before each

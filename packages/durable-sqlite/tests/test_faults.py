@@ -237,7 +237,7 @@ async def filled(path: Path) -> None:
 
 
 async def test_a_zeroed_first_page(path: Path) -> None:
-    """Case 120: a damaged file is an error, never an empty history."""
+    """A damaged file is an error, never an empty history."""
     await filled(path)
     with path.open("r+b") as file:
         file.write(bytes(PAGE))
@@ -249,7 +249,7 @@ async def test_a_zeroed_first_page(path: Path) -> None:
 
 
 async def test_a_truncated_copy(path: Path) -> None:
-    """Case 120: a file that lost its end is an error at the first use, never a shorter history."""
+    """A file that lost its end is an error at the first use, never a shorter history."""
     await filled(path)
     with path.open("r+b") as file:
         file.truncate(5 * PAGE)
@@ -262,7 +262,7 @@ async def test_a_truncated_copy(path: Path) -> None:
 
 @pytest.mark.parametrize("left", ["missing", "empty"])
 async def test_a_log_without_its_database(path: Path, left: str) -> None:
-    """Case 120: SQLite would delete a log whose database is missing, and its commits with it: it is
+    """SQLite would delete a log whose database is missing, and its commits with it: it is
     refused, and kept.
     """
     async with SqliteDurable.at(path) as durable:

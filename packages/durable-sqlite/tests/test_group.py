@@ -165,7 +165,7 @@ async def test_one_failing_in_the_database_disturbs_no_other(
 
 
 async def test_a_cancelled_caller_cancels_nobody_else(durable: SqliteDurable) -> None:
-    """Case 34: of sixty at once every third caller is cancelled; the others land, and every answer
+    """Of sixty at once every third caller is cancelled; the others land, and every answer
     is that of its question.
     """
     checkpointer = durable.checkpointer
@@ -188,7 +188,7 @@ async def test_a_cancelled_caller_cancels_nobody_else(durable: SqliteDurable) ->
 
 
 async def test_a_cancelled_load_leaves_the_next_one_alone(durable: SqliteDurable) -> None:
-    """Case 34: whoever asks after a cancelled call is given its own answer."""
+    """Whoever asks after a cancelled call is given its own answer."""
     checkpointer = durable.checkpointer
     for name in ("a", "b"):
         await checkpointer.supply(name, "who", name)
@@ -204,7 +204,7 @@ async def test_a_cancelled_load_leaves_the_next_one_alone(durable: SqliteDurable
 async def test_step_ten_thousand_costs_what_the_first_cost(
     durable: SqliteDurable, statements: list[str]
 ) -> None:
-    """Case 126: the statements of the steps after 9 000 are those of the first ones, and ten
+    """The statements of the steps after 9 000 are those of the first ones, and ten
     thousand records are one load.
     """
     checkpointer = durable.checkpointer

@@ -169,7 +169,7 @@ async def test_close_of_a_store_that_was_never_used(path: Path) -> None:
 
 
 def test_three_loops_use_one_store(path: Path) -> None:
-    """Case 108: a store that is built at import works in one `asyncio.run` after the other."""
+    """A store that is built at import works in one `asyncio.run` after the other."""
     durable = SqliteDurable.at(path)
 
     async def use(number: int) -> int:
@@ -305,7 +305,7 @@ nonsense
     ],
 )
 def test_network_file_systems_are_told_apart(name: str, expected: str) -> None:
-    """Case 120: the file's own mount decides, and a network one is refused with the reason."""
+    """The file's own mount decides, and a network one is refused with the reason."""
     assert file_system(name, MOUNTS) == expected
     if expected in ("ext4", "xfs"):
         refuse_network(name, MOUNTS)
@@ -317,7 +317,7 @@ def test_network_file_systems_are_told_apart(name: str, expected: str) -> None:
 async def test_network_file_systems_are_refused_when_opening(
     path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Case 120: the store asks for the mounts by itself, before it makes anything, and works once
+    """The store asks for the mounts by itself, before it makes anything, and works once
     the file is elsewhere.
     """
     durable = SqliteDurable.at(path)

@@ -38,7 +38,7 @@ def tell(process: "subprocess.Popen[str]", text: str = "") -> None:
 async def test_a_stopped_holder_is_fenced_at_each_write(
     durable: SqliteDurable, child: Start
 ) -> None:
-    """Case 4: SIGSTOP past its window, somebody else claims, SIGCONT: whatever the first pass does
+    """SIGSTOP past its window, somebody else claims, SIGCONT: whatever the first pass does
     then changes nothing.
     """
     first = child("hold", "w", "0.05")
@@ -148,7 +148,7 @@ async def test_a_wakeup_from_another_process_is_seen(durable: SqliteDurable, chi
 async def test_four_processes_write_and_none_is_refused(
     durable: SqliteDurable, child: Start, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Case 115: four processes of eight tasks, with a reader that holds a long transaction: no
+    """Four processes of eight tasks, with a reader that holds a long transaction: no
     "database is locked", nothing lost.
     """
     reader = sqlite3.connect(durable.checkpointer.connection.path, isolation_level=None)
@@ -226,7 +226,7 @@ async def test_a_stopped_writer_holds_up_nobody_for_long(path: Path, child: Star
 async def test_a_deleted_workflow_is_fenced_in_another_process(
     durable: SqliteDurable, child: Start
 ) -> None:
-    """Case 91: a pass in another process whose workflow is deleted lands nothing any more."""
+    """A pass in another process whose workflow is deleted lands nothing any more."""
     holding = child("hold", "w", "60")
     said(holding)
     tell(holding, json.dumps(["record", "a", "1"]))

@@ -95,7 +95,7 @@ async def test_repeat_leaves_the_same_state(durable: SqliteDurable, name: str) -
 async def test_a_pass_that_renews_is_alone(
     durable: SqliteDurable, other: SqliteDurable, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Case 1: for five windows nobody else is granted the claim or given the turn of a pass that
+    """For five windows nobody else is granted the claim or given the turn of a pass that
     renews; then it ends, once.
     """
     now = _transaction.clock()

@@ -83,7 +83,7 @@ async def test_ready_keeps_an_earlier_due_time_and_the_count(scheduler: SqliteSc
 
 
 async def test_ready_coalesce_and_after_a_take(scheduler: SqliteScheduler) -> None:
-    """[SCH-READY-COALESCE] [SCH-DONE-NEWER] Cases 86 and 90: many before a take are one delivery,
+    """[SCH-READY-COALESCE] [SCH-DONE-NEWER] Many before a take are one delivery,
     any after it one more, at once.
     """
     for _ in range(5):
@@ -257,7 +257,7 @@ async def test_wake_at_answers_and_sets_the_next(scheduler: SqliteScheduler) -> 
 async def test_wake_at_refuses_what_cannot_be(
     scheduler: SqliteScheduler, statements: list[str]
 ) -> None:
-    """[ANY-VALID] Case 97: a naive instant and impossible counts are refused before anything is
+    """[ANY-VALID] A naive instant and impossible counts are refused before anything is
     done.
     """
     await scheduler.make_due("w")
@@ -289,7 +289,7 @@ async def test_stale_and_cancelled_answers_change_nothing(
     scheduler: SqliteScheduler, hasty: SqliteScheduler
 ) -> None:
     """[SCH-WAKE-STALE] [SCH-WAKE-CANCELLED] [SCH-DONE-STALE] [SCH-DONE-CANCELLED]
-    [SCH-BURY-STALE] [SCH-BURY-CANCELLED] [SCH-CANCEL-ALL] Case 14.
+    [SCH-BURY-STALE] [SCH-BURY-CANCELLED] [SCH-CANCEL-ALL]
     """
     await scheduler.make_due("w")
     old = await taken(hasty)
@@ -311,7 +311,7 @@ async def test_stale_and_cancelled_answers_change_nothing(
 
 
 async def test_done_beats_a_late_take(scheduler: SqliteScheduler, hasty: SqliteScheduler) -> None:
-    """[SCH-DONE-ANSWERS] Case 14: what is answered is not given out again, even after its lease."""
+    """[SCH-DONE-ANSWERS] What is answered is not given out again, even after its lease."""
     await scheduler.make_due("w")
     delivery = await taken(hasty)
     await scheduler.done(delivery)

@@ -123,7 +123,7 @@ def test_schema_prints_what_a_file_lacks(path: Path, monkeypatch: pytest.MonkeyP
 
 
 def test_schema_numbers_are_explicit(path: Path) -> None:
-    """Case 73: the order of records is a declared key, which SQLite promises to keep; the files are
+    """The order of records is a declared key, which SQLite promises to keep; the files are
     numbered as the code says.
     """
     assert len(schema.migrations()) == schema.VERSION
@@ -134,7 +134,7 @@ def test_schema_numbers_are_explicit(path: Path) -> None:
 async def test_schema_is_applied_once_by_whoever_comes_first(
     path: Path, child: Callable[..., subprocess.Popen[str]]
 ) -> None:
-    """Case 124: ten processes open an empty file at the same moment, and all succeed with one
+    """Ten processes open an empty file at the same moment, and all succeed with one
     schema; then again on the full one.
     """
     for round_ in range(2):
@@ -192,7 +192,7 @@ async def test_schema_leaves_the_application_s_own_alone(path: Path) -> None:
 async def test_order_survives_vacuum_and_copies(
     durable: SqliteDurable, path: Path, tmp_path: Path
 ) -> None:
-    """Case 73: after discards, VACUUM, VACUUM INTO and a dump, records stand as they stood, and a
+    """After discards, VACUUM, VACUUM INTO and a dump, records stand as they stood, and a
     new entry sorts after all.
     """
     checkpointer = durable.checkpointer

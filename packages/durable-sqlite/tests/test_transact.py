@@ -87,7 +87,7 @@ async def test_transact_takes_one_commit(
 async def test_transact_of_an_empty_result_is_recorded(
     checkpointer: SqliteCheckpointer, holder: Pass, value: object
 ) -> None:
-    """Case 132: nothing, zero and empty are results like any other."""
+    """Nothing, zero and empty are results like any other."""
     calls: list[int] = []
 
     def effect(_cursor: EffectCursor) -> object:
@@ -377,7 +377,7 @@ async def test_transact_refuses_what_is_no_function(
 async def test_transact_refuses_a_call_of_its_own_store(
     durable: SqliteDurable, checkpointer: SqliteCheckpointer, holder: Pass
 ) -> None:
-    """Case 111: an effect that calls the store it runs in would wait for itself; it is refused, and
+    """An effect that calls the store it runs in would wait for itself; it is refused, and
     everything rolled back.
     """
 

@@ -278,7 +278,7 @@ async def test_watch_hears_of_another_store(durable: SqliteDurable, other: Sqlit
 
 
 async def test_co_commit_refuses_halves_that_do_not_share(tmp_path: Path) -> None:
-    """[DUR-CO-COMMIT] Case 29: two files, and two connections to one file, are refused; so is what
+    """[DUR-CO-COMMIT] Two files, and two connections to one file, are refused; so is what
     is no connection.
     """
     one, same, two = (SqliteConnection(tmp_path / name) for name in ("one.db", "one.db", "two.db"))

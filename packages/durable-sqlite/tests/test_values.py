@@ -102,7 +102,7 @@ async def through_everything(durable: SqliteDurable, value: object) -> list[obje
     ],
 )
 async def test_values_come_back_type_for_type(durable: SqliteDurable, value: object) -> None:
-    """Cases 61 and 132: through every method, equal and of the same type; nothing is taken for "no
+    """Through every method, equal and of the same type; nothing is taken for "no
     result yet".
     """
     for found in await through_everything(durable, value):
@@ -110,7 +110,7 @@ async def test_values_come_back_type_for_type(durable: SqliteDurable, value: obj
 
 
 async def test_values_with_nul_and_many_digits(durable: SqliteDurable) -> None:
-    """Cases 58 and 61: NUL inside a value is carried, and an integer of four thousand digits."""
+    """NUL inside a value is carried, and an integer of four thousand digits."""
     for found in await through_everything(durable, {"a\0b": "c\0d", "n": 10**4_000}):
         assert found == {"a\0b": "c\0d", "n": 10**4_000}
 
@@ -133,7 +133,7 @@ async def test_values_with_nul_and_many_digits(durable: SqliteDurable) -> None:
 async def test_values_that_are_refused_leave_everything_usable(
     durable: SqliteDurable, value: object
 ) -> None:
-    """Cases 53, 56 and 60: refused by name before anything is written, and the next call on the
+    """Refused by name before anything is written, and the next call on the
     same pass works.
     """
     checkpointer = durable.checkpointer
@@ -158,7 +158,7 @@ async def test_values_that_are_refused_leave_everything_usable(
 
 @pytest.mark.slow
 async def test_values_of_ten_megabytes(durable: SqliteDurable) -> None:
-    """Case 64: ten megabytes come back as they were, as a record and as a message."""
+    """Ten megabytes come back as they were, as a record and as a message."""
     holder = await durable.checkpointer.claim("w", LONG, LONG)
     assert holder is not None
     large = "0123456789" * 1_000_000
@@ -189,7 +189,7 @@ async def test_codec_that_was_replaced_cannot_read_the_old(durable: SqliteDurabl
 
 @pytest.mark.parametrize("value", ["x\ud83d", "a\0b"])
 async def test_codec_that_gives_what_no_column_holds(durable: SqliteDurable, value: str) -> None:
-    """Cases 58 and 60: a codec that lets bad text through is refused by name, and the connection
+    """A codec that lets bad text through is refused by name, and the connection
     works on.
     """
     own = with_codec(durable, Raw())

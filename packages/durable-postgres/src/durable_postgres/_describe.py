@@ -7,10 +7,10 @@ from datetime import timedelta
 from durable_core.contract import Description, Word
 from durable_postgres import sql
 from durable_postgres._connection import Connections
-from durable_postgres._notifications import Bell
+from durable_postgres._notifications import Notifier
 
 
-async def describe(connections: Connections, bell: Bell) -> Description:
+async def describe(connections: Connections, notifier: Notifier) -> Description:
     """Asks the server, and says what that means for a write that was acknowledged on a connection
     of the pool.
     """
@@ -34,5 +34,5 @@ async def describe(connections: Connections, bell: Bell) -> Description:
         co_commits=True,
         joins=True,
         lists=True,
-        poll=timedelta(seconds=bell.poll),
+        poll=timedelta(seconds=notifier.poll),
     )

@@ -1,5 +1,6 @@
-"""Wakes those who wait: in this process at once, in others by NOTIFY, which may get lost, so they
-also poll.
+"""Wakes waiting calls: directly in this process, and by NOTIFY in others.
+
+A NOTIFY may get lost, so waiting calls also poll.
 
 Clauses: [SCH-NEXT-WAIT]
 """
@@ -21,7 +22,7 @@ from durable_postgres._connection import Connections
 from durable_postgres._driver import Connection, close, fetched
 
 # seconds between two looks, where hints arrive and where they do not
-TOLD_POLL, UNTOLD_POLL = 5.0, 0.5
+POLL_WITH_LISTEN, POLL_WITHOUT_LISTEN = 5.0, 0.5
 _PROBE = 2.0  # seconds that the first hint to ourselves may take
 _AGAIN = 5.0  # seconds before listening is tried again
 _GAP = 0.002  # seconds between two hints
@@ -34,54 +35,53 @@ READY = "ready"
 
 @dataclass(slots=True)
 class Topic:
-    """What somebody here waits for: how often it was rung, and who sleeps until it is."""
+    """Something to wait for: the number of its notifications, and who waits for the next."""
 
-    rings: int = 0
+    notifications: int = 0
     users: int = 0
     sleepers: set[asyncio.Future[None]] = field(default_factory=set[asyncio.Future[None]])
 
 
-class Bell:
-    """Wakes takers when something may have become due, and watchers when their workflow may have
-    ended.
+class Notifier:
+    """Wakes takers when work may be due, and watchers when their workflow may have ended.
 
-    A ring wakes the calls that wait in this process. Other processes get a hint after the commit;
-    one hint may cover many rings.
+    A notification wakes the calls that wait in this process. Other processes get a hint after the
+    commit; one hint may cover many notifications.
     """
 
     def __init__(self, connections: Connections) -> None:
         self._connections = connections
         self._me = secrets.token_hex(8)
         self._topics: dict[str, Topic] = {}
-        self._owed: set[str] = set()
+        self._pending: set[str] = set()
         self._sending: asyncio.Task[None] | None = None
         self._listening: asyncio.Task[None] | None = None
-        self.told: bool = False
+        self.is_listening: bool = False
 
     def __repr__(self) -> str:
-        return f"<Bell, {'told' if self.told else 'not told'}>"
+        return f"<Notifier, {'listening' if self.is_listening else 'polling'}>"
 
     @property
     def poll(self) -> float:
         """Seconds between two looks at most."""
-        return TOLD_POLL if self.told else UNTOLD_POLL
+        return POLL_WITH_LISTEN if self.is_listening else POLL_WITHOUT_LISTEN
 
     def ready(self) -> None:
         """Wakes takers, after a commit that may have made something due."""
-        self._ring(READY)
+        self._notify(READY)
 
     def ended(self, workflow: str) -> None:
         """Wakes watchers of a workflow, after a commit that may have ended it."""
-        self._ring(topic_of(workflow))
+        self._notify(topic_of(workflow))
 
     def published(self, workflow: str) -> None:
         """Wakes readers of a workflow's stream, after a commit that added to it."""
-        self._ring(stream_of(workflow))
+        self._notify(stream_of(workflow))
 
-    def everybody(self) -> None:
+    def notify_all(self) -> None:
         """Wakes all who wait, here and in other processes."""
-        self._told("*")
-        self._owe("*")
+        self._wake_named("*")
+        self._send_later("*")
 
     async def _channel(self) -> str:
         """Returns the name of the NOTIFY channel that all users of this schema share."""
@@ -90,13 +90,13 @@ class Bell:
             + hashlib.sha256((await self._connections.located()).encode()).hexdigest()[:16]
         )
 
-    def _ring(self, name: str) -> None:
+    def _notify(self, name: str) -> None:
         self._wake(name)
-        self._owe(name)
+        self._send_later(name)
 
     @contextmanager
     def topic(self, name: str) -> Generator[Topic]:
-        """Counts the rings of a topic from here on."""
+        """Counts the notifications of a topic from here on."""
         topic = self._topics.setdefault(name, Topic())
         topic.users += 1
         try:
@@ -106,11 +106,9 @@ class Bell:
             if not topic.users:
                 del self._topics[name]
 
-    async def heard(self, topic: Topic, mark: int, seconds: float) -> None:
-        """Returns after a ring since the mark, or after so many seconds, or when it is time to
-        look.
-        """
-        if topic.rings == mark and seconds > 0:
+    async def wait(self, topic: Topic, mark: int, seconds: float) -> None:
+        """Waits for a notification after `mark`, at most `seconds` or until the next poll."""
+        if topic.notifications == mark and seconds > 0:
             self._listen_if_possible()
             sleeper: asyncio.Future[None] = asyncio.get_running_loop().create_future()
             topic.sleepers.add(sleeper)
@@ -136,23 +134,23 @@ class Bell:
     def _wake(self, name: str) -> None:
         topic = self._topics.get(name)
         if topic is not None:
-            topic.rings += 1
+            topic.notifications += 1
             for sleeper in topic.sleepers:
                 if not sleeper.done():
                     sleeper.set_result(None)
 
-    def _owe(self, name: str) -> None:
-        self._owed.add(name)
+    def _send_later(self, name: str) -> None:
+        self._pending.add(name)
         if self._sending is None or self._sending.done():
             self._sending = asyncio.get_running_loop().create_task(self._send())
 
     async def _send(self) -> None:
-        while self._owed:
-            names, self._owed = self._owed, set()
-            said = "*" if "*" in names or len(names) > _NAMED else " ".join(sorted(names))
+        while self._pending:
+            names, self._pending = self._pending, set()
+            payload = "*" if "*" in names or len(names) > _NAMED else " ".join(sorted(names))
             try:
                 await self._connections.call(
-                    sql.NOTIFY, (await self._channel(), f"{self._me} {said}")
+                    sql.NOTIFY, (await self._channel(), f"{self._me} {payload}")
                 )
             except (psycopg.Error, PoolTimeout):
                 return  # a hint: whoever waits looks by itself
@@ -170,33 +168,33 @@ class Bell:
             async with self._connections.connection() as connection:
                 if not await is_pooled(connection):
                     try:
-                        await self._hear(connection)
+                        await self._receive(connection)
                     finally:
-                        self.told = False
-                        await _silent(connection)
+                        self.is_listening = False
+                        await _unlisten(connection)
         except (psycopg.Error, PoolTimeout):
             pass
         await asyncio.sleep(_AGAIN)
 
-    async def _hear(self, connection: Connection) -> None:
+    async def _receive(self, connection: Connection) -> None:
         channel = await self._channel()
         await connection.execute(f"LISTEN {channel}".encode())
         await self._connections.call(sql.NOTIFY, (channel, self._me))
         async for _ in connection.notifies(timeout=_PROBE, stop_after=1):
-            self.told = True
-            self._told("*")  # what was rung before we listened
-        while self.told:
+            self.is_listening = True
+            self._wake_named("*")  # what was sent before we listened
+        while self.is_listening:
             async for notice in connection.notifies():
-                sender, _, said = notice.payload.partition(" ")
+                sender, _, payload = notice.payload.partition(" ")
                 if sender != self._me:
-                    self._told(said)
+                    self._wake_named(payload)
 
-    def _told(self, said: str) -> None:
-        for name in tuple(self._topics) if said == "*" else said.split():
+    def _wake_named(self, payload: str) -> None:
+        for name in tuple(self._topics) if payload == "*" else payload.split():
             self._wake(name)
 
 
-async def _silent(connection: Connection) -> None:
+async def _unlisten(connection: Connection) -> None:
     """Stops listening on a connection before somebody else uses it."""
     try:
         await connection.execute(b"UNLISTEN *")
@@ -205,9 +203,7 @@ async def _silent(connection: Connection) -> None:
 
 
 async def is_pooled(connection: Connection) -> bool:
-    """Says whether the connection goes through a pooler, which may give its server process to
-    another client next.
-    """
+    """Says whether the connection goes through a pooler, which shares its server process."""
     ((server,),) = await fetched(connection, b"SELECT pg_backend_pid()", ())
     return server != connection.info.backend_pid
 
@@ -218,7 +214,5 @@ def topic_of(workflow: str) -> str:
 
 
 def stream_of(workflow: str) -> str:
-    """Returns the topic of those who read a workflow's stream, and need not hear that it has
-    ended.
-    """
+    """Returns the topic of a stream's readers, which differs from that of the workflow's end."""
     return hashlib.blake2b(workflow.encode(), digest_size=8, person=b"stream").hexdigest()

@@ -15,7 +15,7 @@ from durable_core.keys import storable
 from durable_postgres import sql
 from durable_postgres._coding import span
 from durable_postgres._connection import UNREACHABLE, Connections
-from durable_postgres._notifications import READY, Bell
+from durable_postgres._notifications import READY, Notifier
 
 T = TypeVar("T")
 
@@ -39,8 +39,8 @@ class Look(Generic[T]):
 class Wakeups:
     """Takes wakeups that are due, and answers for them."""
 
-    def __init__(self, connections: Connections, bell: Bell) -> None:
-        self._connections, self._bell = connections, bell
+    def __init__(self, connections: Connections, notifier: Notifier) -> None:
+        self._connections, self._notifier = connections, notifier
 
     def __repr__(self) -> str:
         return f"Wakeups({self._connections!r})"
@@ -52,16 +52,16 @@ class Wakeups:
         wait: timedelta,
         topic: str = READY,
     ) -> T | None:
-        """Looks, and looks again after a ring or when something is due.
+        """Looks, and looks again after a notification or when something is due.
 
         If the caller is cancelled, its take is put back.
         """
         self._connections.home.check()
         deadline, busy = time.monotonic() + wait.total_seconds(), _LEAST_PAUSE
-        with self._bell.topic(topic) as heard:
+        with self._notifier.topic(topic) as watched:
             while True:
-                mark = heard.rings
-                seen = await _heard(look(), take_back)
+                mark = watched.notifications
+                seen = await _shielded(look(), take_back)
                 left = deadline - time.monotonic()
                 if seen.taken is not None:
                     return seen.taken
@@ -76,8 +76,8 @@ class Wakeups:
                 elif left <= 0:
                     return None
                 else:
-                    await self._bell.heard(
-                        heard, mark, left if seen.due is None else min(left, seen.due)
+                    await self._notifier.wait(
+                        watched, mark, left if seen.due is None else min(left, seen.due)
                     )
                     busy = _LEAST_PAUSE
 
@@ -120,9 +120,9 @@ class Wakeups:
         )
         ((again,),) = await self._connections.call(sql.END, params)
         if again:
-            self._bell.ready()
+            self._notifier.ready()
         if given_up is not None:
-            self._bell.ended(workflow)
+            self._notifier.ended(workflow)
 
 
 def waits_as_json(waiting: Sequence[Wait]) -> str:
@@ -132,7 +132,7 @@ def waits_as_json(waiting: Sequence[Wait]) -> str:
     )
 
 
-async def _heard(
+async def _shielded(
     look: Coroutine[object, object, Look[T]], take_back: Callable[[T], Awaitable[None]] | None
 ) -> Look[T]:
     """Looks in a task of its own, so that a cancellation cannot come between the commit and its

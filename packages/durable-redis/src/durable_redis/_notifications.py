@@ -1,4 +1,4 @@
-"""How an idle worker waits: on a list in Redis, the bell, which holds one token at most."""
+"""How an idle worker waits: on a notification list in Redis, which holds one token at most."""
 
 from __future__ import annotations
 
@@ -30,10 +30,10 @@ _TURNS_FOR_OTHERS = 8
 _ERRORS = (RedisError, RedisClusterException, OSError)
 
 
-class Bell:
+class Listener:
     """Listens while somebody waits, on one connection for each partition.
 
-    `heard` counts what was heard from each.
+    `notifications` counts those received from each.
 
     Whoever makes a workflow due puts the token into the list. A worker may die while it has the
     token, or while only it knows the next due time. So the others look again after `block` seconds
@@ -43,17 +43,17 @@ class Bell:
     def __init__(self, server: Server, layout: Layout, lease: timedelta) -> None:
         self._server, self._layout, self._keys = server, layout, layout.bells()
         self.block: float = max(min(_LONGEST, lease.total_seconds() / 4), _SHORTEST)
-        self.heard: list[int] = [0] * len(self._keys)
+        self.notifications: list[int] = [0] * len(self._keys)
         self._waiting: set[asyncio.Future[None]] = set()
         self._is_wanted = asyncio.Event()  # set while somebody waits
         self._listening: list[asyncio.Task[None] | None] = [None] * len(self._keys)
 
     def __repr__(self) -> str:
-        return f"<Bell of {len(self._keys)} partitions, {len(self._waiting)} waiting>"
+        return f"<Listener of {len(self._keys)} partitions, {len(self._waiting)} waiting>"
 
     async def wait(self, since: Sequence[int], seconds: float) -> None:
-        """Returns when something was heard since, or after so many seconds."""
-        if list(since) != self.heard:
+        """Returns when a notification came after `since`, or after so many seconds."""
+        if list(since) != self.notifications:
             return
         loop = asyncio.get_running_loop()
         waiting: asyncio.Future[None] = loop.create_future()
@@ -64,7 +64,7 @@ class Bell:
             for partition, task in enumerate(self._listening):
                 if task is None or task.done():
                     self._listening[partition] = asyncio.create_task(
-                        self._listen(partition), name=f"durable-redis bell {partition}"
+                        self._listen(partition), name=f"durable-redis listener {partition}"
                     )
             await waiting
         finally:
@@ -87,16 +87,16 @@ class Bell:
                         pause = _FIRST_PAUSE
                         if has_token and not self._waiting:
                             await self._give_back(partition)
-                        self._tell(partition)
+                        self._notify(partition)
                 finally:
                     await connection.aclose()
             except _ERRORS:
                 await asyncio.sleep(pause)
                 pause = min(pause * 2, _LONGEST_PAUSE)
-            self._tell(partition)
+            self._notify(partition)
 
-    def _tell(self, partition: int) -> None:
-        self.heard[partition] += 1
+    def _notify(self, partition: int) -> None:
+        self.notifications[partition] += 1
         for waiting in self._waiting:
             _wake(waiting)
         self._waiting.clear()
@@ -132,8 +132,7 @@ def _wake(waiting: asyncio.Future[None]) -> None:
 
 
 class Partitions:
-    """Looks into partitions in turn, each time beginning with another, and waits on the bell in
-    between.
+    """Polls the partitions round-robin, and waits for a notification in between.
 
     Clauses: [SCH-NEXT-WAIT]
 
@@ -141,8 +140,8 @@ class Partitions:
     go on; the log says so.
     """
 
-    def __init__(self, bell: Bell, count: int) -> None:
-        self._bell, self._count = bell, count
+    def __init__(self, listener: Listener, count: int) -> None:
+        self._listener, self._count = listener, count
         self._first = 0
         self._left_alone = [0.0] * count  # until when, in monotonic time
         self._for_how_long = [0.0] * count
@@ -157,7 +156,7 @@ class Partitions:
         """Returns the first result that any partition has, or `nothing` when the wait is over.
 
         `look` gives that, or `None` and in how many seconds to look there again (`None`: only a
-        change can tell). A partition is looked into once, and then when its bell has rung or its
+        change can tell). A partition is looked into once, and then when it is notified or its
         time has come. An error is raised when all of them had one.
         """
         deadline = time.monotonic() + wait
@@ -165,7 +164,7 @@ class Partitions:
             self._gave = False
             for _ in range(_TURNS_FOR_OTHERS):
                 await asyncio.sleep(0)
-        due, seen = [0.0] * self._count, list(self._bell.heard)
+        due, seen = [0.0] * self._count, list(self._listener.notifications)
         while True:
             self._first = (self._first + 1) % self._count
             error: Exception | None = None
@@ -190,8 +189,8 @@ class Partitions:
             if left <= 0:
                 return nothing
             next_look = min(map(max, due, self._left_alone)) - time.monotonic()
-            await self._bell.wait(seen, min(left, max(next_look, 0.0005), _LONGEST_TIMER))
-            for partition, count in enumerate(self._bell.heard):
+            await self._listener.wait(seen, min(left, max(next_look, 0.0005), _LONGEST_TIMER))
+            for partition, count in enumerate(self._listener.notifications):
                 if count != seen[partition]:
                     seen[partition], due[partition] = count, 0.0
 

@@ -132,7 +132,7 @@ class RedisDurable(Opened, RedisCatalog):
         self._scheduler = scheduler.within(self._server, self._layout, lease)
         self._owned = list[Closable]()
         self._ended, self._forgotten = asyncio.Event(), 0.0
-        self._told = "", 0.0  # who asked for work when the server last noted it
+        self._last_noted = "", 0.0  # who asked for work when the server last noted it
 
     def __repr__(self) -> str:
         return f"RedisDurable({self._layout!r})"
@@ -271,8 +271,8 @@ class RedisDurable(Opened, RedisCatalog):
         self, partition: int, worker: str, *arguments: Argument
     ) -> tuple[list[Turn] | None, float | None]:
         keys, now, to_note = self._layout.of_partition(partition), time.monotonic(), ""
-        if worker and (self._told[0] != worker or now - self._told[1] > _NOTING):
-            self._told, to_note = (worker, now), "1"
+        if worker and (self._last_noted[0] != worker or now - self._last_noted[1] > _NOTING):
+            self._last_noted, to_note = (worker, now), "1"
         while True:
             again, more, *turns = parts(
                 await self._server.run("begin", keys, nonce(), *arguments, worker, to_note)
@@ -325,7 +325,7 @@ class RedisDurable(Opened, RedisCatalog):
             raise Fenced(workflow, turn.holder.token, OUTCOME)
         if reply == -2:
             raise Unread(workflow)
-        self._tell()
+        self._notify_watchers()
         self._forget_expired()
         return self._coding.recorded(workflow, OUTCOME, mine, reply)
 
@@ -371,7 +371,7 @@ class RedisDurable(Opened, RedisCatalog):
         next_attempt = turn.delivery.attempt + 1 if attempt is None else attempt
         check_count(next_attempt, 0)
         await self._end("fail", turn, delay, next_attempt, storable(reason), storable(trace))
-        self._tell()
+        self._notify_watchers()
 
     async def hand_back(self, turn: Turn, again_in: timedelta, /) -> None:
         """Ends the pass without counting an attempt; an `again_in` of zero means at once.
@@ -427,7 +427,7 @@ class RedisDurable(Opened, RedisCatalog):
             except TimeoutError:
                 pause = min(pause * 2, _LONGEST_PAUSE)
 
-    def _tell(self) -> None:
+    def _notify_watchers(self) -> None:
         """Wakes those who watch in this process."""
         self._ended.set()
         self._ended = asyncio.Event()

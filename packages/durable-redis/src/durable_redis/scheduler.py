@@ -23,7 +23,7 @@ from durable_redis._connection import Argument, Reply
 from durable_redis._deprecated import partitions_of
 from durable_redis._describe import describe, prepare
 from durable_redis._format import FormatCheck
-from durable_redis._notifications import Bell, Partitions
+from durable_redis._notifications import Listener, Partitions
 from durable_redis._server import Client, Server, nonce
 from durable_redis.schema import Layout
 
@@ -71,7 +71,7 @@ class RedisScheduler(FormerSchedulerMethods):
     def _set_up(self, server: Server, layout: Layout, lease: timedelta) -> None:
         check_duration(lease, "lease")
         self._server, self._layout, self._lease = server, layout, lease
-        self.bell: Bell = Bell(server, layout, lease)
+        self.bell: Listener = Listener(server, layout, lease)
         self.partitions: Partitions = Partitions(self.bell, layout.partitions)
 
     def __repr__(self) -> str:

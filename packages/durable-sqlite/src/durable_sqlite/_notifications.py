@@ -11,7 +11,7 @@ _RECENT = 1_500_000_000
 _AT_LEAST_EVERY = 5.0
 
 
-class Bell:
+class LogWatcher:
     """Watches the write-ahead log, and says when to query the database again.
 
     The log changes before the commit can be seen (by as long as the sync takes), and two changes
@@ -26,14 +26,14 @@ class Bell:
         self._next_look = self._next_dead = 0.0
 
     def __repr__(self) -> str:
-        return f"<Bell {self._log!r}>"
+        return f"<LogWatcher {self._log!r}>"
 
     def begin(self) -> None:
         """Notes the state before a look at the database; what changes from now on is seen."""
         self._state = self._stat()
         self._looked(changed=self._state is not None and time.time_ns() - self._state[0] < _RECENT)
 
-    def rings(self) -> bool:
+    def should_query(self) -> bool:
         """Says whether to look at the database now."""
         state = self._stat()
         changed, self._state = state != self._state, state
@@ -42,7 +42,7 @@ class Bell:
         self._looked(changed=changed)
         return True
 
-    def asks_for_the_dead(self) -> bool:
+    def should_check_processes(self) -> bool:
         """Says whether it is time to look for dead processes.
 
         It needs a timer: a process that dies changes no file.

@@ -16,7 +16,7 @@ from typing import Generic, TypeVar, cast
 from durable_core.errors import DurableError, Interruption
 from durable_sqlite import _claims
 from durable_sqlite._database import Database
-from durable_sqlite._notifications import POLL, Bell
+from durable_sqlite._notifications import POLL, LogWatcher
 from durable_sqlite._thread import FileThread, Handover, another
 from durable_sqlite._transaction import Tx
 
@@ -124,7 +124,7 @@ class Writer:
         self._waits: list[Wait[object]] = []
         self._working = self._gathering = self._look = False
         self._lone = 0  # how many transactions in a row had one call
-        self._bell = Bell(database.path)
+        self._watcher = LogWatcher(database.path)
         self._timer: asyncio.TimerHandle | None = None
         self._sent = 0  # how often work was handed to the thread
 
@@ -137,7 +137,7 @@ class Writer:
         """Queues a call. Its future is set after the commit."""
         if isinstance(job, Wait):
             if not self._waits:
-                self._bell.begin()
+                self._watcher.begin()
             self._waits.append(job)
             self._look = True
         else:
@@ -273,7 +273,7 @@ class Writer:
 
     def _wake(self) -> None:
         self._timer = None
-        if self._bell.rings():
+        if self._watcher.should_query():
             self.look()
         elif not self._working:
             self._answer((), looked=False)
@@ -314,7 +314,7 @@ class Writer:
         """Notes when each wait is due, and returns those that are due now."""
         if not waits:
             return []
-        if self._bell.asks_for_the_dead() and self._database.read(_claims.dead):
+        if self._watcher.should_check_processes() and self._database.read(_claims.dead):
             with self._database as tx:
                 tx.tick()
                 _claims.end_of_dead(tx)

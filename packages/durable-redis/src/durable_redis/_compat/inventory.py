@@ -17,7 +17,7 @@ from durable_redis.schema import Layout
 
 _KEY = re.compile(rb"(\{[^}]*\})(.*)", re.DOTALL)
 _OF_WORKFLOW = re.compile(r":([rcal]):(.+)", re.DOTALL)
-_OF_QUEUE = re.compile(r":q:(.+):([zdxsl])", re.DOTALL)  # a bell alone does not make a queue
+_OF_QUEUE = re.compile(r":q:(.+):([zdxsl])", re.DOTALL)  # notifications alone make no queue
 
 
 @dataclass(frozen=True)

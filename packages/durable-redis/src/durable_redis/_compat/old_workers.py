@@ -15,7 +15,7 @@ from durable_redis._compat.session import Session
 from durable_redis._connection import Reply
 from durable_redis._server import together
 
-_PAUSE = 0.1  # seconds in which an idle worker answers its bell
+_PAUSE = 0.1  # seconds in which an idle worker takes a notification
 # seconds for which passes are watched; one that is silent for longer is fenced by the migration
 _WATCHING = 3.0
 
@@ -32,7 +32,7 @@ async def are_old_workers_running(
     before = await _signs_of_life(session, old_queues, held)
     # A worker whose machine died can take one token: the server has not noticed yet that its
     # connection is gone.
-    if await _is_bell_answered(session, old_queues) and await _is_bell_answered(
+    if await _is_notification_taken(session, old_queues) and await _is_notification_taken(
         session, old_queues
     ):
         return True
@@ -72,14 +72,14 @@ async def _signs_of_life(
     return await together([*receipts, *lapses])
 
 
-async def _is_bell_answered(session: Session, queues: Sequence[OldQueue]) -> bool:
-    """Rings each queue's bell, and says whether somebody took a token."""
+async def _is_notification_taken(session: Session, queues: Sequence[OldQueue]) -> bool:
+    """Notifies each queue, and says whether somebody took a token."""
     server = session.server
-    bells = [queue.key("n") for queue in queues]
+    lists = [queue.key("n") for queue in queues]
     # nobody waits on one that has a token
-    silent = [bell for bell in bells if not await server.send("LLEN", bell)]
-    for bell in silent:
-        await server.send("RPUSH", bell, "1")
+    silent = [key for key in lists if not await server.send("LLEN", key)]
+    for key in silent:
+        await server.send("RPUSH", key, "1")
     if silent:
         await asyncio.sleep(_PAUSE)
-    return 0 in await together([server.send("LLEN", bell) for bell in silent])
+    return 0 in await together([server.send("LLEN", key) for key in silent])
