@@ -162,7 +162,7 @@ def is_plain(value: object, depth: int = MAX_DEPTH) -> bool:
         if kind is dict
         else cast("list[object]", value)
     )
-    for part in parts:  # noqa: SIM110 a generator takes twice as long, and this runs for every step
+    for part in parts:  # a generator takes twice as long, and this runs for every step
         if type(part) not in SCALARS and not (depth and is_plain(part, depth - 1)):
             return False
     return True
@@ -207,7 +207,5 @@ def is_dict(value: object) -> TypeGuard[dict[object, object]]:
 
 
 def is_list(value: object) -> TypeGuard[list[object] | tuple[object, ...]]:
-    """Lists, tuples and named tuples; any other subclass of the application's may mean something
-    else.
-    """
+    """Says whether it is a list, a tuple or a named tuple, and no other subclass."""
     return type(value) in (list, tuple, NotedList) or is_named_tuple(type(value))

@@ -44,10 +44,10 @@ async def main(url: str, ledger: str, die: str = "") -> None:
         note("pay")
         if die:
             async with durable_sqlite.open(url) as other:  # once its sibling is recorded
-                while not any(
-                    "look_up" in key for key in await other.checkpointer.load("support/1")
-                ):  # noqa: ASYNC110
+                keys = {}
+                while not any("look_up" in key for key in keys):
                     await asyncio.sleep(0.01)
+                    keys = await other.checkpointer.load("support/1")
             os.kill(os.getpid(), signal.SIGKILL)
         return "paid"
 

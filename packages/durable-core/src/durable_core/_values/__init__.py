@@ -13,6 +13,6 @@
 | `comparison`, `verification` | check at the write that a value will come back as it was given |
 | `results` | the same check for the result of a step, whose type is declared |
 | `effects` | finds the type that an effect returns |
-| `shapes`, `wait_types`, `shape_checks` | describe a declared type in a wait, so that a client can check an answer |
+| `shapes`, `wait_types`, `shape_checks` | describe the type of a wait, and check an answer by it |
 | `redaction` | keeps values out of error messages |
 """

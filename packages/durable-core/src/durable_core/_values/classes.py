@@ -88,9 +88,7 @@ def is_stored_as_text(kind: type[object]) -> bool:
 
 
 def pydantic_fields(kind: type[object]) -> Mapping[str, "FieldInfo"]:
-    """Returns the fields of a pydantic model or a pydantic dataclass, and none for any other
-    class.
-    """
+    """Returns the fields of a pydantic model or dataclass, and none for any other class."""
     return (
         cast("type[BaseModel]", kind).model_fields
         if is_model(kind)
@@ -136,9 +134,7 @@ def annotation_of(kind: type[object], name: str) -> object:
 
 
 def part_annotations(annotation: object, place: object) -> list[object]:
-    """Returns what an annotation may declare for one part of a list, tuple, set or dict: its index
-    or key is `place`.
-    """
+    """Returns what a container's annotation may declare for the index or key `place`."""
     found: list[object] = []
     for member in members_of(annotation):
         kind, arguments = class_of(member), get_args(member)

@@ -31,9 +31,7 @@ _ABSENT = object()
 
 
 class Place(NamedTuple):
-    """Where a part is in a value: a field of a class, or an index or key of the container at
-    `outer`.
-    """
+    """Where a part is in a value: a field, index or key of what is at `outer`."""
 
     outer: "Place | None"
     name: object
@@ -53,9 +51,7 @@ class Changed(Exception):
 
 
 class Comparison:
-    """Compares one value, whose type is `declared`, and collects what comes back in a plainer
-    form.
-    """
+    """Compares one value of a `declared` type, and collects what comes back in a plainer form."""
 
     def __init__(self, declared: object) -> None:
         self._declared = declared
@@ -232,9 +228,7 @@ class Comparison:
 def difference_from_record(
     read: object, stored: object, *, may_add_fields: bool = False
 ) -> str | None:
-    """Returns the path where what was read would be stored differently, or `None` if it would be
-    the same record.
-    """
+    """Returns the path where what was read differs from its record, or `None`."""
     try:
         return _first_difference(plain(read), stored, may_add_fields)
     except NotEncodable:  # the store has a codec that holds more than JSON

@@ -221,9 +221,7 @@ def origin_of(annotation: object) -> object:
 
 
 def class_of(annotation: object) -> type[object]:
-    """Returns the class of an unwrapped annotation, `list` for `list[int]`; `object` if it names
-    none.
-    """
+    """Returns the class of an unwrapped annotation, `list` for `list[int]`, or else `object`."""
     kind = origin_of(annotation)
     return kind if kind is not ANY and isinstance(kind, type) else object
 

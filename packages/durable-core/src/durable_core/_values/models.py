@@ -45,9 +45,7 @@ def read_struct(struct: object, stored: object) -> object:
 
 
 def masked_field(model: type[object], outer: tuple[object, ...] = ()) -> str:
-    """Returns the name of a field, perhaps of a model within, that pydantic masks whenever it
-    writes it; or an empty text.
-    """
+    """Returns the name of a field, at any depth, that pydantic writes as asterisks, or `""`."""
     for name, field in pydantic_fields(model).items():
         for part in (field.annotation, *get_args(field.annotation)):
             secret = (
@@ -61,9 +59,7 @@ def masked_field(model: type[object], outer: tuple[object, ...] = ()) -> str:
 
 
 def _restore(read: object, stored: object) -> object:
-    """Returns what a library has just built, with the zones and unset fields that the stored value
-    notes.
-    """
+    """Returns what was just built, with the zones and unset fields that its record notes."""
     if not isinstance(stored, Noted):
         return read
     if isinstance(read, (datetime, time)):

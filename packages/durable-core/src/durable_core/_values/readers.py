@@ -49,9 +49,7 @@ DICTS: frozenset[object] = frozenset({dict, abc.Mapping, abc.MutableMapping})
 
 
 class Form(NamedTuple):
-    """How to read a type: the function that reads it, the type that is stored, and the types of its
-    fields, if any.
-    """
+    """How to read a type: its reader, the type that is stored, and the types of its fields."""
 
     read: Reader
     stored: object = None
@@ -83,9 +81,7 @@ def is_type(parse: object) -> bool:
 
 
 def declared_type(parse: object) -> object | None:
-    """Returns the type that a parser reads, apart from the `None` of `optional`; `None` for a
-    function.
-    """
+    """Returns the type that a parser reads, inside any `optional`; `None` for a function."""
     if isinstance(parse, OrNone):
         return declared_type(parse.parse)
     return (parse or NoneType) if is_type(parse) else None
