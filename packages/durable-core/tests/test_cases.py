@@ -1,6 +1,4 @@
-"""Cases from people who do this job, as far as the engine alone decides them: control flow, types,
-decisions.
-"""
+"""Everyday situations that the engine alone decides: control flow, types, decisions."""
 
 import asyncio
 import contextvars
@@ -36,9 +34,9 @@ def same(stored: object) -> object:
     return stored
 
 
-async def test_case_21_losing_the_workflow_compensates_nothing(probe: Probe) -> None:
-    """Case 21: a pass that was taken over while it stalled in "ship" is Fenced past
-    `except Exception`; nothing is refunded.
+async def test_losing_the_workflow_compensates_nothing(probe: Probe) -> None:
+    """A pass that was taken over while it stalled in "ship" is Fenced past `except Exception`;
+    nothing is refunded.
     """
     charge, refund, stalled = Effect("charged"), Effect("refunded"), Held("shipped late")
 
@@ -61,10 +59,9 @@ async def test_case_21_losing_the_workflow_compensates_nothing(probe: Probe) -> 
     assert await probe.inner.load("w") == {"charge": "charged", "ship": "shipped"}
 
 
-async def test_case_38_nested_scopes_and_an_outer_cancellation_at_once(probe: Probe) -> None:
-    """Case 38: a scope of the body and the worker's cancellation at one moment never make a
-    finished pass.
-    """
+async def test_nested_scopes_and_an_outer_cancellation_at_once(probe: Probe) -> None:
+    """A scope of the body and the worker's cancellation at one moment never make a finished
+    pass."""
     effect = Held("done")
 
     async def body(run: Run) -> str:
@@ -82,8 +79,8 @@ async def test_case_38_nested_scopes_and_an_outer_cancellation_at_once(probe: Pr
     assert (await probe.take()).token > 0
 
 
-async def test_case_39_a_pause_for_a_human_is_not_an_exception(probe: Probe) -> None:
-    """Case 39: `except Exception` around a wait does not see it."""
+async def test_a_pause_for_a_human_is_not_an_exception(probe: Probe) -> None:
+    """`except Exception` around a wait does not see it."""
 
     async def body(run: Run) -> str:
         try:
@@ -114,10 +111,10 @@ async def by_wait(run: Run, step: Awaitable[str]) -> None:
 
 
 @pytest.mark.parametrize("collect", [by_gather, by_wait])
-async def test_case_40_exceptions_handed_back_as_values(
+async def test_exceptions_handed_back_as_values(
     probe: Probe, collect: Callable[[Run, Awaitable[str]], Awaitable[None]]
 ) -> None:
-    """Case 40: it always waits for both; "c" has run once and is recorded; "ok" is no outcome."""
+    """It always waits for both; "c" has run once and is recorded; "ok" is no outcome."""
     effect = Effect("c")
 
     async def body(run: Run) -> str:
@@ -131,9 +128,9 @@ async def test_case_40_exceptions_handed_back_as_values(
 
 
 @pytest.mark.slow
-async def test_case_44_results_belong_to_names_and_not_to_their_order() -> None:
-    """Case 44: after a crash anywhere, and whatever order the branches take next time, every step
-    has its own value.
+async def test_results_belong_to_names_and_not_to_their_order() -> None:
+    """After a crash anywhere, and whatever order the branches take next time, every step has its
+    own value.
     """
     names = [f"step {number}" for number in range(20)]
     order = random.Random(44)
@@ -167,9 +164,9 @@ async def test_case_44_results_belong_to_names_and_not_to_their_order() -> None:
         assert {effects[name].runs for name in recorded} <= {1}
 
 
-async def test_case_45_one_name_for_two_in_any_form(probe: Probe) -> None:
-    """Case 45: always DuplicateStep, for waits too, on the first pass as on a replay; the second
-    effect never runs.
+async def test_one_name_for_two_in_any_form(probe: Probe) -> None:
+    """Always DuplicateStep, for waits too, on the first pass as on a replay; the second effect
+    never runs.
     """
     effects = [Effect("first"), Effect("second")]
 
@@ -190,9 +187,9 @@ async def test_case_45_one_name_for_two_in_any_form(probe: Probe) -> None:
     assert [effect.runs for effect in effects] == [1, 0]
 
 
-async def test_case_48_from_threads_loops_and_effects(probe: Probe) -> None:
-    """Case 48: a call is recorded under the right workflow or refused at once; context variables of
-    the body go along.
+async def test_from_threads_loops_and_effects(probe: Probe) -> None:
+    """A call is recorded under the right workflow or refused at once; context variables of the body
+    go along.
     """
     variable = contextvars.ContextVar("variable", default="unset")
     effects = {name: Effect(name) for name in ("loop", "threadsafe", "inner")}
@@ -248,8 +245,8 @@ class Quote:
 
 
 @pytest.mark.parametrize("value", [b"bytes", {1}, 1j, [b"bytes"]])
-async def test_case_49_what_the_codec_does_not_carry(probe: Probe, value: object) -> None:
-    """Case 49: NotEncodable on the first pass, naming key and type; nothing is recorded."""
+async def test_what_the_codec_does_not_carry(probe: Probe, value: object) -> None:
+    """NotEncodable on the first pass, naming key and type; nothing is recorded."""
 
     async def body(run: Run) -> object:
         return await run.step("quote", Effect(value), returns=same)
@@ -261,8 +258,8 @@ async def test_case_49_what_the_codec_does_not_carry(probe: Probe, value: object
 
 
 @pytest.mark.parametrize("value", [Quote(1), START, Decimal("1.5"), UUID(int=1), [Quote(1)]])
-async def test_case_49_a_typed_value_comes_back_on_both_passes(probe: Probe, value: object) -> None:
-    """Case 49: what an application has is what it gets, made again from what is stored."""
+async def test_a_typed_value_comes_back_on_both_passes(probe: Probe, value: object) -> None:
+    """What an application has is what it gets, made again from what is stored."""
     effect = Effect(value)
     kind: type[object] = list[Quote] if type(value) is list else type(value)
 
@@ -274,8 +271,8 @@ async def test_case_49_a_typed_value_comes_back_on_both_passes(probe: Probe, val
         assert await probe.advance(body) == Completed(True)
 
 
-async def test_case_49_a_tuple_is_a_list_on_both_passes(probe: Probe) -> None:
-    """Case 49: the parser makes the right type of it again, from the same thing on every pass."""
+async def test_a_tuple_is_a_list_on_both_passes(probe: Probe) -> None:
+    """The parser makes the right type of it again, from the same thing on every pass."""
     seen: list[object] = []
 
     def point(value: object) -> Point:
@@ -312,8 +309,8 @@ def unknown_class(encoded: object) -> object:
 
 
 @pytest.mark.parametrize("call", ["step", "awaiting", "transact"])
-async def test_case_50_a_decode_error_surfaces(call: str) -> None:
-    """Case 50: it names the key, chains the original, and never becomes a value."""
+async def test_a_decode_error_surfaces(call: str) -> None:
+    """It names the key, chains the original, and never becomes a value."""
     codec = Failing(unknown_class)
     checkpointer = MemoryCheckpointer(codec=codec)
     await checkpointer.supply("w", "key", {"a": 1})
@@ -335,10 +332,9 @@ async def test_case_50_a_decode_error_surfaces(call: str) -> None:
     assert isinstance(refused.value.__cause__, LookupError)
 
 
-async def test_case_50_what_decodes_to_nothing_is_refused_by_the_parser() -> None:
-    """Case 50: a codec that gives None for what it does not know is found by whoever expects
-    something else.
-    """
+async def test_what_decodes_to_nothing_is_refused_by_the_parser() -> None:
+    """A codec that gives None for what it does not know is found by whoever expects something
+    else."""
     codec = Failing(lambda encoded: None)
     checkpointer = MemoryCheckpointer(codec=codec)
     await checkpointer.supply("w", "key", {"a": 1})
@@ -353,8 +349,8 @@ async def test_case_50_what_decodes_to_nothing_is_refused_by_the_parser() -> Non
         await resume(checkpointer, holder, body)
 
 
-async def test_case_81_two_decisions(probe: Probe) -> None:
-    """Case 81: the first decision stands for all passes, and the second operator learns it."""
+async def test_two_decisions(probe: Probe) -> None:
+    """The first decision stands for all passes, and the second operator learns it."""
     before = Effect("prepared")
 
     async def body(run: Run) -> str:
@@ -370,8 +366,8 @@ async def test_case_81_two_decisions(probe: Probe) -> None:
     assert before.runs == 1
 
 
-async def test_case_82_parallel_approvals(probe: Probe) -> None:
-    """Case 82: each answer lets its own branch go on, once, and the rest is still waited for."""
+async def test_parallel_approvals(probe: Probe) -> None:
+    """Each answer lets its own branch go on, once, and the rest is still waited for."""
     effects = {name: Effect(f"{name} did") for name in ("legal", "finance", "ops")}
 
     async def branch(run: Run, name: str) -> str:

@@ -1,6 +1,4 @@
-"""Cases from people who do this job, as far as the engine alone decides them: time, deploys,
-crashes, parking.
-"""
+"""Everyday situations that the engine alone decides: time, deploys, crashes, parking."""
 
 import asyncio
 import os
@@ -47,10 +45,8 @@ def _zone(request: pytest.FixtureRequest) -> Generator[None]:
 @pytest.mark.skipif(not hasattr(time, "tzset"), reason="this system has one zone")
 @pytest.mark.usefixtures("_zone")
 @pytest.mark.parametrize("month", [3, 10, 11])
-async def test_case_96_a_day_is_24_hours_in_every_zone(month: int) -> None:
-    """Case 96: the deadline of a sleep is an instant; what is recorded and what comes back has an
-    offset.
-    """
+async def test_a_day_is_24_hours_in_every_zone(month: int) -> None:
+    """The deadline of a sleep is an instant; what is recorded and what comes back has an offset."""
     probe = Probe()
     probe.clock.advance(
         datetime(2024, month, 1, tzinfo=UTC) + timedelta(days=8) - probe.clock.now()
@@ -73,9 +69,9 @@ async def test_case_96_a_day_is_24_hours_in_every_zone(month: int) -> None:
     assert str((await probe.inner.load("w"))["sleep:day"]).endswith("+00:00")
 
 
-async def test_case_97_instants_that_somebody_else_wrote(probe: Probe) -> None:
-    """Case 97: text with a Z or any offset is that instant; naive text is refused, and never taken
-    as local time.
+async def test_instants_that_somebody_else_wrote(probe: Probe) -> None:
+    """Text with a Z or any offset is that instant; naive text is refused, and never taken as local
+    time.
     """
     for key, text in (
         ("a", "2024-01-01T01:00:00Z"),
@@ -99,8 +95,8 @@ async def test_case_97_instants_that_somebody_else_wrote(probe: Probe) -> None:
 
 
 @pytest.mark.parametrize("days", [25, 60, 36_500, 365_000, 2_900_000])
-async def test_case_100_very_long_sleeps_park(probe: Probe, days: int) -> None:
-    """Case 100: with the right instant, whether they wait alone or are held beside a step."""
+async def test_very_long_sleeps_park(probe: Probe, days: int) -> None:
+    """With the right instant, whether they wait alone or are held beside a step."""
 
     async def body(run: Run) -> None:
         async with asyncio.TaskGroup() as group:
@@ -113,10 +109,8 @@ async def test_case_100_very_long_sleeps_park(probe: Probe, days: int) -> None:
 
 
 @pytest.mark.parametrize("duration", [timedelta.max, timedelta(days=3_000_000)])
-async def test_case_100_what_cannot_be_represented_is_refused(
-    probe: Probe, duration: timedelta
-) -> None:
-    """Case 100: ValueError at the call, nothing recorded, for sleeps and timeouts alike."""
+async def test_what_cannot_be_represented_is_refused(probe: Probe, duration: timedelta) -> None:
+    """ValueError at the call, nothing recorded, for sleeps and timeouts alike."""
 
     async def body(run: Run) -> None:
         with pytest.raises(ValueError, match="'long'"):
@@ -128,10 +122,8 @@ async def test_case_100_what_cannot_be_represented_is_refused(
     assert await probe.keys() == []
 
 
-async def test_case_102_a_deploy_adds_and_renames_steps(probe: Probe) -> None:
-    """Case 102: no mismatch; the old record stays, the new steps run once, the wait is as
-    before.
-    """
+async def test_a_deploy_adds_and_renames_steps(probe: Probe) -> None:
+    """No mismatch; the old record stays, the new steps run once, the wait is as before."""
     effects = {name: Effect(name) for name in ("a", "b", "a2", "b_new", "c")}
 
     async def steps(run: Run, *names: str) -> None:
@@ -157,9 +149,9 @@ async def test_case_102_a_deploy_adds_and_renames_steps(probe: Probe) -> None:
     assert (await probe.inner.history("w"))["b"].value == "b"
 
 
-async def test_case_126_a_step_costs_the_same_however_long_the_history(probe: Probe) -> None:
-    """Case 126: store calls of steps 9 001 to 10 000 equal those of 1 to 1 000; one load a pass,
-    one more for each `pending`.
+async def test_a_step_costs_the_same_however_long_the_history(probe: Probe) -> None:
+    """Store calls of steps 9 001 to 10 000 equal those of 1 to 1 000; one load a pass, one more for
+    each `pending`.
     """
     text = "x" * 200
     costs: list[int] = []
@@ -184,9 +176,9 @@ async def test_case_126_a_step_costs_the_same_however_long_the_history(probe: Pr
     assert probe.calls == [("load", "w from 0")]
 
 
-async def test_case_131_killed_between_retries_of_a_failing_step(probe: Probe) -> None:
-    """Case 131: an attempt that raised records nothing; a declared failure is met again; at most
-    once runs nothing more.
+async def test_killed_between_retries_of_a_failing_step(probe: Probe) -> None:
+    """An attempt that raised records nothing; a declared failure is met again; at most once runs
+    nothing more.
     """
     effect = Effect(ConnectionError("1"), ConnectionError("2"), "third")
 
@@ -226,8 +218,8 @@ EMPTY: list[object] = [None, 0, False, "", [], {}]
 
 
 @pytest.mark.parametrize("value", EMPTY, ids=repr)
-async def test_case_132_empty_results_are_results(probe: Probe, value: object) -> None:
-    """Case 132: over five passes each effect runs once, and a supplied None is an answer."""
+async def test_empty_results_are_results(probe: Probe, value: object) -> None:
+    """Over five passes each effect runs once, and a supplied None is an answer."""
     effect = Effect(value)
     transacted: list[int] = []
 
@@ -252,10 +244,8 @@ async def test_case_132_empty_results_are_results(probe: Probe, value: object) -
     assert effect.runs == len(transacted) == 1
 
 
-async def test_case_134_the_idempotency_key_of_a_charge_is_stable() -> None:
-    """Case 134: a charge that is made again after a crash has the key of the first; the gateway
-    shows one.
-    """
+async def test_the_idempotency_key_of_a_charge_is_stable() -> None:
+    """A charge that is made again after a crash has the key of the first; the gateway shows one."""
     gateway: dict[str, int] = {}
     calls = 0
 
@@ -278,9 +268,9 @@ async def test_case_134_the_idempotency_key_of_a_charge_is_stable() -> None:
     assert len(gateway) == 1
 
 
-async def test_case_136_intent_first() -> None:
-    """Case 136: wherever it breaks, the history alone shows an intent without a result, in order
-    and with times.
+async def test_intent_first() -> None:
+    """Wherever it breaks, the history alone shows an intent without a result, in order and with
+    times.
     """
     sent: list[str] = []
 
@@ -319,11 +309,11 @@ async def test_case_136_intent_first() -> None:
     assert set(sent) == {f"request for order/{number}" for number in range(4)}
 
 
-async def test_case_141_a_parked_workflow_names_everything_and_keeps_what_it_did(
+async def test_a_parked_workflow_names_everything_and_keeps_what_it_did(
     probe: Probe,
 ) -> None:
-    """Case 141: the sleep's key and instant, the awaited key with it, the received one apart; no
-    task, nothing redone.
+    """The sleep's key and instant, the awaited key with it, the received one apart; no task,
+    nothing redone.
     """
     effect = Effect("done")
 

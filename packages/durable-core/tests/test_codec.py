@@ -154,7 +154,7 @@ def test_zero_keeps_its_sign() -> None:
     ids=lambda number: f"{number.bit_length()} bits",
 )
 def test_an_integer_of_any_supported_size_comes_back_exact(number: int) -> None:
-    """Case 61: integers are never floats and never rounded."""
+    """Integers are never floats and never rounded."""
     assert CODEC.decode(CODEC.encode({"n": number})) == {"n": number}
 
 
@@ -166,7 +166,7 @@ def test_a_float_comes_back_exact_and_a_float(number: float) -> None:
 
 @pytest.mark.parametrize("value", ["a\0b", {"k\0": 1}, "\u2028\u2029\x7f", "\U0001f600", "é", ""])
 def test_odd_text_is_carried(value: object) -> None:
-    """Case 58: NUL inside a value is carried, as is everything but a lone surrogate."""
+    """NUL inside a value is carried, as is everything but a lone surrogate."""
     assert CODEC.decode(CODEC.encode(value)) == value
 
 
@@ -241,7 +241,7 @@ UNCARRIED: list[tuple[object, str]] = [
 )
 @pytest.mark.parametrize("place", ["alone", "in a dict", "in a list", "in a tuple"])
 def test_what_it_cannot_carry_is_refused_by_name(value: object, named: str, place: str) -> None:
-    """CDC-REFUSE, cases 49, 53, 56, 60: refused when encoding, naming what it is and where."""
+    """CDC-REFUSE: refused when encoding, naming what it is and where."""
     placed, where = {
         "alone": (value, "the value"),
         "in a dict": ({"a": 1, "b": {"c": value}}, "['b']['c']"),
@@ -333,8 +333,8 @@ def test_a_refusal_names_workflow_and_key() -> None:
     "encoded", ["a\0b", "a\ud800", b"", ValueError("no"), RecursionError("deep")]
 )
 def test_what_any_codec_gives_is_looked_at(encoded: object) -> None:
-    """Case 60: a codec that raises, or whose text no column holds, is refused by name before
-    anything is written.
+    """A codec that raises, or whose text no column holds, is refused by name before anything is
+    written.
     """
     with pytest.raises(NotEncodable) as refused:
         Coding(Saying(encoded), str).encode("w", "k", 1)
@@ -348,7 +348,7 @@ def test_any_other_encoding_passes(encoded: object) -> None:
 
 
 def test_a_stored_value_that_does_not_decode_is_named() -> None:
-    """Case 50: a decode error names workflow and key, and keeps its cause."""
+    """A decode error names workflow and key, and keeps its cause."""
     cause = KeyError("unknown class")
     with pytest.raises(NotParsed, match="'k' of workflow 'w' holds a value") as refused:
         Coding(Saying(decoded=cause), str).decode("w", "k", "abc")
@@ -357,7 +357,7 @@ def test_a_stored_value_that_does_not_decode_is_named() -> None:
 
 
 def test_of_many_stored_values_the_one_that_does_not_decode_is_named() -> None:
-    """Case 50: a history names the key as well, keeps the order, and gives no part of itself."""
+    """A history names the key as well, keeps the order, and gives no part of itself."""
     assert list(Coding(CODEC, str).decode_all("w", {"b": "1", "a": "[2]"}).items()) == [
         ("b", 1),
         ("a", [2]),

@@ -89,7 +89,7 @@ def test_any_name_of_at_most_a_thousand_bytes_passes(
 def test_a_name_that_some_store_cannot_hold_is_refused(
     check: Callable[[str], None], name: str, why: str
 ) -> None:
-    """ANY-VALID, case 66: refused as `ValueError`, in words that can be printed."""
+    """ANY-VALID: refused as `ValueError`, in words that can be printed."""
     with pytest.raises(ValueError, match=why) as refused:
         check(name)
     str(refused.value).encode()
@@ -254,7 +254,7 @@ def test_a_moment_comes_back_in_utc() -> None:
 
 @pytest.mark.parametrize("moment", [datetime(2024, 5, 1), datetime(2024, 5, 1, tzinfo=Nowhere())])
 def test_a_naive_moment_is_refused(moment: datetime) -> None:
-    """ANY-VALID, case 97: a time without an offset is no instant."""
+    """ANY-VALID: a time without an offset is no instant."""
     with pytest.raises(ValueError, match="is naive: give it a time zone"):
         keys.check_moment(moment, "when")
 

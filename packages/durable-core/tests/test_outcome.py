@@ -27,7 +27,7 @@ def test_waits_without_a_deadline_block() -> None:
 
 
 def test_the_earliest_deadline_wins() -> None:
-    """Case 141: the sleep's key and due, beside the awaited key and the received one."""
+    """The sleep's key and due, beside the awaited key and the received one."""
     reached = [
         Wait("value", "approved", LATER),
         Wait("time", "pause", SOON),

@@ -74,7 +74,7 @@ class Effect:
 
 
 async def test_work_renews_three_times_per_window_while_the_body_is_at_work() -> None:
-    """RUN-WORK, case 1: nobody else gets a turn, and the attempt does not rise."""
+    """RUN-WORK: nobody else gets a turn, and the attempt does not rise."""
     clock = ManualClock()
     durable, effect = Store(clock=clock), Effect()
     other = MemoryDurable(memory=durable.memory)
@@ -98,7 +98,7 @@ async def test_work_renews_three_times_per_window_while_the_body_is_at_work() ->
     assert effect.runs == 1
 
 
-async def test_case_137_one_id_runs_one_body() -> None:
+async def test_one_id_runs_one_body() -> None:
     """RUN-WORK: a second worker in the same process, and a claim by hand, get nothing while it
     runs.
     """
@@ -120,7 +120,7 @@ async def test_case_137_one_id_runs_one_body() -> None:
     assert effect.runs == 1
 
 
-async def test_cases_91_and_144_a_deleted_workflow_stops_and_stays_away() -> None:
+async def test_a_deleted_workflow_stops_and_stays_away() -> None:
     """RUN-WORK: the delete does not wait for the pass; the body ends with the next renewal; nothing
     comes back.
     """
@@ -150,7 +150,7 @@ async def test_cases_91_and_144_a_deleted_workflow_stops_and_stays_away() -> Non
 
 
 async def test_work_a_pass_whose_claim_was_taken_is_handed_back_with_its_counts() -> None:
-    """RUN-WORK, case 8: it is no failure."""
+    """RUN-WORK: it is no failure."""
     clock = ManualClock()
     durable, effect = Store(clock=clock), Effect()
     events: list[Event] = []
@@ -279,7 +279,7 @@ async def test_step_budget_a_pass_that_ran_out_of_it_is_a_failed_attempt() -> No
 
 
 @pytest.mark.timing
-async def test_case_7_a_blocked_loop_is_warned_of_and_its_pass_goes_on_when_nobody_claimed(
+async def test_a_blocked_loop_is_warned_of_and_its_pass_goes_on_when_nobody_claimed(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     """RUN-WORK: the record of the blocking effect stands, and the pass renews before the next

@@ -119,7 +119,7 @@ async def test_work_drain_takes_nothing_more_and_lets_passes_finish() -> None:
 
 
 async def test_work_drain_hands_back_at_the_end_of_the_grace_time() -> None:
-    """RUN-WORK-DRAIN, case 105: at once, as the same attempt, and nothing is a failure."""
+    """RUN-WORK-DRAIN: at once, as the same attempt, and nothing is a failure."""
     async with scene(grace=ZERO) as at:
         at.worker.drain()
         await at.running
@@ -406,9 +406,7 @@ async def test_work_drain_hands_back_what_was_taken_while_it_was_told_to_end() -
 
 
 async def test_work_drain_signals_drain_and_then_hand_back() -> None:
-    """RUN-WORK-DRAIN, case 105: the first drains, the second hands back now; the handlers are put
-    back.
-    """
+    """RUN-WORK-DRAIN: the first drains, the second hands back now; the handlers are put back."""
     before = [signal.getsignal(number) for number in (signal.SIGTERM, signal.SIGINT)]
     async with scene(signals=(signal.SIGTERM, signal.SIGINT)) as at:
         os.kill(os.getpid(), signal.SIGTERM)
@@ -474,7 +472,7 @@ def run_with(
         loop.close()
 
 
-def test_case_107_a_loop_without_signal_handlers_drains_all_the_same() -> None:
+def test_a_loop_without_signal_handlers_drains_all_the_same() -> None:
     """RUN-WORK-DRAIN: `signals=` works there."""
 
     async def main() -> None:
@@ -486,7 +484,7 @@ def test_case_107_a_loop_without_signal_handlers_drains_all_the_same() -> None:
     run_with(Bare(), main)
 
 
-def test_case_107_in_another_thread_the_worker_runs_and_drains_by_its_method() -> None:
+def test_in_another_thread_the_worker_runs_and_drains_by_its_method() -> None:
     """RUN-WORK-DRAIN: where Python allows no handlers, asking for them does no harm."""
     ended: list[int] = []
 

@@ -263,7 +263,7 @@ async def test_work_an_answer_whose_reply_was_lost_is_not_given_twice(method: st
     ]
 
 
-async def test_case_64_an_outcome_that_the_store_does_not_take_is_a_failed_attempt() -> None:
+async def test_an_outcome_that_the_store_does_not_take_is_a_failed_attempt() -> None:
     """RUN-WORK-RETRY: the store is there and refuses this one answer; the reason says why, and it
     has failed at the limit.
     """

@@ -232,9 +232,7 @@ async def test_work_retry_a_group_is_given_up_when_all_its_leaves_are() -> None:
     assert await reason_after(raising(mixed)) is None
 
 
-async def test_case_103_a_value_of_an_older_program_is_retried_and_one_of_this_pass_is_not() -> (
-    None
-):
+async def test_a_value_of_an_older_program_is_retried_and_one_of_this_pass_is_not() -> None:
     """RUN-WORK-RETRY, RUN-PARSE: the reason names workflow and key, no record changes, and a later
     program finishes it.
     """
