@@ -10,13 +10,13 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from conformance.memory import MemoryHarness, SplitMemoryHarness
-from conformance.postgres import PostgresHarness
-from conformance.redis import RedisHarness, RedisStreamHarness
-from conformance.sqlite import SplitSqliteHarness, SqliteHarness
+from conformance.harnesses.memory import MemoryHarness, SplitMemoryHarness
+from conformance.harnesses.postgres import PostgresHarness
+from conformance.harnesses.redis import RedisHarness, RedisStreamHarness
+from conformance.harnesses.sqlite import SplitSqliteHarness, SqliteHarness
 from durable_conformance import Report, check
+from durable_conformance._runner.report import to_markdown
 from durable_conformance.harness import AnyHarness
-from durable_conformance.report import to_markdown
 
 GAPS: Final = Path(__file__).with_name("gaps.toml")
 STORES: Final[Mapping[str, type[AnyHarness]]] = {

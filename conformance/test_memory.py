@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from conformance.memory import MemoryHarness, SplitMemoryHarness
+from conformance.harnesses.memory import MemoryHarness, SplitMemoryHarness
 from durable_conformance import Conformance
 
 GAPS = Path(__file__).with_name("gaps.toml")

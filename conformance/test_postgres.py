@@ -4,7 +4,7 @@ setting.
 
 from pathlib import Path
 
-from conformance import postgres
+from conformance.harnesses import postgres
 from durable_conformance import Conformance
 
 GAPS = Path(__file__).with_name("gaps.toml")

@@ -4,7 +4,7 @@ for.
 
 from pathlib import Path
 
-from conformance import redis
+from conformance.harnesses import redis
 from durable_conformance import Conformance
 
 GAPS = Path(__file__).with_name("gaps.toml")

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from conformance.sqlite import SqliteHarness
+from conformance.harnesses.sqlite import SqliteHarness
 from durable_conformance import Conformance
 
 GAPS = Path(__file__).with_name("gaps.toml")

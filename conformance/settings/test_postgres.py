@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from conformance import postgres
+from conformance.harnesses import postgres
 from durable_conformance import Conformance
 
 GAPS = Path(__file__).parents[1] / "gaps.toml"

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from conformance import redis
+from conformance.harnesses import redis
 from durable_conformance import Conformance
 
 GAPS = Path(__file__).parents[1] / "gaps.toml"

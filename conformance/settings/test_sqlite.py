@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from conformance.sqlite import SplitSqliteHarness
+from conformance.harnesses.sqlite import SplitSqliteHarness
 from durable_conformance import Conformance
 
 GAPS = Path(__file__).parents[1] / "gaps.toml"

@@ -3,7 +3,7 @@
 import pytest
 
 from durable_conformance import check
-from durable_conformance.report import terminal
+from durable_conformance._runner.report import terminal
 from mutants.harness import LabHarness
 from mutants.store import Checkpointer
 
@@ -40,7 +40,7 @@ def test_what_is_declared_absent_is_not_applicable(monkeypatch: pytest.MonkeyPat
 
 async def test_a_group_of_exceptions_is_told_by_what_it_holds() -> None:
     """Each different one once."""
-    from durable_conformance.expect import Broken, answers
+    from durable_conformance._support.expect import Broken, answers
 
     async def several() -> None:
         raise ExceptionGroup(

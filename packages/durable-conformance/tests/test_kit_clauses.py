@@ -2,7 +2,7 @@
 
 from collections import Counter
 
-from durable_conformance.case import cases
+from durable_conformance._runner.discovery import cases
 from durable_conformance.clauses import ENGINE, clause, clauses, stated_in
 from mutants.tables import MUTANTS
 

@@ -247,7 +247,7 @@ def test_the_plugin_brings_nothing_of_the_kit_into_other_peoples_sessions(folder
     (folder / "test_some.py").write_text(
         "import sys\n\ndef test_nothing():\n    assert 'durable_conformance.plugin' in "
         "sys.modules\n"
-        "    assert not {'durable_core', 'durable_conformance.case', 'hypothesis.stateful'} & "
+        "    assert not {'durable_core', 'durable_conformance._support.case', 'hypothesis.stateful'} & "
         "set(sys.modules)\n"
     )
     done = ran(folder, "pytest", "-q", "-p", "no:hypothesispytest", "-p", "no:cacheprovider")

@@ -5,7 +5,15 @@ from datetime import timedelta
 
 import pytest
 
-from durable_conformance.expect import Broken, alike, answers, fenced, good_time, raises, same
+from durable_conformance._support.expect import (
+    Broken,
+    alike,
+    answers,
+    fenced,
+    good_time,
+    raises,
+    same,
+)
 from durable_core.errors import Fenced
 
 

@@ -2,7 +2,14 @@
 
 from datetime import UTC, datetime
 
-from durable_conformance.explained import NEVER, UNKNOWN, Call, explained, shortest, until
+from durable_conformance._models.linearizability import (
+    NEVER,
+    UNKNOWN,
+    Call,
+    explained,
+    shortest,
+    until,
+)
 from durable_conformance.reference import FENCED
 from durable_core.contract import Entry, Pass, Recorded
 from durable_core.keys import inbox_key

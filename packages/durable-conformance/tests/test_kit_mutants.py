@@ -2,8 +2,8 @@
 
 import pytest
 
-from durable_conformance.case import cases
-from durable_conformance.engine import Session
+from durable_conformance._runner.discovery import cases
+from durable_conformance._runner.engine import Session
 from durable_conformance.harness import AnyHarness
 from mutants.harness import (
     FileHarness,

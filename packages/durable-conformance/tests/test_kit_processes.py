@@ -15,9 +15,9 @@ from pathlib import Path
 
 import pytest
 
-from durable_conformance.child import EffectOf, found
+from durable_conformance._support.processes import Died, Process
+from durable_conformance._support.subprocess_main import EffectOf, found
 from durable_conformance.harness import Opening
-from durable_conformance.processes import Died, Process
 from durable_core.contract import Recorded
 from durable_core.errors import Fenced
 from mutants.harness import FileHarness
@@ -122,7 +122,7 @@ def test_nothing_is_left_running_when_the_parent_is_killed(tmp_path: Path) -> No
         "import asyncio, sys\nfrom pathlib import Path\nfrom datetime import timedelta\n"
         "from durable_conformance.harness import Opening\nfrom mutants.harness import "
         "FileHarness\n"
-        "from durable_conformance.processes import Process\n"
+        "from durable_conformance._support.processes import Process\n"
         "async def main():\n"
         f"    made = await Process.started(FileHarness(), Opening(Path({str(tmp_path)!r}), 'n', "
         "'', 'q', timedelta(1)))\n"

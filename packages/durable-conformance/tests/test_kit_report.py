@@ -8,11 +8,11 @@ from xml.etree import ElementTree
 
 import pytest
 
-from durable_conformance import gaps
-from durable_conformance.case import cases
-from durable_conformance.engine import Result, Verdict
-from durable_conformance.gaps import Gaps
-from durable_conformance.report import Report, terminal, to_junit, to_markdown
+from durable_conformance._runner import gaps
+from durable_conformance._runner.discovery import cases
+from durable_conformance._runner.engine import Result, Verdict
+from durable_conformance._runner.gaps import Gaps
+from durable_conformance._runner.report import Report, terminal, to_junit, to_markdown
 from durable_core.contract import Description
 
 SAID = Description(

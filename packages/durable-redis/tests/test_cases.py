@@ -1,7 +1,7 @@
 # pyright: reportUnknownMemberType=false
 # redis-py leaves its **kwargs untyped.
 """Cases of people who do this job, where they meet Redis; those that every store meets are in
-`conformance/cases`.
+`conformance/scenarios`.
 """
 
 import asyncio

@@ -11,9 +11,13 @@ session, and needs none of it.
 from __future__ import annotations
 
 import importlib
+import os
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    from durable_conformance._runner.pytest_class import Conformance
+    from durable_conformance._runner.report import Report
+    from durable_conformance._runner.run import check
     from durable_conformance.harness import (
         Application,
         Effects,
@@ -23,9 +27,6 @@ if TYPE_CHECKING:
         Opening,
         Wire,
     )
-    from durable_conformance.pytest_class import Conformance
-    from durable_conformance.report import Report
-    from durable_conformance.run import check
 
 __all__ = [
     "Application",
@@ -40,7 +41,10 @@ __all__ = [
     "check",
 ]
 
-_HOMES = {"Conformance": "pytest_class", "Report": "report", "check": "run"}
+_HOMES = {"Conformance": "_runner.pytest_class", "Report": "_runner.report", "check": "_runner.run"}
+
+# The former paths of modules, such as `durable_conformance.bench`.
+__path__.append(os.path.join(os.path.dirname(__file__), "_compat", "modules"))
 
 
 def __getattr__(name: str) -> object:

@@ -8,10 +8,10 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from durable_conformance.child import found
-from durable_conformance.engine import Result
-from durable_conformance.report import Report, terminal, to_junit, to_markdown
-from durable_conformance.run import check, chosen
+from durable_conformance._runner.engine import Result
+from durable_conformance._runner.report import Report, terminal, to_junit, to_markdown
+from durable_conformance._runner.run import check, chosen
+from durable_conformance._support.subprocess_main import found
 
 _EPILOG = """exit codes: 0 each clause is held, a gap with a reason, or not applicable; 1 one is broken, or a declared gap
 is closed; 2 the stores could not be run; 3 none is broken, and one is not covered and no gap says why"""

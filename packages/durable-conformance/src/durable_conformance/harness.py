@@ -16,7 +16,7 @@ from durable_core.contract import CheckpointCodec, Client, Durable
 from durable_core.deprecation import current_store, former_names
 
 if TYPE_CHECKING:
-    from durable_conformance.testing import ManualClock
+    from durable_conformance.clock import ManualClock
 
 E = TypeVar("E")
 

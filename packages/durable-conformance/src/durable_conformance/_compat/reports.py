@@ -10,8 +10,8 @@ from dataclasses import asdict
 from functools import cache
 from pathlib import Path
 
-from durable_conformance.engine import Result
-from durable_conformance.report import Report
+from durable_conformance._runner.engine import Result
+from durable_conformance._runner.report import Report
 from durable_core.deprecation import warn
 
 

@@ -9,8 +9,8 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import TypeVar
 
-from durable_conformance.bench import LONG, Bench
-from durable_conformance.expect import Broken, answers, holds, same
+from durable_conformance._support.context import LONG, Bench
+from durable_conformance._support.expect import Broken, answers, holds, same
 from durable_core.contract import Description, Pass, Recorded, Turn
 from durable_core.errors import NotEncodable
 

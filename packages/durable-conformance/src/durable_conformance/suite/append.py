@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import re
 
-from durable_conformance.bench import LONG, Bench
-from durable_conformance.case import shows
-from durable_conformance.expect import NotShown, answers, holds, same
+from durable_conformance._support.case import shows
+from durable_conformance._support.context import LONG, Bench
+from durable_conformance._support.expect import NotShown, answers, holds, same
 from durable_conformance.suite._common import free, interleaves, together
 from durable_core.contract import Entry, Recorded
 from durable_core.keys import MAX_INBOX, inbox_key, inbox_number

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from durable_conformance.bench import LONG, NOW, Bench
-from durable_conformance.case import shows
-from durable_conformance.expect import answers, holds, raises, same
+from durable_conformance._support.case import shows
+from durable_conformance._support.context import LONG, NOW, Bench
+from durable_conformance._support.expect import answers, holds, raises, same
 from durable_conformance.suite._common import (
     begun,
     co_commits,

@@ -5,9 +5,16 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
-from durable_conformance.bench import LONG, Bench
-from durable_conformance.case import shows
-from durable_conformance.expect import NotApplicable, NotShown, answers, fenced, holds, same
+from durable_conformance._support.case import shows
+from durable_conformance._support.context import LONG, Bench
+from durable_conformance._support.expect import (
+    NotApplicable,
+    NotShown,
+    answers,
+    fenced,
+    holds,
+    same,
+)
 from durable_conformance.suite._common import free, held, interleaves, lapses_on_time, together
 from durable_core.contract import Pass, Recorded
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from durable_conformance.bench import LONG, Bench
-from durable_conformance.case import shows
-from durable_conformance.expect import answers, fenced, raises, same
+from durable_conformance._support.case import shows
+from durable_conformance._support.context import LONG, Bench
+from durable_conformance._support.expect import answers, fenced, raises, same
 from durable_conformance.suite._common import (
     SECOND,
     lapse,

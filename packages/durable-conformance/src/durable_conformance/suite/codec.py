@@ -8,9 +8,17 @@ import decimal
 import enum
 import math
 
-from durable_conformance.bench import Bench
-from durable_conformance.case import shows
-from durable_conformance.expect import Broken, alike, answers, holds, mapping, same, sequence
+from durable_conformance._support.case import shows
+from durable_conformance._support.context import Bench
+from durable_conformance._support.expect import (
+    Broken,
+    alike,
+    answers,
+    holds,
+    mapping,
+    same,
+    sequence,
+)
 from durable_core._plain_form import plain
 from durable_core.codec import first_by_value
 from durable_core.errors import NotEncodable, shortened

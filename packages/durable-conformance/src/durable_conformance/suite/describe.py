@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from durable_conformance.bench import Bench
-from durable_conformance.case import shows
-from durable_conformance.expect import Broken, answers, holds, raises, same
+from durable_conformance._support.case import shows
+from durable_conformance._support.context import Bench
+from durable_conformance._support.expect import Broken, answers, holds, raises, same
 from durable_conformance.suite._common import joins, lists, never_transacts, splits, transacts
 from durable_core.contract import Description
 from durable_core.errors import Misconfigured

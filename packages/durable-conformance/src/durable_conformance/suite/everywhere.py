@@ -15,9 +15,16 @@ from dataclasses import replace
 from datetime import datetime
 from typing import TypeAlias
 
-from durable_conformance.bench import LONG, NOW, Bench
-from durable_conformance.case import shows
-from durable_conformance.expect import NotApplicable, answers, good_time, holds, raises, same
+from durable_conformance._support.case import shows
+from durable_conformance._support.context import LONG, NOW, Bench
+from durable_conformance._support.expect import (
+    NotApplicable,
+    answers,
+    good_time,
+    holds,
+    raises,
+    same,
+)
 from durable_conformance.suite._common import lists, unchanged
 from durable_core.contract import Durable, Failed, Turn, Wait
 from durable_core.errors import Fenced, Misconfigured, ReservedKey

@@ -7,12 +7,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping, Sequence
 
-from durable_conformance import races
-from durable_conformance.bench import LONG, Bench
-from durable_conformance.case import shows
-from durable_conformance.expect import Broken, holds, same
-from durable_conformance.processes import Process
-from durable_conformance.races import Stores, judge, raced
+from durable_conformance._models import races
+from durable_conformance._models.races import Stores, judge, raced
+from durable_conformance._support.case import shows
+from durable_conformance._support.context import LONG, Bench
+from durable_conformance._support.expect import Broken, holds, same
+from durable_conformance._support.processes import Process
 from durable_core.keys import inbox_key
 
 

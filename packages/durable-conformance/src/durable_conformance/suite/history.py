@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from durable_conformance.bench import LONG, Bench
-from durable_conformance.case import shows
-from durable_conformance.expect import answers, holds, same
+from durable_conformance._support.case import shows
+from durable_conformance._support.context import LONG, Bench
+from durable_conformance._support.expect import answers, holds, same
 from durable_conformance.suite._common import interleaves, together, transacts
 
 TICK = timedelta(milliseconds=2)
@@ -223,7 +223,7 @@ async def a_new_life_starts_afresh(bench: Bench) -> None:
 @shows("CKP-DISCARD-FENCE")
 async def a_pass_outstanding_is_fenced(bench: Bench) -> None:
     """Its next write is refused and the workflow stays empty; it can neither renew nor extend."""
-    from durable_conformance.expect import fenced
+    from durable_conformance._support.expect import fenced
 
     holder = await bench.claim(bench.workflow())
     await bench.checkpointer.record(holder, "k", 1)
@@ -247,7 +247,7 @@ async def a_pass_outstanding_is_fenced(bench: Bench) -> None:
 @shows("CKP-DISCARD-FENCE")
 async def also_when_another_has_claimed_since(bench: Bench) -> None:
     """The old pass does not write into the new life."""
-    from durable_conformance.expect import fenced
+    from durable_conformance._support.expect import fenced
 
     old = await bench.claim(bench.workflow())
     await bench.checkpointer.record(old, "k", "old")
@@ -333,7 +333,7 @@ async def nothing_is_zero(bench: Bench) -> None:
 @shows("CKP-DISCARD-UNKNOWN")
 async def a_pass_without_records_is_fenced(bench: Bench) -> None:
     """With a live claim and no records discard gives zero, and the pass is fenced."""
-    from durable_conformance.expect import fenced
+    from durable_conformance._support.expect import fenced
 
     holder = await bench.claim(bench.workflow())
     same(

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Coroutine
 
-from durable_conformance.bench import NOW, Bench
-from durable_conformance.case import shows
-from durable_conformance.expect import answers, holds, raises, same
+from durable_conformance._support.case import shows
+from durable_conformance._support.context import NOW, Bench
+from durable_conformance._support.expect import answers, holds, raises, same
 from durable_conformance.suite._common import joins
 from durable_core.contract import Recorded
 from durable_core.errors import ReservedKey

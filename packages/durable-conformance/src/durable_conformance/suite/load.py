@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from durable_conformance.bench import NOW, Bench
-from durable_conformance.case import shows
-from durable_conformance.expect import Broken, alike, answers, holds, same
+from durable_conformance._support.case import shows
+from durable_conformance._support.context import NOW, Bench
+from durable_conformance._support.expect import Broken, alike, answers, holds, same
 from durable_conformance.suite._common import together, transacts
 from durable_core.codec import JsonCodec
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from durable_conformance.bench import Bench
-from durable_conformance.case import shows
+from durable_conformance._support.case import shows
+from durable_conformance._support.context import Bench
 from durable_conformance.suite._common import co_commits
 
 

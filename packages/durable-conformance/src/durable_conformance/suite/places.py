@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from durable_conformance.bench import LONG, Bench
-from durable_conformance.case import shows
-from durable_conformance.expect import answers, fenced, holds, same
+from durable_conformance._support.case import shows
+from durable_conformance._support.context import LONG, Bench
+from durable_conformance._support.expect import answers, fenced, holds, same
 from durable_conformance.suite._common import superseded, together
 from durable_core.contract import Pass, Places
 

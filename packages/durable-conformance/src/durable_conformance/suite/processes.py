@@ -7,11 +7,11 @@ from __future__ import annotations
 import asyncio
 from datetime import timedelta
 
-from durable_conformance.bench import LONG, NOW, Bench
-from durable_conformance.case import shows
-from durable_conformance.child import EffectOf
-from durable_conformance.expect import Broken, answers, fenced, holds, same
-from durable_conformance.processes import Died, Process
+from durable_conformance._support.case import shows
+from durable_conformance._support.context import LONG, NOW, Bench
+from durable_conformance._support.expect import Broken, answers, fenced, holds, same
+from durable_conformance._support.processes import Died, Process
+from durable_conformance._support.subprocess_main import EffectOf
 from durable_conformance.suite._common import (
     co_commits,
     free,

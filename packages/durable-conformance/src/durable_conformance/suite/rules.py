@@ -8,9 +8,9 @@ import inspect
 from collections.abc import Awaitable, Callable, Mapping
 from datetime import timedelta
 
-from durable_conformance.bench import LONG, Bench
-from durable_conformance.case import shows
-from durable_conformance.expect import Broken, answers, holds, raises, same
+from durable_conformance._support.case import shows
+from durable_conformance._support.context import LONG, Bench
+from durable_conformance._support.expect import Broken, answers, holds, raises, same
 from durable_conformance.suite._common import unchanged
 from durable_core import contract
 from durable_core.contract import Delivery, Turn

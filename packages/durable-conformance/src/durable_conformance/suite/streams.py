@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 from datetime import timedelta
 
-from durable_conformance.bench import EVENTUALLY, LONG, NOW, Bench
-from durable_conformance.case import shows
-from durable_conformance.expect import answers, fenced, holds, raises, same
+from durable_conformance._support.case import shows
+from durable_conformance._support.context import EVENTUALLY, LONG, NOW, Bench
+from durable_conformance._support.expect import answers, fenced, holds, raises, same
 from durable_conformance.suite._common import begun, lists, superseded, unencodable
 from durable_core.contract import Published, Streams
 from durable_core.errors import NotEncodable

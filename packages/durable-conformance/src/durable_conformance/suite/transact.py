@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import asyncio
 
-from durable_conformance.bench import LONG, Bench
-from durable_conformance.case import shows
-from durable_conformance.expect import (
+from durable_conformance._support.case import shows
+from durable_conformance._support.context import LONG, Bench
+from durable_conformance._support.expect import (
     Broken,
     NotApplicable,
     NotShown,

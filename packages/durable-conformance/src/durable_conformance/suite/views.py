@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections import Counter
 from datetime import datetime, timedelta
 
-from durable_conformance.bench import LONG, NOW, Bench
-from durable_conformance.case import shows
-from durable_conformance.expect import answers, holds, same
+from durable_conformance._support.case import shows
+from durable_conformance._support.context import LONG, NOW, Bench
+from durable_conformance._support.expect import answers, holds, same
 from durable_conformance.suite._common import begun, lists, started
 from durable_conformance.suite.catalog import one_of_each
 from durable_core.contract import Listed, Minute, Turn

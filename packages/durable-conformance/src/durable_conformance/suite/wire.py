@@ -6,9 +6,9 @@ from collections.abc import AsyncGenerator, Awaitable
 from contextlib import asynccontextmanager
 from typing import TypeVar
 
-from durable_conformance.bench import LONG, NOW, Bench
-from durable_conformance.case import shows
-from durable_conformance.expect import NotShown, answers, holds, same
+from durable_conformance._support.case import shows
+from durable_conformance._support.context import LONG, NOW, Bench
+from durable_conformance._support.expect import NotShown, answers, holds, same
 from durable_conformance.harness import Wire, durable_of
 from durable_conformance.suite._common import transacts
 from durable_core.contract import Durable, Recorded, Streams

@@ -1,0 +1,1 @@
+"""The harnesses that open our stores for the conformance suite."""

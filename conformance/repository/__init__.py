@@ -1,0 +1,1 @@
+"""Checks of the repository itself: its wheels, clauses and benchmarks."""

@@ -1,0 +1,51 @@
+"""Each clause of the engine, of schedules and of graphs has a test and a mutant, and each reason is
+that of a clause.
+
+Those of the stores are counted where their tests are, in
+`packages/durable-conformance/tests/test_kit_clauses.py`.
+"""
+
+import ast
+from pathlib import Path
+
+import engine_mutants
+import flow_mutants
+from durable_conformance.clauses import clauses, stated_in
+
+ROOT = Path(__file__).parents[2]
+CLAUSES = {
+    **clauses(),
+    **stated_in(
+        "durable_flow.schedule", "durable_flow.graph", "durable_flow.limit", "durable_flow.fork"
+    ),
+}
+ENGINE = {name for name, clause in CLAUSES.items() if clause.by_engine}
+
+
+def test_every_clause_of_the_engine_has_a_test() -> None:
+    """Its docstring begins with the clause's id."""
+    shown = set[str]()
+    for path in (
+        *ROOT.glob("packages/durable-core/tests/test_*.py"),
+        *ROOT.glob("packages/durable-flow/tests/test_*.py"),
+    ):
+        for node in ast.parse(path.read_text()).body:
+            if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)):
+                shown |= set((ast.get_docstring(node) or "").partition(":")[0].split(", "))
+    assert ENGINE - shown == set()
+
+
+def test_every_clause_of_the_engine_has_a_mutant() -> None:
+    """A test that no mutant fails shows nothing."""
+    assert (
+        ENGINE - {mutant.clause for mutant in engine_mutants.MUTANTS + flow_mutants.MUTANTS}
+        == set()
+    )
+
+
+def test_every_reason_is_that_of_a_clause() -> None:
+    """The headings of the page of reasons name them."""
+    page = (ROOT / "docs" / "explanation" / "why-the-clauses.md").read_text()
+    assert {
+        line.removeprefix("### Why ") for line in page.splitlines() if line.startswith("### Why ")
+    } <= CLAUSES.keys()

@@ -1,0 +1,7 @@
+"""The former path of `_support.expect`."""
+
+import sys
+
+from durable_conformance._support import expect
+
+sys.modules[__name__] = expect

@@ -1,0 +1,7 @@
+"""The former path of `_models.linearizability`."""
+
+import sys
+
+from durable_conformance._models import linearizability
+
+sys.modules[__name__] = linearizability

@@ -1,0 +1,1 @@
+"""Checks of a store against the reference: state machines, races and linearizability."""

@@ -1,0 +1,1 @@
+"""Finds the cases, runs them against a harness, and reports the results."""

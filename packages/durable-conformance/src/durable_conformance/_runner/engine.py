@@ -1,0 +1,322 @@
+"""Runs cases against a harness: the one engine behind pytest, the command line and `check`."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import tempfile
+import time
+import traceback
+import uuid
+from collections.abc import Coroutine
+from contextlib import AsyncExitStack, suppress
+from dataclasses import dataclass
+from datetime import timedelta
+from pathlib import Path
+from typing import Literal, TypeAlias
+
+from durable_conformance._support.case import Body, Case
+from durable_conformance._support.context import LONG, Bench
+from durable_conformance._support.expect import (
+    Broken,
+    NotApplicable,
+    NotShown,
+    good_time,
+    leaves,
+    told,
+)
+from durable_conformance._support.watchdog import Stuck, Watchdog
+from durable_conformance.clock import ManualClock
+from durable_conformance.harness import AnyHarness, Opening
+from durable_core import contract
+from durable_core.contract import Description
+
+Verdict: TypeAlias = Literal[
+    "held", "broken", "error", "gap", "closed", "not covered", "not applicable"
+]
+
+Judged: TypeAlias = tuple[Verdict, str, str]
+"""The verdict, what was promised, and what was seen."""
+
+_STUCK = "stuck: "
+_FIRST_CONTRACT = "the store is written to the contract of the first release"
+
+_runs = itertools.count(1)
+
+
+@dataclass(frozen=True, slots=True)
+class Result:
+    """What came of one case: held, broken, error (the store raised what nobody promised), gap
+    (declared, and not held), closed (a declared gap that holds: remove it), not covered (a hook is
+    missing), not applicable (the store says that it has no such thing).
+    """
+
+    case: Case
+    verdict: Verdict
+    seen: str = ""
+    promised: str = ""
+    seconds: float = 0.0
+    seed: str = ""
+
+    def __str__(self) -> str:
+        clause = self.case.clause
+        lines = [f"{clause.id}: {clause.text}", f"this case: {self.case.promise}"]
+        if self.promised:
+            lines.append(f"promised: {self.promised}")
+        lines += [
+            f"seen: {self.seen}",
+            f"read: {clause.where}",
+        ]
+        return "\n".join([*lines, f"seed: {self.seed}"])
+
+
+class Session:
+    """One run over a harness: started once, stopped at the end."""
+
+    def __init__(self, harness: AnyHarness, *, seed: str = "0", long: bool = False) -> None:
+        self.harness, self.seed, self.long = harness, seed, long
+        self._address: str | None = None
+        self._said: Description | None = None
+        self._has_first_contract = False  # known once the store was opened
+
+    def __enter__(self) -> Session:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        if self._address is not None:
+            self._address = None
+            self.harness.stop()
+
+    def run(self, case: Case) -> Result:
+        """Runs one case on a datastore of its own."""
+        outside = self.outside(case)
+        if outside is not None:
+            return outside
+        began = time.perf_counter()
+        if case.apart:
+            verdict, promised, seen = self._driven(case)
+        else:
+            verdict, promised, seen = self._alone(
+                case.name, case.body, real=case.real, short=case.short
+            )
+        if (
+            verdict == "broken"
+            and case.short
+            and not self._manual(case.real)
+            and not seen.startswith(_STUCK)
+        ):
+            # A window may have run out because the machine was busy: it is broken if a longer one
+            # shows the same.
+            verdict, promised, seen = self._alone(
+                case.name, case.body, real=case.real, short=True, times=4
+            )
+        return Result(case, verdict, seen, promised, time.perf_counter() - began, self.seed)
+
+    def outside(self, case: Case) -> Result | None:
+        """Says why a case cannot be run here, if it cannot."""
+        if case.when is not None and not case.when(self.said):
+            return Result(
+                case, "not applicable", "describe() says that the store has no such thing"
+            )
+        missing = case.needs - self.harness.offers
+        lacking = missing & self.harness.lacks.keys()
+        if lacking:
+            return Result(
+                case,
+                "not applicable",
+                "; ".join(self.harness.lacks[hook] for hook in sorted(lacking)),
+            )
+        if missing:
+            with suppress(RuntimeError):  # the cases that run say why the store cannot be opened
+                _ = self.said
+            if self._is_beyond_contract(case.name):
+                return Result(case, "not applicable", _FIRST_CONTRACT)
+            return Result(
+                case, "not covered", f"the harness does not offer {', '.join(sorted(missing))}"
+            )
+        return None
+
+    def _is_beyond_contract(self, name: str) -> bool:
+        """Says whether the store is written to the first release's contract, and the case of this
+        name came later.
+        """
+        if not self._has_first_contract or name == "describe":
+            return False
+        from durable_conformance._compat.stores import first_cases
+
+        return name not in first_cases()
+
+    @property
+    def said(self) -> Description:
+        """What the store says of itself; it is asked once a run."""
+        if self._said is None:
+            said = list[Description]()
+
+            async def ask(bench: Bench) -> None:
+                said.append(await bench.durable.describe())
+
+            verdict, _, seen = self._alone("describe", ask, real=False)
+            if not said:
+                raise RuntimeError(
+                    f"the store could not be opened to describe itself: {verdict}: {seen}"
+                )
+            self._said = said[0]
+        return self._said
+
+    def _alone(
+        self, name: str, body: Body, *, real: bool, short: bool = False, times: int = 1
+    ) -> Judged:
+        """Runs something on a datastore and in an event loop of its own, with windows so many times
+        the harness's.
+        """
+        if self._address is None:
+            self._address = self.harness.start()
+        manual = self._manual(real)
+        window = timedelta(seconds=30) if manual else self.harness.window * times
+        with tempfile.TemporaryDirectory(prefix="durable-") as folder:
+            at = self._opening(Path(folder), window if manual or short else LONG, manual=manual)
+            return self._watched(self._shown(name, body, at, window))
+
+    def _watched(self, shown: Coroutine[object, object, Judged]) -> Judged:
+        """Runs a case to its end in an event loop of its own, which must turn."""
+        dog, judged = Watchdog(self.harness.patience), None
+        runner = asyncio.Runner()
+        try:
+            with dog.watching(runner.get_loop()):
+                try:
+                    judged = runner.run(shown)
+                finally:
+                    runner.close()  # what the store left behind must end as well
+        except Stuck:
+            pass
+        return judged if judged is not None and not dog.seen else _stuck(dog.seen)
+
+    def _opening(self, folder: Path, lease: timedelta, *, manual: bool) -> Opening:
+        assert self._address is not None
+        unique = f"c{next(_runs)}x{uuid.uuid4().hex[:8]}"
+        return Opening(
+            folder,
+            unique,
+            self._address,
+            f"q{unique}",
+            lease,
+            clock=ManualClock() if manual else None,
+        )
+
+    def _driven(self, case: Case) -> Judged:
+        """Runs a state machine; each of its programs has a datastore and an event loop of its
+        own.
+        """
+        from durable_conformance._models import state_machine
+
+        if self._address is None:
+            self._address = self.harness.start()
+        manual = self._manual(False)
+
+        async def opened(exits: AsyncExitStack) -> Bench:
+            folder = exits.enter_context(tempfile.TemporaryDirectory(prefix="durable-"))
+            at = self._opening(
+                Path(folder), timedelta(seconds=30) if manual else LONG, manual=manual
+            )
+            bench = Bench(self.harness, at, self.seed, timedelta(seconds=30), exits, long=self.long)
+            await bench.begin()
+            return bench
+
+        programs = 500 if self.long else 30 if manual else 8
+        try:
+            state_machine.driven(
+                getattr(state_machine, case.apart),
+                opened,
+                self.seed,
+                self.harness.patience,
+                programs=programs,
+            )
+        except Stuck as stuck:
+            return _stuck(str(stuck))
+        except BaseException as raised:
+            return self._judged(raised)
+        return "held", "", ""
+
+    def _manual(self, real: bool) -> bool:
+        return "clock" in self.harness.offers and not real
+
+    async def _shown(self, name: str, body: Body, at: Opening, window: timedelta) -> Judged:
+        good_time.set(self.harness.patience / 6)
+        limit = asyncio.timeout(self.harness.patience.total_seconds())
+        try:
+            async with limit, AsyncExitStack() as exits:
+                bench = Bench(
+                    self.harness, at, f"{self.seed}/{name}", window, exits, long=self.long
+                )
+                await bench.begin()
+                # as its adapter says
+                self._has_first_contract = hasattr(bench.checkpointer, "has_plain_names")
+                if self._is_beyond_contract(name):
+                    return "not applicable", "", _FIRST_CONTRACT
+                await body(bench)
+        except NotApplicable as reason:
+            return "not applicable", "", str(reason)
+        except NotShown as reason:
+            return "not covered", "", str(reason)
+        except TimeoutError as late:
+            return ("broken", "it ends", "stuck") if limit.expired() else ("error", "", told(late))
+        except BaseException as raised:
+            return self._judged(raised)
+        return "held", "", ""
+
+    def _judged(self, raised: BaseException) -> Judged:
+        """Judges what ended a case.
+
+        That a method is absent is one cause for many cases, and may be declared.
+        """
+        method = _absent(raised)
+        if method in self.harness.absent:
+            return "not applicable", "", f"it has no {method}: {self.harness.absent[method]}"
+        return (
+            ("broken", f"the store has {method}", f"it has no {method}")
+            if method
+            else _judged(raised)
+        )
+
+
+def _stuck(where: str) -> Judged:
+    return (
+        "broken",
+        "a call awaits what it waits for",
+        f"{_STUCK}the event loop does not turn, in {where}",
+    )
+
+
+def _judged(raised: BaseException) -> Judged:
+    parts = list(leaves(raised))
+    broken = next((one for one in parts if isinstance(one, Broken)), None)
+    if broken is not None:
+        notes: list[str] = getattr(broken, "__notes__", [])
+        return "broken", broken.promised, "\n".join([broken.seen, *notes])
+    for one in parts:
+        if isinstance(one, (KeyboardInterrupt, SystemExit, GeneratorExit)):
+            raise one
+    return "error", "", told(raised)
+
+
+METHODS = frozenset(
+    name
+    for protocol in (contract.Checkpointer, contract.Scheduler, contract.Durable, contract.Catalog)
+    for name in dir(protocol)
+    if not name.startswith("_")
+)
+
+
+def _absent(raised: BaseException) -> str:
+    """Names the method that a case needed and the store does not have: it is missing, or raises
+    `NotImplementedError`.
+    """
+    for one in leaves(raised):
+        for cause in (one, one.__cause__, one.__context__):
+            for part in leaves(cause) if cause is not None else ():
+                if isinstance(part, AttributeError) and part.name in METHODS:
+                    return part.name
+                if isinstance(part, NotImplementedError):
+                    frames = [frame.name for frame in traceback.extract_tb(part.__traceback__)]
+                    return next((name for name in reversed(frames) if name in METHODS), "")
+    return ""

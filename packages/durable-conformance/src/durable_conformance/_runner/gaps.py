@@ -1,0 +1,73 @@
+"""What a store is known not to keep, and why: declared in a file, shown in every report."""
+
+from __future__ import annotations
+
+import tomllib
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import cast
+
+from durable_conformance._runner.discovery import cases
+from durable_conformance._runner.engine import Result
+from durable_conformance.clauses import clauses
+
+
+@dataclass(frozen=True, slots=True)
+class Gaps:
+    """The gaps of one store: reasons, by the name of a test, or of a clause for all of its
+    tests.
+    """
+
+    reasons: Mapping[str, str]
+
+    def of(self, result: Result) -> str | None:
+        """Returns why a result is known."""
+        return self.reasons.get(result.case.name, self.reasons.get(result.case.clause.id))
+
+    def applied(self, result: Result) -> Result:
+        """Returns a result as the gaps have it: what is known is a gap, and what is known and holds
+        is a closed one.
+        """
+        reason = self.of(result)
+        if reason is None or result.verdict == "not applicable":
+            return result
+        if result.verdict == "held":
+            told = (
+                "the declared gap is closed: remove it from the gaps file, or name the tests that "
+                "do not hold"
+            )
+            return replace(result, verdict="closed", seen=f"{told} ({reason})")
+        seen = f"{result.promised}; seen: {result.seen}" if result.promised else result.seen
+        return replace(result, verdict="gap", promised=reason, seen=seen)
+
+
+NO_GAPS = Gaps({})
+
+
+def read(path: Path | None, store: str) -> Gaps:
+    """Reads a store's gaps.
+
+    Raises: `ValueError` for an entry that names no test and no clause, or gives no reason.
+    """
+    if path is None:
+        return NO_GAPS
+    table = tomllib.loads(path.read_text()).get(store, {})
+    if not isinstance(table, dict):
+        raise ValueError(f"{path}: {store!r} must be a table of reasons")
+    known = {*clauses(), *(case.name for case in cases())}
+    reasons: dict[str, str] = {}
+    for name, reason in cast("dict[str, object]", table).items():
+        current = name if name in known else _current_name(name)
+        if current is None:
+            raise ValueError(f"{path}: [{store}] names {name!r}, which is no test and no clause")
+        if not isinstance(reason, str) or not reason.strip():
+            raise ValueError(f"{path}: [{store}] {name!r} gives no reason")
+        reasons[current] = reason
+    return Gaps(reasons)
+
+
+def _current_name(name: str) -> str | None:
+    from durable_conformance._compat.cases import current_name
+
+    return current_name(name)

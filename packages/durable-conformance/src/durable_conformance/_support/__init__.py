@@ -1,0 +1,1 @@
+"""What the cases of the suite are written with."""

@@ -1,0 +1,73 @@
+"""A case: one observation that shows one clause."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Collection
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, TypeAlias
+
+from durable_conformance.clauses import Clause, clause
+from durable_conformance.harness import Hook
+from durable_core.contract import Description
+
+if TYPE_CHECKING:
+    from durable_conformance._support.context import Bench
+
+Body: TypeAlias = Callable[["Bench"], Awaitable[None]]
+Applies: TypeAlias = Callable[[Description], bool]
+
+
+@dataclass(frozen=True, slots=True)
+class Case:
+    """One observation of one clause.
+
+    `needs` are the hooks without which it is not covered; `when` says for which descriptions the
+    clause applies; `real` asks for real time even where the store's clock could be moved; `short`
+    says that windows and leases run out in it, which else they do not; `apart` names the state
+    machine that is the case instead of its body.
+    """
+
+    clause: Clause
+    body: Body
+    needs: frozenset[Hook]
+    when: Applies | None
+    real: bool
+    short: bool
+    apart: str
+
+    @property
+    def name(self) -> str:
+        """Returns the test's name: the clause's id, then what is seen."""
+        return f"test_{self.clause.id.replace('-', '_')}_{self.body.__name__}"
+
+    @property
+    def promise(self) -> str:
+        """Returns what the case looks at, in one sentence."""
+        return (self.body.__doc__ or "").strip()
+
+
+_cases: dict[str, Case] = {}
+
+
+def shows(
+    name: str,
+    *needs: Hook,
+    when: Applies | None = None,
+    real: bool = False,
+    short: bool = False,
+    apart: str = "",
+) -> Callable[[Body], Body]:
+    """Makes a case of a function that takes a `Bench` and asks for what one clause promises."""
+
+    def register(body: Body) -> Body:
+        case = Case(clause(name), body, frozenset(needs), when, real, short, apart)
+        if _cases.setdefault(case.name, case).body.__code__ is not body.__code__:
+            raise ValueError(f"two cases are called {case.name}")
+        return body
+
+    return register
+
+
+def registered() -> Collection[Case]:
+    """Returns the cases of the modules that have been imported."""
+    return _cases.values()

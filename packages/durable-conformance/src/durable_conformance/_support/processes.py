@@ -1,0 +1,191 @@
+"""Other processes on the same datastore: started, asked, stopped, and killed."""
+
+from __future__ import annotations
+
+import asyncio
+import atexit
+import os
+import pickle
+import signal
+import socket
+import subprocess
+import sys
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import replace
+from functools import cache
+from typing import cast
+
+from durable_conformance._support.subprocess_main import Reply, Request, packed, search_path
+from durable_conformance.harness import AnyHarness, Opening
+from durable_core.contract import Checkpointer, Durable, Scheduler
+
+_BOOT = """
+import sys
+sys.path[:0] = {path!r}
+skew = {skew!r}
+if skew:
+    import copyreg, datetime, time
+    real, real_time, real_time_ns, wrong_by = datetime.datetime, time.time, time.time_ns, datetime.timedelta(seconds=skew)
+    class Kind(type(real)):
+        def __instancecheck__(self, thing):
+            return isinstance(thing, real)
+    class Skewed(real, metaclass=Kind):
+        @classmethod
+        def now(cls, tz=None):
+            return real.now(tz) + wrong_by
+        @classmethod
+        def utcnow(cls):
+            return real.utcnow() + wrong_by
+    def reduced(moment):
+        from durable_conformance._support.subprocess_main import moment_of
+        return moment_of, (moment.isoformat(),)
+    for kind in (real, Skewed):
+        copyreg.pickle(kind, reduced)
+    datetime.datetime = Skewed
+    time.time = lambda: real_time() + skew
+    time.time_ns = lambda: real_time_ns() + int(skew * 1e9)
+from durable_conformance._support.subprocess_main import main
+main({harness!r})
+"""
+
+
+class Died(Exception):
+    """The other process died with a call unanswered."""
+
+
+class Remote:
+    """One store of another process; its methods are those of the store."""
+
+    def __init__(self, process: Process, part: str) -> None:
+        self._process, self._part = process, part
+
+    def __getattr__(self, name: str) -> Callable[..., Awaitable[object]]:
+        return lambda *arguments, **options: self._process.ask(self._part, name, arguments, options)
+
+
+@cache
+def _nursery(harness: str, skew: float) -> socket.socket:
+    """Starts the process whose forks are the other processes; it makes one for each connection that
+    it is sent.
+    """
+    ours, theirs = socket.socketpair()
+    code = _BOOT.format(path=search_path(), skew=skew, harness=harness)
+    process = subprocess.Popen([sys.executable, "-c", code], stdin=theirs.fileno())
+    theirs.close()
+    atexit.register(process.wait)
+    atexit.register(ours.close)  # called first
+    return ours
+
+
+class Process:
+    """Another process with the datastore open."""
+
+    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        self._reader, self._writer = reader, writer
+        self._asked = 0
+        self._waiting: dict[int, asyncio.Future[object]] = {}
+        self._listening = asyncio.ensure_future(self._listen())
+        self.pid = 0
+
+    @classmethod
+    async def started(cls, harness: AnyHarness, at: Opening, *, skew: float = 0.0) -> Process:
+        """Starts another process, which opens the datastore; its own clocks are wrong by so many
+        seconds.
+        """
+        ours, theirs = socket.socketpair()
+        with theirs:
+            socket.send_fds(_nursery(harness.importable(), skew), [b"1"], [theirs.fileno()])
+        made = cls(*await asyncio.open_unix_connection(sock=ours, limit=2**26))
+        ready = made._promise(0)
+        made._send(replace(at, clock=None))
+        try:
+            pid = await ready
+        except BaseException:
+            made._writer.close()  # which ends it
+            raise
+        assert isinstance(pid, int)
+        made.pid = pid
+        return made
+
+    @property
+    def checkpointer(self) -> Checkpointer[object]:
+        """Its checkpointer."""
+        # every method goes to the store there
+        return cast(Checkpointer[object], Remote(self, "checkpointer"))
+
+    @property
+    def scheduler(self) -> Scheduler:
+        """Its scheduler."""
+        return cast(Scheduler, Remote(self, "scheduler"))  # every method goes to the store there
+
+    @property
+    def durable(self) -> Durable[object]:
+        """Its durable."""
+        # every method goes to the store there
+        return cast("Durable[object]", Remote(self, "durable"))
+
+    async def ask(
+        self, part: str, method: str, arguments: tuple[object, ...], options: Mapping[str, object]
+    ) -> object:
+        """Has a method called there. Raises: what it raises there, and `Died`."""
+        self._asked += 1
+        promise = self._promise(self._asked)
+        self._send(Request(self._asked, part, method, arguments, dict(options)))
+        return await promise
+
+    def freeze(self) -> None:
+        """Stops it where it is: SIGSTOP."""
+        os.kill(self.pid, signal.SIGSTOP)
+
+    def thaw(self) -> None:
+        """Lets it go on: SIGCONT."""
+        os.kill(self.pid, signal.SIGCONT)
+
+    async def kill(self) -> None:
+        """Kills it: SIGKILL."""
+        if not self._listening.done():
+            try:
+                os.kill(self.pid, signal.SIGKILL)
+            except ProcessLookupError:
+                pass
+        await asyncio.wait([self._listening])
+
+    async def aclose(self) -> None:
+        """Ends it, whatever it is doing."""
+        await self.kill()
+        self._writer.close()
+        for promise in self._waiting.values():
+            promise.cancel()
+
+    def _promise(self, number: int) -> asyncio.Future[object]:
+        promise: asyncio.Future[object] = asyncio.get_running_loop().create_future()
+        self._waiting[number] = promise
+        if self._listening.done():
+            promise.set_exception(Died())
+        return promise
+
+    def _send(self, message: object) -> None:
+        self._writer.write(packed(message))
+
+    async def _listen(self) -> None:
+        try:
+            while True:
+                size = await self._reader.readexactly(4)
+                reply = pickle.loads(await self._reader.readexactly(int.from_bytes(size, "big")))
+                assert isinstance(reply, Reply)
+                self._settle(reply)
+        except (asyncio.IncompleteReadError, ConnectionError):
+            pass
+        for promise in self._waiting.values():
+            if not promise.done():
+                promise.set_exception(Died())
+                promise.exception()  # nobody need ask
+
+    def _settle(self, reply: Reply) -> None:
+        promise = self._waiting.pop(reply.number, None)
+        if promise is None or promise.done():
+            return
+        if reply.raised is None:
+            promise.set_result(reply.answer)
+        else:
+            promise.set_exception(reply.raised)
