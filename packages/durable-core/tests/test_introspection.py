@@ -1,4 +1,6 @@
-"""Each detail of CPython and asyncio that the engine reads, and what it does without that detail."""
+"""Each detail of CPython and asyncio that the engine reads, and what it does without that
+detail.
+"""
 
 import asyncio
 import contextvars
@@ -40,7 +42,8 @@ def test_no_other_module_of_the_engine_or_the_worker_reads_internals():
 
 def test_references_are_counted_and_found():
     held = [[]]
-    assert introspection.reference_count(held[0]) == 2
+    count = introspection.reference_count(held[0])
+    assert count == 2
     assert [id(one) for one in introspection.containers_in(held)] == [id(held[0])]
     assert any(holder is held for holder in introspection.holders_of([held[0]]))
 

@@ -103,11 +103,12 @@ async def test_a_race_that_suspends_has_no_loser(probe, error):
 @pytest.mark.parametrize("returns_at_once", [False, True])
 async def test_a_cancelled_call_does_not_win_its_race(probe, returns_at_once):
     """RUN-CANCEL-RACE: the body only asks which task is done."""
-    body = racing(done := [])
-    if returns_at_once:
-        body = lambda run: first_of(
-            ship=run.awaiting("paid", bool), release=run.sleep("late", HOUR)
-        )  # noqa: E731
+    done = []
+
+    def only_the_race(run):
+        return first_of(ship=run.awaiting("paid", bool), release=run.sleep("late", HOUR))
+
+    body = only_the_race if returns_at_once else racing(done)
     await probe.advance(body)
     await probe.supply_now(keys.CANCEL, "no stock")
     await probe.advance(body)

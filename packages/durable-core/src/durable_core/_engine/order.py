@@ -1,5 +1,4 @@
-"""The order in which parallel calls return to the body: chosen once, recorded, and repeated by
-every later pass.
+"""The order in which parallel calls return: chosen once, recorded, and repeated on every pass.
 
 A call that has its result is *parked*. When the pass is quiet, one parked call is *released*, and
 the body does all that follows from it before the next one is. So the path of the body depends on
@@ -23,10 +22,6 @@ writes may be confirmed in another order than they were stored.
 [RUN-ORDER-OLD] In a history without an order, recorded calls return without waiting, as they did
     when it was written. That is recorded too, so that an answer which arrives later changes
     nothing.
-[RUN-ORDER-TIMER] When the body begins or cancels a call because of a timer of asyncio, that has a
-    place in the order too. A later pass fires the same timeout without waiting for it, and waits
-    for any other timer. If it cannot repeat what happened, it raises `Nondeterministic` and begins
-    nothing.
 """
 
 from __future__ import annotations
@@ -36,75 +31,33 @@ import heapq
 from collections.abc import Collection
 from contextlib import suppress
 from contextvars import Context
-from dataclasses import dataclass, field
 from datetime import datetime
-from enum import IntEnum
 from itertools import count
-from typing import Generic, NamedTuple
+from typing import Generic
 from weakref import ref
 
 from durable_core import keys
 from durable_core._engine.branches import Task, branches_of, scope
-from durable_core._engine.introspection import awaited_by, blocked_at, timers_in, until_done
+from durable_core._engine.introspection import awaited_by, blocked_at, until_done
 from durable_core._engine.order_log import Entry, Event, OrderLog
+from durable_core._engine.outside_events import OutsideEvents
 from durable_core._engine.quiet import Quiet
 from durable_core._engine.records import Records
 from durable_core._engine.suspension import Calls
-from durable_core._engine.timers import awaiters_among, timers_around
-from durable_core._failure_report import log, log_timer
+from durable_core._engine.tickets import (
+    CANCELLATION,
+    LIVE,
+    Parked,
+    Rank,
+    Ranking,
+    Source,
+    first_parked,
+)
+from durable_core._engine.tickets import Ticket as Ticket
 from durable_core.contract import E_contra
 from durable_core.errors import Cancelled, Nondeterministic
 
-
-class Source(IntEnum):
-    """Where the end of a call comes from.
-
-    If several calls could be released, the lowest goes first.
-    """
-
-    CANCELLATION = 0
-    LOADED = 1  # a result that was in the store when the pass began
-    FOUND = 2  # a message or a signal that a wait found at its first look
-    DUE = 3  # a deadline that has passed
-    LIVE = 4  # work of this pass
-
-
-class Rank(NamedTuple):
-    """The place of a call among those that could be released: its source, then its position there
-    or its deadline.
-    """
-
-    source: Source
-    place: float = 0
-
-
 _MOST_INLINE_TURNS = 8  # a cancelled step that takes longer to end is waiting for something
-_LIVE = Rank(Source.LIVE)
-_CANCELLATION = Rank(Source.CANCELLATION)
-
-
-@dataclass(slots=True, eq=False)
-class Ticket:
-    """A call that has not returned to the body yet."""
-
-    key: str
-    # until it is closed: the task keeps its exception, and that the frame which has this ticket
-    task: Task | None
-    rank: Rank
-    is_known: bool  # whether the order named it when it began
-    overlaps: bool = False
-    has_begun: bool = False
-    is_interrupted: bool = False
-    turns: int = 0  # of the event loop, since it was interrupted
-
-
-@dataclass(order=True, slots=True)
-class _Parked:
-    rank: Rank
-    arrival: int
-    event: Event = field(compare=False)
-    ticket: Ticket = field(compare=False)
-    released: asyncio.Future[None] = field(compare=False)
 
 
 class Order(Generic[E_contra]):
@@ -112,7 +65,6 @@ class Order(Generic[E_contra]):
 
     def __init__(self, calls: Calls, records: Records[E_contra]) -> None:
         self._calls, self._records = calls, records
-        self._workflow = records.claim.holder.workflow
         self._loop = asyncio.get_running_loop()
         self._quiet = Quiet(calls, records.stream)
         self.log: OrderLog[E_contra] = OrderLog(records)
@@ -120,21 +72,19 @@ class Order(Generic[E_contra]):
         self._by_key: dict[str, Ticket] = {}
         self._held: dict[Ticket, asyncio.Future[None]] = {}  # calls that may not begin yet
         self._held_new: list[Ticket] = []  # those of them that the order does not know
-        self._listed: dict[Event, _Parked] = {}  # parked calls that have a place in the order
-        self._unlisted: list[_Parked] = []  # a heap of those that come after the recorded order
-        self._new: list[_Parked] = []  # a heap of those that may come in between
+        self._listed: dict[Event, Parked] = {}  # parked calls that have a place in the order
+        self._unlisted: list[Parked] = []  # a heap of those that come after the recorded order
+        self._new: list[Parked] = []  # a heap of those that may come in between
         # waits that may yet find something, and their rank if they do
         self._looking: dict[Ticket, Rank] = {}
         # effects that begin when no call is left to release
         self._admitted: list[asyncio.Future[None]] = []
         self._writing: list[Ticket] = []
-        self._interrupted: list[Ticket] = []  # since the pass was last quiet
         self._unrecorded: set[str] = set()  # calls that failed, and left no record of that
         self._arrivals = count()
-        self._positions: dict[str, int] | None = None
+        self._ranking = Ranking(records)
+        self._outside = OutsideEvents(records.claim.holder.workflow, self.log, self._by_key)
         self._is_inline = not self.log.exists  # [RUN-ORDER-OLD]
-        self._is_spontaneous = False  # the body moves though no call was released
-        self._is_unexplained = False  # and the order does not say so yet
         self._has_new_wait = False
         self._is_interleaved = False  # other branches run between calls that do not overlap
         self._last_caller: ref[Task] | None = None
@@ -143,9 +93,7 @@ class Order(Generic[E_contra]):
     # What a call does
 
     def is_alone(self, key: str) -> bool:
-        """Says whether a recorded call can return at once, because nothing else is going on in the
-        body.
-        """
+        """Says whether a recorded call can return at once, as nothing else is going on."""
         if not self._open and key not in self.log.known and self._quiet.now():
             return True
         return key in self._calls.together  # only the whole `each` has a place in the order
@@ -153,17 +101,13 @@ class Order(Generic[E_contra]):
     def open_alone(self, key: str) -> Ticket | None:
         """A shorter `open`, for a step without a record of which `is_alone` has just said yes."""
         calls = self._calls
-        if (
-            self._is_unexplained
-            or scope.get() is not calls.mark
-            or key in calls.together
-            or calls.is_over
-        ):
+        is_ordered = scope.get() is calls.mark and key not in calls.together
+        if not is_ordered or calls.is_over or self._outside.is_unexplained:
             return self.open(key)
         task = calls.current_task()
         if self._last_caller is None or self._last_caller() is not task:
             self._notice_turns(task)
-        ticket = self._by_key[key] = Ticket(key, task, _LIVE, False)
+        ticket = self._by_key[key] = Ticket(key, task, LIVE, False)
         self._open.add(ticket)
         return ticket
 
@@ -178,7 +122,7 @@ class Order(Generic[E_contra]):
         calls = self._calls
         if scope.get() is not calls.mark or key in calls.together or calls.is_over:
             return None
-        rank = max(map(self._rank, parts)) if parts else self._rank(key)
+        rank = max(map(self._ranking.of, parts)) if parts else self._ranking.of(key)
         is_known = key in self.log.known
         # the body repeats a call that failed, and a later pass makes it only once
         if key in self._unrecorded:
@@ -186,13 +130,13 @@ class Order(Generic[E_contra]):
             self.log.retract(Event("returned", key))
         if self._open:
             self._notice_movement()
-        if self._is_unexplained:
-            self._explain_beginning(key)
-        if rank is not _LIVE and self._returns_inline(key):
+        if self._outside.is_unexplained:
+            self._outside.explain_beginning(key)
+        if rank is not LIVE and self._returns_inline(key):
             return None
         task = calls.current_task()
         ticket = Ticket(key, task, rank, is_known)
-        if rank is _LIVE and not self._open:
+        if rank is LIVE and not self._open:
             self._notice_turns(task)
         if len(self._open) == 1:
             self._overlap(next(iter(self._open)))
@@ -200,17 +144,17 @@ class Order(Generic[E_contra]):
             self._overlap(ticket)
         elif not self._quiet.now():
             self.move()
-            if rank is _LIVE:
+            if rank is LIVE:
                 self._notice_runnable(task)
         self._open.add(ticket)
         self._by_key[key] = ticket
-        if is_wait and rank is _LIVE:
+        if is_wait and rank is LIVE:
             self._looking[ticket] = Rank(Source.FOUND)
         return ticket
 
     def may_begin(self, ticket: Ticket) -> bool:
         """Says whether a call may do its work now. If not, it awaits `hold`. [RUN-ORDER-LOSER]"""
-        ticket.has_begun = ticket.rank is not _LIVE or not self.log.is_replaying
+        ticket.has_begun = ticket.rank is not LIVE or not self.log.is_replaying
         return ticket.has_begun
 
     async def hold(self, ticket: Ticket) -> None:
@@ -309,13 +253,16 @@ class Order(Generic[E_contra]):
                 await asyncio.sleep(0)
         if self.log.repeat_inline_cancellation(event):
             return
-        if self._is_inline and ticket.turns <= _MOST_INLINE_TURNS and not self._is_spontaneous:
+        if (
+            self._is_inline
+            and ticket.turns <= _MOST_INLINE_TURNS
+            and not self._outside.is_spontaneous
+        ):
             self.log.insert(Entry(event, is_inline=True, turns=ticket.turns))
         else:
-            parked = self._park(ticket, event, _CANCELLATION)
-            await self._calls.park(
-                ticket.key, parked.released, until_done(parked.released, self.move)
-            )
+            parked = self._park(ticket, event, CANCELLATION)
+            uncancellable = until_done(parked.released, self.move)
+            await self._calls.park(ticket.key, parked.released, uncancellable)
 
     def close(self, ticket: Ticket) -> None:
         """Notes that a call has ended, in whichever way."""
@@ -361,8 +308,8 @@ class Order(Generic[E_contra]):
         self.move()
         return True
 
-    def _park(self, ticket: Ticket, event: Event, rank: Rank) -> _Parked:
-        parked = _Parked(rank, next(self._arrivals), event, ticket, self._loop.create_future())
+    def _park(self, ticket: Ticket, event: Event, rank: Rank) -> Parked:
+        parked = Parked(rank, next(self._arrivals), event, ticket, self._loop.create_future())
         if self.log.expects(event) and event not in self._listed:
             self._listed[event] = parked
         elif self.log.is_replaying and event.kind == "returned" and not ticket.is_known:
@@ -371,26 +318,6 @@ class Order(Generic[E_contra]):
             heapq.heappush(self._unlisted, parked)
         self.move()
         return parked
-
-    def _rank(self, key: str) -> Rank:
-        """Returns the rank of a call by what is recorded for it."""
-        records = self._records
-        if (due := records.get(keys.SLEEP + key)) is not None:
-            try:
-                deadline = datetime.fromisoformat(str(due))
-                return (
-                    Rank(Source.DUE, deadline.timestamp())
-                    if deadline <= records.claim.now()
-                    else _LIVE
-                )
-            except (TypeError, ValueError):  # the sleep itself reports that
-                return _LIVE
-        record = records.result_of(key)
-        if record is None:
-            return _LIVE
-        if self._positions is None:
-            self._positions = {name: position for position, name in enumerate(records.loaded)}
-        return Rank(Source.LOADED, self._positions.get(record, len(self._positions)))
 
     # Which call is next
 
@@ -424,17 +351,10 @@ class Order(Generic[E_contra]):
         self._calls.look_soon()
 
     def _book(self) -> None:
-        """Gives steps their places while they write their results, unless another call is waiting
-        for a place.
-        """
+        """Gives steps their places while they write, unless another call waits for a place."""
         if not self._writing:
             return
-        if (
-            self.log.is_replaying
-            or _first(self._unlisted)
-            or _first(self._new)
-            or self._is_unexplained
-        ):
+        if self.log.is_replaying or self._has_unplaced_calls() or self._outside.is_unexplained:
             self._writing.clear()
             return
         for ticket in self._writing:
@@ -442,6 +362,9 @@ class Order(Generic[E_contra]):
                 self.log.book(Event("returned", ticket.key))
                 self.log.save_soon()
         self._writing = [ticket for ticket in self._writing if not ticket.overlaps]
+
+    def _has_unplaced_calls(self) -> bool:
+        return first_parked(self._unlisted) is not None or first_parked(self._new) is not None
 
     def _advance(self) -> bool:
         """Lets the next call go on, and returns whether there is one."""
@@ -458,26 +381,23 @@ class Order(Generic[E_contra]):
                 return self._begin(list(self._held))
             return head is None and self._release_first(self._unlisted, self._new)
         assert head is not None
-        if (
-            head.event.kind == "returned"
-            and (ticket := self._by_key.get(head.event.key)) is not None
-        ):
+        ticket = self._by_key.get(head.event.key)
+        if head.event.kind == "returned" and ticket is not None:
             # it has no result, and may need the others
             return ticket in self._held and self._begin(list(self._held))
         # the next call may follow one that is new [RUN-ORDER-CHANGED]
         held_new, self._held_new = self._held_new, []
         return self._begin(held_new) or self._release_first(self._new)
 
-    def _is_preceded(self, parked: _Parked) -> bool:
-        """Says whether a call without a place was recorded before this one: a shared semaphore once
-        made it run alone.
+    def _is_preceded(self, parked: Parked) -> bool:
+        """Says whether a call without a place was recorded before this one.
+
+        A shared semaphore may once have made it run alone.
         """
-        unplaced = _first(self._new)
-        return (
-            unplaced is not None
-            and parked.rank.source is Source.LOADED
-            and unplaced.rank < parked.rank
-        )
+        unplaced = first_parked(self._new)
+        if unplaced is None or parked.rank.source is not Source.LOADED:
+            return False
+        return unplaced.rank < parked.rank
 
     def _has_happened(self, event: Event) -> bool:
         """Says whether the body has done again what it once did by itself."""
@@ -485,9 +405,8 @@ class Order(Generic[E_contra]):
             return event.key in self._by_key
         if event.kind == "interrupted":
             ticket = self._by_key.get(event.key)
-            return (ticket is not None and ticket.is_interrupted) or Event(
-                "cancelled", event.key
-            ) in self._listed
+            is_interrupted = ticket is not None and ticket.is_interrupted
+            return is_interrupted or Event("cancelled", event.key) in self._listed
         return False
 
     def _begin(self, tickets: list[Ticket]) -> bool:
@@ -499,23 +418,20 @@ class Order(Generic[E_contra]):
                 released.set_result(None)
         return has_begun
 
-    def _release_first(self, *heaps: list[_Parked]) -> bool:
-        """Releases the first of the parked calls that have no place in the order, and gives it
-        one.
-        """
-        heap = min(filter(_first, heaps), key=lambda heap: heap[0], default=None)
+    def _release_first(self, *heaps: list[Parked]) -> bool:
+        """Releases the first of the calls that have no place in the order, and gives it one."""
+        heap = min(filter(first_parked, heaps), key=lambda heap: heap[0], default=None)
         if heap is None:
             return False
-        if heap[0].rank.source in (Source.FOUND, Source.DUE) and any(
-            ticket.has_begun for ticket in self._looking
-        ):
+        is_from_wait = heap[0].rank.source in (Source.FOUND, Source.DUE)
+        if is_from_wait and any(ticket.has_begun for ticket in self._looking):
             return False  # another wait may find what has arrived earlier
         parked = heapq.heappop(heap)
         if parked.ticket.overlaps or parked.ticket.is_known or parked.event.kind == "cancelled":
             self.log.insert(Entry(parked.event))
         return self._release(parked)
 
-    def _release(self, parked: _Parked) -> bool:
+    def _release(self, parked: Parked) -> bool:
         self._is_inline = False
         if self._has_new_wait:  # its result may arrive while no pass runs
             self._has_new_wait = False
@@ -530,20 +446,17 @@ class Order(Generic[E_contra]):
         for parked in (*self._listed.values(), *self._unlisted, *self._new):
             if not parked.released.done():
                 parked.released.set_result(None)
-        for collection in (
-            self._listed,
-            self._unlisted,
-            self._new,
-            self._interrupted,
-            self._held_new,
-        ):
-            collection.clear()
+        self._listed.clear()
+        self._unlisted.clear()
+        self._new.clear()
+        self._held_new.clear()
+        self._outside.settle()
 
     # When the body moves by itself [RUN-ORDER-TIMER]
 
     def _notice_movement(self) -> None:
         if not self.is_moving:
-            self._is_spontaneous = self._is_unexplained = True
+            self._outside.notice()
             self.move()
 
     def _interrupt(self, ticket: Ticket) -> None:
@@ -551,139 +464,58 @@ class Order(Generic[E_contra]):
             return
         self._notice_movement()
         ticket.is_interrupted = True
-        self._interrupted.append(ticket)
-
-    def _explain(self, entry: Entry) -> None:
-        self._is_unexplained = False
-        self.log.insert(entry)
-        self.log.require_open_calls()
-
-    def _explain_beginning(self, key: str) -> None:
-        if key in self.log.known and self.log.is_replaying:
-            self._is_unexplained = False
-        else:
-            self._explain(Entry(Event("began", key)))
+        self._outside.interrupted.append(ticket)
 
     def _explain_interruptions(self) -> None:
-        """Notes why calls were cancelled, where no released call was the reason, and gives up the
-        places that they had.
-        """
-        interrupted, self._interrupted = self._interrupted, []
-        unlisted = [ticket for ticket in interrupted if not self._is_expected_to_end(ticket)]
-        awaiters = awaiters_among(branches_of(self._calls.mark)) if unlisted else {}
-        is_unexplained = self._is_unexplained  # for all of them: each may have a timer of its own
-        for ticket in unlisted:
-            timers = timers_around(ticket.task, awaiters)
-            fired = next((number for number, timer in enumerate(timers) if timer.has_fired), None)
-            returned = Event("returned", ticket.key)
-            if fired is not None or self._is_spontaneous:
-                if (
-                    self.log.is_replaying
-                    and self.log.expects(returned)
-                    and ticket.rank is not _LIVE
-                ):
-                    self._diverge(
-                        ticket.key,
-                        "a timer has cancelled it, and on an earlier pass it returned in time",
-                    )
-                    return
-                log_timer(self._workflow, ticket.key)
-            if fired is not None or is_unexplained:
-                self._explain(Entry(Event("interrupted", ticket.key), timer=fired))
-            if self.log.expects(returned):
-                self.log.skip(returned)
-        self._is_spontaneous = self._is_unexplained = False
+        outside = self._outside
+        if outside.interrupted and any(map(outside.is_unexpected, outside.interrupted)):
+            error = outside.explain_interruptions(branches_of(self._calls.mark))
+            if error is not None:
+                self._abort(error)
+        outside.settle()
 
-    def _is_expected_to_end(self, ticket: Ticket) -> bool:
-        """Says whether the order has the cancellation of a call already."""
-        return self.log.expects(Event("cancelled", ticket.key)) or self.log.expects(
-            Event("interrupted", ticket.key)
-        )
-
-    def _diverge(self, key: str, reason: str) -> None:
-        self._calls.abort(Nondeterministic(self._workflow, key, reason))
+    def _abort(self, error: Nondeterministic) -> None:
+        self._calls.abort(error)
         self._release_all()
 
     # When the body is at rest
 
     def is_blocked(self) -> bool:
         """Says whether calls wait for a recorded event that has not happened."""
-        return bool(self._held or self._listed or _first(self._unlisted) or _first(self._new))
+        return bool(self._held or self._listed) or self._has_unplaced_calls()
 
     def fire_timer(self, branches: Collection[Task], *, waits_outside: bool) -> bool:
-        """Fires the timer that the next event came from, and returns whether it found one.
-
-        Clauses: [RUN-ORDER-TIMER]
-        """
-        head = self.log.head
-        if head is None or head.event.kind not in ("began", "interrupted"):
-            return False
-        if head.timer is not None:
-            ticket = self._by_key.get(head.event.key)
-            timers = (
-                []
-                if ticket is None
-                else timers_around(ticket.task, awaiters_among(branches))[
-                    head.timer : head.timer + 1
-                ]
-            )
-        elif waits_outside:
-            return False
-        else:
-            timers = [timer for task in branches for timer in timers_in(task)]
-            timers = [timer for timer in timers if not timer.cancels] or timers
-        if len(timers) != 1 or timers[0].has_fired:
-            return False
-        timers[0].fire()
-        self.move()
-        return True
+        """Fires the timer that the next event came from, and returns whether it found one."""
+        timer = self._outside.timer_to_fire(branches, waits_outside=waits_outside)
+        if timer is not None:
+            timer.fire()
+            self.move()
+        return timer is not None
 
     @property
     def awaits_interruption(self) -> bool:
         """Whether something that the engine cannot see has to cancel a call next."""
-        head = self.log.head
-        return (
-            head is not None
-            and head.event.kind == "interrupted"
-            and head.timer is None
-            and head.event.key in self._by_key
-        )
+        return self._outside.awaits_interruption
 
     def unblock(self, branches: Collection[Task], *, waits_outside: bool) -> bool:
-        """Skips what will not happen, now that the body is at rest.
+        """Skips what will not happen, now that the body is at rest. [RUN-ORDER-CHANGED]
 
-        Returns whether a call can go on. [RUN-ORDER-CHANGED]
+        Returns whether a call can go on.
         """
-        first = _first(self._unlisted)
-        if (
-            first is not None
-            and first.event.kind == "cancelled"
-            and self._release_first(self._unlisted)
-        ):
-            self.move()  # a new call was cancelled, and what comes next may wait for its end
+        first = first_parked(self._unlisted)
+        if first is not None and first.event.kind == "cancelled":
+            self._release_first(self._unlisted)  # it is new, and the next call may wait for its end
+            self.move()
             return True
         has_skipped = False
-        while (
-            (head := self.log.head) is not None
-            and self.is_blocked()
-            and not self._calls.is_gated(head.event.key)
-        ):
-            if head.event.kind in ("began", "interrupted") and keys.CANCEL not in self._records:
-                has_timers = head.timer is None and any(
-                    True for task in branches for _ in timers_in(task)
-                )
-                if waits_outside or has_timers or self.awaits_interruption:
-                    self._diverge(
-                        head.event.key,
-                        f"something outside the run {_ONCE[head.event.kind]}, and does not do so "
-                        "again",
-                    )
+        while (head := self.log.head) is not None and self.is_blocked():
+            if self._calls.is_gated(head.event.key):
+                break
+            if keys.CANCEL not in self._records:
+                error = self._outside.check_skipping(branches, waits_outside=waits_outside)
+                if error is not None:
+                    self._abort(error)
                     return True
-                log.warning(
-                    "%s: the timer that once decided about %r is gone: the path may change",
-                    self._workflow,
-                    head.event.key,
-                )
             self.log.skipped.append(head.event.key)
             self.log.skip(head.event)
             has_skipped = True
@@ -693,6 +525,8 @@ class Order(Generic[E_contra]):
             self.move()
         return has_skipped
 
+    # What is recorded
+
     @property
     def is_unsaved(self) -> bool:
         """Whether something has happened that is not recorded yet."""
@@ -701,9 +535,9 @@ class Order(Generic[E_contra]):
     @property
     def delays_effects(self) -> bool:
         """Whether an effect has to await `admit` before it begins."""
-        return self.log.saved < self.log.required or (
-            self.is_moving and bool(self._listed or self._unlisted)
-        )
+        if self.is_moving and (self._listed or self._unlisted):
+            return True
+        return self.log.saved < self.log.required
 
     async def admit(self) -> None:
         """Waits until an effect may begin.
@@ -721,17 +555,5 @@ class Order(Generic[E_contra]):
         await self.log.save()
 
     def suspending(self) -> None:
-        """Notes that several calls wait, so that the next pass takes their results in the order of
-        their arrival.
-        """
+        """Notes the open waits, so that the next pass takes their results as they arrived."""
         self.log.require_open_calls()
-
-
-_ONCE = {"began": "once made the body begin it", "interrupted": "once cancelled it"}
-
-
-def _first(heap: list[_Parked]) -> _Parked | None:
-    """Returns the first call of a heap that is still parked."""
-    while heap and heap[0].released.done():
-        heapq.heappop(heap)
-    return heap[0] if heap else None

@@ -1,5 +1,4 @@
-"""The recorded order of a workflow's parallel calls: its format in the store, and the position of
-one pass in it.
+"""The recorded order of parallel calls: its format, and the position of one pass in it.
 
 The order is a list of events. The records `life:order:1`, `life:order:2` and so on each hold some
 changes to that list:
@@ -127,9 +126,7 @@ class OrderLog(Generic[E_contra]):
         self.required = max(self.required, entry.change)
 
     def repeat_inline_cancellation(self, event: Event) -> bool:
-        """Notes that a cancellation happens now, if it is among the inline ones that come next.
-
-        Returns whether it is.
+        """Notes a cancellation if it is among the next inline ones, and returns whether it is.
 
         Their order is not kept: a `TaskGroup` cancels its tasks in the order of a set.
         """
@@ -162,9 +159,7 @@ class OrderLog(Generic[E_contra]):
         self._forget(event)
 
     def retract(self, event: Event) -> None:
-        """Removes the last occurrence of an event that has happened, because a later pass is not to
-        repeat it.
-        """
+        """Removes the last occurrence of a past event, which a later pass is not to repeat."""
         for index in reversed(range(self._position)):
             if self._entries[index].event == event:
                 self._position -= 1
@@ -223,9 +218,7 @@ class OrderLog(Generic[E_contra]):
         One that has failed stays: nothing may follow a gap.
         """
         writer = self._writer
-        if writer is None or (
-            writer.done() and not writer.cancelled() and writer.exception() is None
-        ):
+        if writer is None or _has_succeeded(writer):
             writer = self._writer = asyncio.Task(self._write(), context=self._context)
         return writer
 
@@ -291,6 +284,10 @@ class OrderLog(Generic[E_contra]):
                 raise TypeError
         self._entries.insert(index, entry)
         self.known.add(entry.event.key)
+
+
+def _has_succeeded(task: asyncio.Task[None]) -> bool:
+    return task.done() and not task.cancelled() and task.exception() is None
 
 
 def _written(entry: Entry, index: int | None) -> object:

@@ -118,6 +118,9 @@ class Waiters:
                 at_shared[task] = is_held
         return at_shared
 
+    def _has_collected(self) -> bool:
+        return self._doubted_since is not None and collect_garbage(self._doubted_since)
+
     def _find_shared(self, primitives: set[int], known: Collection[Task], waited: float) -> None:
         """Finds out which primitives are shared.
 
@@ -126,10 +129,9 @@ class Waiters:
         if waited >= _SEARCH and not self._is_thorough and self._shared:
             self._is_thorough = True
             self._shared.clear()
-        elif waited >= _COLLECT and self._doubted_since is not None:
-            if collect_garbage(self._doubted_since):
-                self._doubted_since = None
-                self._shared = shared_among(primitives, known, self._inherited, thorough=True)
+        elif waited >= _COLLECT and self._has_collected():
+            self._doubted_since = None
+            self._shared = shared_among(primitives, known, self._inherited, thorough=True)
         if unknown := primitives - self._shared:
             shared = shared_among(unknown, known, self._inherited, thorough=self._is_thorough)
             if shared:

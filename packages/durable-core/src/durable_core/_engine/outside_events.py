@@ -1,0 +1,144 @@
+"""What a body does by itself, because a timer of asyncio or something else outside the run woke it.
+
+[RUN-ORDER-TIMER] When the body begins or cancels a call because of a timer of asyncio, that has a
+    place in the order too. A later pass fires the same timeout without waiting for it, and waits
+    for any other timer. If it cannot repeat what happened, it raises `Nondeterministic` and begins
+    nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from typing import Generic
+
+from durable_core._engine.branches import Task
+from durable_core._engine.introspection import Timer, timers_in
+from durable_core._engine.order_log import Entry, Event, OrderLog
+from durable_core._engine.tickets import LIVE, Ticket
+from durable_core._engine.timers import awaiters_among, timers_around
+from durable_core._failure_report import log, log_timer
+from durable_core.contract import E_contra
+from durable_core.errors import Nondeterministic
+
+_WHAT_IT_DID = {"began": "once made the body begin it", "interrupted": "once cancelled it"}
+
+
+class OutsideEvents(Generic[E_contra]):
+    """Adds the events `began` and `interrupted` to the order, and makes them happen on replay.
+
+    Attributes:
+        is_spontaneous: The body is moving, though no call was released.
+        is_unexplained: The order does not say so yet.
+        interrupted: The calls that the body has cancelled since the pass was last quiet.
+    """
+
+    def __init__(
+        self, workflow: str, order: OrderLog[E_contra], tickets: Mapping[str, Ticket]
+    ) -> None:
+        self._workflow = workflow
+        self._log = order
+        self._tickets = tickets
+        self.is_spontaneous: bool = False
+        self.is_unexplained: bool = False
+        self.interrupted: list[Ticket] = []
+
+    # On the pass in which it happens
+
+    def notice(self) -> None:
+        """Notes that the body moves, though no call was released."""
+        self.is_spontaneous = self.is_unexplained = True
+
+    def explain_beginning(self, key: str) -> None:
+        """Notes that the body has begun a call by itself, unless the order has it already."""
+        if key in self._log.known and self._log.is_replaying:
+            self.is_unexplained = False
+        else:
+            self._insert(Entry(Event("began", key)))
+
+    def explain_interruptions(self, branches: Collection[Task]) -> Nondeterministic | None:
+        """Notes which timers have cancelled calls, and gives up the places of cancelled calls.
+
+        Returns an error if a timer has cancelled a call that an earlier pass saw return.
+        """
+        interrupted, self.interrupted = self.interrupted, []
+        awaiters = awaiters_among(branches)
+        is_unexplained = self.is_unexplained  # for all of them: each may have a timer of its own
+        for ticket in filter(self.is_unexpected, interrupted):
+            timers = timers_around(ticket.task, awaiters)
+            fired = next((number for number, timer in enumerate(timers) if timer.has_fired), None)
+            returned = Event("returned", ticket.key)
+            has_place = self._log.expects(returned)
+            if fired is not None or self.is_spontaneous:
+                if has_place and self._log.is_replaying and ticket.rank is not LIVE:
+                    reason = "a timer has cancelled it, and on an earlier pass it returned in time"
+                    return Nondeterministic(self._workflow, ticket.key, reason)
+                log_timer(self._workflow, ticket.key)
+            if fired is not None or is_unexplained:
+                self._insert(Entry(Event("interrupted", ticket.key), timer=fired))
+            if has_place:
+                self._log.skip(returned)
+        return None
+
+    def settle(self) -> None:
+        """Notes that the pass is quiet again."""
+        self.is_spontaneous = self.is_unexplained = False
+        self.interrupted.clear()
+
+    def is_unexpected(self, ticket: Ticket) -> bool:
+        """Says whether the order lacks the cancellation of a call."""
+        is_listed = self._log.expects(Event("cancelled", ticket.key))
+        return not is_listed and not self._log.expects(Event("interrupted", ticket.key))
+
+    def _insert(self, entry: Entry) -> None:
+        self.is_unexplained = False
+        self._log.insert(entry)
+        self._log.require_open_calls()
+
+    # On replay
+
+    @property
+    def expected(self) -> Entry | None:
+        """The next event of the order, if the body has to cause it by itself."""
+        head = self._log.head
+        return head if head is not None and head.event.kind in _WHAT_IT_DID else None
+
+    @property
+    def awaits_interruption(self) -> bool:
+        """Whether something that the engine cannot see has to cancel a call next."""
+        expected = self.expected
+        if expected is None or expected.event.kind != "interrupted":
+            return False
+        return expected.timer is None and expected.event.key in self._tickets
+
+    def timer_to_fire(self, branches: Collection[Task], *, waits_outside: bool) -> Timer | None:
+        """Returns the timer that the next event came from, if only one can be meant."""
+        expected = self.expected
+        timers: list[Timer] = []
+        if expected is not None and expected.timer is not None:
+            if (ticket := self._tickets.get(expected.event.key)) is not None:
+                around = timers_around(ticket.task, awaiters_among(branches))
+                timers = around[expected.timer : expected.timer + 1]
+        elif expected is not None and not waits_outside:
+            timers = [timer for task in branches for timer in timers_in(task)]
+            timers = [timer for timer in timers if not timer.cancels] or timers
+        return timers[0] if len(timers) == 1 and not timers[0].has_fired else None
+
+    def check_skipping(
+        self, branches: Collection[Task], *, waits_outside: bool
+    ) -> Nondeterministic | None:
+        """Returns an error if the next event is from outside, and its cause may still be there.
+
+        If the code has lost the cause, the event can be skipped, and that is logged.
+        """
+        expected = self.expected
+        if expected is None:
+            return None
+        key = expected.event.key
+        has_timers = any(True for task in branches for _ in timers_in(task))
+        if waits_outside or self.awaits_interruption or (has_timers and expected.timer is None):
+            what = _WHAT_IT_DID[expected.event.kind]
+            reason = f"something outside the run {what}, and does not do so again"
+            return Nondeterministic(self._workflow, key, reason)
+        message = "%s: the timer that once decided about %r is gone: the path may change"
+        log.warning(message, self._workflow, key)
+        return None

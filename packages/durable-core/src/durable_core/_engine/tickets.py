@@ -1,0 +1,104 @@
+"""A call as the order sees it, and which of several calls goes first. [RUN-ORDER]"""
+
+from __future__ import annotations
+
+import asyncio
+import heapq
+from dataclasses import dataclass, field
+from datetime import datetime
+from enum import IntEnum
+from typing import Generic, NamedTuple
+
+from durable_core import keys
+from durable_core._engine.branches import Task
+from durable_core._engine.order_log import Event
+from durable_core._engine.records import Records
+from durable_core.contract import E_contra
+
+
+class Source(IntEnum):
+    """Where the end of a call comes from.
+
+    If several calls could be released, the lowest goes first.
+    """
+
+    CANCELLATION = 0
+    LOADED = 1  # a result that was in the store when the pass began
+    FOUND = 2  # a message or a signal that a wait found at its first look
+    DUE = 3  # a deadline that has passed
+    LIVE = 4  # work of this pass
+
+
+class Rank(NamedTuple):
+    """The place of a call among those that could be released.
+
+    `place` is its position in the store or the inbox, or its deadline.
+    """
+
+    source: Source
+    place: float = 0
+
+
+LIVE = Rank(Source.LIVE)
+CANCELLATION = Rank(Source.CANCELLATION)
+
+
+@dataclass(slots=True, eq=False)
+class Ticket:
+    """A call that has not returned to the body yet."""
+
+    key: str
+    # until it is closed: the task keeps its exception, and that the frame which has this ticket
+    task: Task | None
+    rank: Rank
+    is_known: bool  # whether the order named it when it began
+    overlaps: bool = False
+    has_begun: bool = False
+    is_interrupted: bool = False
+    turns: int = 0  # of the event loop, since it was interrupted
+
+
+@dataclass(order=True, slots=True)
+class Parked:
+    """A call that has ended, and waits for `released`. Of several, the lowest goes first."""
+
+    rank: Rank
+    arrival: int
+    event: Event = field(compare=False)
+    ticket: Ticket = field(compare=False)
+    released: asyncio.Future[None] = field(compare=False)
+
+
+def first_parked(heap: list[Parked]) -> Parked | None:
+    """Returns the first call of a heap that is still parked."""
+    while heap and heap[0].released.done():
+        heapq.heappop(heap)
+    return heap[0] if heap else None
+
+
+class Ranking(Generic[E_contra]):
+    """Ranks calls by what is recorded for them."""
+
+    def __init__(self, records: Records[E_contra]) -> None:
+        self._records = records
+        self._positions: dict[str, int] | None = None
+
+    def of(self, key: str) -> Rank:
+        """Returns the rank of a call. It is `LIVE` itself for one that has work to do."""
+        records = self._records
+        if (due := records.get(keys.SLEEP + key)) is not None:
+            return self._of_sleep(due)
+        record = records.result_of(key)
+        if record is None:
+            return LIVE
+        if self._positions is None:
+            self._positions = {name: position for position, name in enumerate(records.loaded)}
+        return Rank(Source.LOADED, self._positions.get(record, len(self._positions)))
+
+    def _of_sleep(self, due: object) -> Rank:
+        try:
+            deadline = datetime.fromisoformat(str(due))
+            is_over = deadline <= self._records.claim.now()
+        except (TypeError, ValueError):  # the sleep itself reports that
+            return LIVE
+        return Rank(Source.DUE, deadline.timestamp()) if is_over else LIVE
