@@ -16,7 +16,7 @@ from durable_core.contract import CheckpointCodec, Encoded, Recorded
 from durable_core.deprecation import former_names
 from durable_core.errors import NotEncodable, NotParsed, shortened
 
-__all__ = ["Coding", "Decoded", "JsonCodec", "first_by_value", "is_same_value"]
+__all__ = ["Coding", "Decoded", "JsonCodec", "first_by_value", "is_same_value", "plain"]
 
 
 class JsonCodec:

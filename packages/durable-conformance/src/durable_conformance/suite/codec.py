@@ -19,8 +19,7 @@ from durable_conformance._support.expect import (
     same,
     sequence,
 )
-from durable_core._plain_form import plain
-from durable_core.codec import first_by_value
+from durable_core.codec import first_by_value, plain
 from durable_core.errors import NotEncodable, shortened
 
 

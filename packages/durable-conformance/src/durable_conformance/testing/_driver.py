@@ -13,11 +13,11 @@ from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable, MemoryEffect
 from durable_conformance.passes import Completed, Sleeping, Waiting
 from durable_conformance.testing._effects import Effects
-from durable_conformance.testing._observed import observed
-from durable_conformance.testing._one_pass import one_pass
-from durable_core._engine.children import as_record
+from durable_conformance.testing._interceptor import EffectsInterceptor, in_root_branch
+from durable_conformance.testing._one_pass import intercepted_pass
 from durable_core.contract import Failed, Finished
 from durable_core.errors import Cancelled
+from durable_core.history import child_end_record
 from durable_core.keys import CHILD, ENDED
 from durable_core.run import Run
 
@@ -64,9 +64,8 @@ def answer_for(key: str, value: object, records: Mapping[str, object]) -> tuple[
     """Returns the record that answers a call: for a child it says how that one ended."""
     if CHILD + key not in records:
         return key, value
-    return f"{ENDED}{records[CHILD + key]}", as_record(
-        value if isinstance(value, Failed) else Finished(value)
-    )
+    ended = value if isinstance(value, Failed) else Finished(value)
+    return f"{ENDED}{records[CHILD + key]}", child_end_record(ended)
 
 
 class Driver(Generic[T]):
@@ -92,7 +91,8 @@ class Driver(Generic[T]):
         effects: Effects,
     ) -> None:
         self.durable, self.clock, self.workflow = durable, clock, workflow
-        self._body, self._answers, self._effects = observed(body, effects), answers, effects
+        self._body, self._answers, self._effects = in_root_branch(body), answers, effects
+        self._interceptor = EffectsInterceptor(effects)
         self.delivered: dict[str, int] = {}
         self.expected: frozenset[str] = frozenset()
         self.together: set[int] = set()
@@ -122,8 +122,13 @@ class Driver(Generic[T]):
             before = self.records
             self._effects.begin_pass()
             try:
-                outcome = await one_pass(
-                    self.durable, self.workflow, self._body, budget=_LONG, alive=_LONG
+                outcome = await intercepted_pass(
+                    self.durable,
+                    self.workflow,
+                    self._body,
+                    self._interceptor,
+                    budget=_LONG,
+                    alive=_LONG,
                 )
             except (Exception, Cancelled) as error:
                 return Raised(error)

@@ -1,0 +1,65 @@
+"""Reports every call of a body to `Effects`, and hands every effect over to it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from contextvars import ContextVar
+from functools import partial
+from typing import TypeVar
+
+from durable_conformance.memory import MemoryEffect
+from durable_conformance.testing._effects import Branch, Effects
+from durable_core.execution import StepInterceptor
+from durable_core.run import Run
+
+T = TypeVar("T")
+
+_branch: ContextVar[Branch | None] = ContextVar("durable_branch", default=None)
+
+
+class EffectsInterceptor(StepInterceptor[MemoryEffect]):
+    """Lets `effects` decide what the steps of a pass do."""
+
+    def __init__(self, effects: Effects) -> None:
+        self._effects = effects
+
+    def on_call(self, key: str) -> None:
+        """Reports the call, with the branch that makes it."""
+        self._effects.ask(key, _current_branch())
+
+    def on_cancelled(self, keys: Sequence[str]) -> None:
+        """Notes the calls as losers of a race."""
+        self._effects.losers.update(keys)
+
+    def may_run(self, key: str) -> bool:
+        """Says whether `effects` lets the step run."""
+        return self._effects.may_run(key)
+
+    async def run_effect(self, key: str, effect: Callable[[], Awaitable[object]]) -> object:
+        """Has `effects` run the effect of a step, or pretend to."""
+        return await self._effects.run(key, effect)
+
+    def wrap_transaction(self, key: str, effect: MemoryEffect) -> MemoryEffect:
+        """Has `effects` apply the effect of a transaction, or pretend to."""
+        return partial(self._effects.apply, key, effect)
+
+
+def in_root_branch(
+    body: Callable[[Run[MemoryEffect]], Awaitable[T]],
+) -> Callable[[Run[MemoryEffect]], Awaitable[T]]:
+    """Returns the body, with its task as the branch above every task that it starts."""
+
+    async def called(run: Run[MemoryEffect]) -> T:
+        _branch.set(Branch(asyncio.current_task(), None))
+        return await body(run)
+
+    return called
+
+
+def _current_branch() -> Branch:
+    task, branch = asyncio.current_task(), _branch.get()
+    if branch is None or branch.task is not task:
+        branch = Branch(task, branch)
+        _branch.set(branch)
+    return branch
