@@ -157,7 +157,7 @@ async def test_work_survives_an_outage_and_says_so_once(caplog: pytest.LogCaptur
 def test_work_asks_a_store_that_is_away_ever_less_often_and_at_least_every_other_second() -> None:
     """RUN-WORK: bounded backoff, and quicker where the lease is short."""
     outage = Outage(MINUTE, None)
-    delays = [outage.lost("begin", ConnectionError()) for _ in range(2_000)]
+    delays = [outage.note_failure("begin", ConnectionError()) for _ in range(2_000)]
     assert 0.05 <= delays[0] <= 0.1
     assert all(1 <= delay <= 2 for delay in delays[10:])
     assert Outage(SECOND, None).delay(50) <= 1 / 6
@@ -167,13 +167,13 @@ def test_work_the_store_is_back_when_everything_is_answered_again() -> None:
     """RUN-WORK: renewals that are answered say nothing of a queue that is not."""
     events: list[Event] = []
     outage = Outage(MINUTE, events.append)
-    outage.lost("begin", ConnectionError("x"))
-    outage.lost("renew", ConnectionError("y"))
-    outage.answered("renew")
-    outage.lost("begin", ConnectionError("z"))
+    outage.note_failure("begin", ConnectionError("x"))
+    outage.note_failure("renew", ConnectionError("y"))
+    outage.note_success("renew")
+    outage.note_failure("begin", ConnectionError("z"))
     assert events == [StoreLost("ConnectionError: x")]
-    outage.answered("begin")
-    outage.answered("begin")
+    outage.note_success("begin")
+    outage.note_success("begin")
     assert events == [StoreLost("ConnectionError: x"), StoreBack()]
 
 

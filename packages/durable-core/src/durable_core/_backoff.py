@@ -71,7 +71,7 @@ def _retry_after(error: BaseException) -> float:
     )
 
 
-def without_body(met_for: float) -> timedelta:
+def while_function_is_missing(met_for: float) -> timedelta:
     """Returns how long to postpone a workflow that has no body here.
 
     This worker first saw it `met_for` seconds ago.

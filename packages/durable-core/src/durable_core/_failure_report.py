@@ -15,10 +15,10 @@ from durable_core.contract import Delivery
 from durable_core.errors import GiveUp, Swallowed
 from durable_core.keys import storable
 
-MOST_REASON = 4_000
-_MOST_TRACE = 16_000
-_MOST_LEAVES = 10
-_MOST_SHOWN = 10_000
+MAX_REASON = 4_000
+_MAX_TRACE = 16_000
+_MAX_LEAVES = 10
+_MAX_SHOWN = 10_000
 
 _OURS = tuple(
     f"durable_{name}"
@@ -67,18 +67,18 @@ def message_of(error: BaseException) -> str:
         elif is_group(error):
             message = (
                 f"{error.message}: "
-                f"{'; '.join(reason_of(leaf) for leaf in islice(leaves(error), _MOST_LEAVES))}"
+                f"{'; '.join(reason_of(leaf) for leaf in islice(leaves(error), _MAX_LEAVES))}"
             )
         else:
             message = str(error)
-        return _cut(storable(message[: MOST_REASON + 1]))
+        return _cut(storable(message[: MAX_REASON + 1]))
     except BaseException as broken:
         # what an exception's own methods raise is no reason to lose a workflow
         return f"<its message raises {type(broken).__name__}>"
 
 
 def _cut(text: str) -> str:
-    return text if len(text) <= MOST_REASON else f"{text[: MOST_REASON - 3]}..."
+    return text if len(text) <= MAX_REASON else f"{text[: MAX_REASON - 3]}..."
 
 
 def leaves(error: BaseException) -> Iterator[BaseException]:
@@ -106,7 +106,7 @@ def trace_of(error: BaseException) -> str:
         leave_out_our_frames(error)
         step = step_of(error)
         where = "" if step is None else f"in step '{step}'\n"
-        return storable("".join(traceback.format_exception(error)) + where)[-_MOST_TRACE:]
+        return storable("".join(traceback.format_exception(error)) + where)[-_MAX_TRACE:]
     except Exception:  # as in `reason_of`
         return ""
 
@@ -261,7 +261,7 @@ def log_timer(workflow: str, key: str) -> None:
 def _is_first(*said: object) -> bool:
     if said in _shown:
         return False
-    if len(_shown) == _MOST_SHOWN:
+    if len(_shown) == _MAX_SHOWN:
         _shown.clear()
     _shown.add(said)
     return True

@@ -1,5 +1,11 @@
-"""The worker: takes workflows that are due, runs their bodies, and tells the store how each pass
-ended.
+"""The worker: takes workflows that are due, runs them, and acknowledges each pass to the store.
+
+[RUN-WORK-BESIDE] When the worker ends because of an error, the block is cancelled, and the error is
+    raised in its place.
+[RUN-SERVE] Each body serves the ids that begin with its name, as in `order/42`; a single one also
+    serves every id without a slash, such as a UUID. What begins with another name is left alone: it
+    may belong to another program. Ctrl+C ends the program without a traceback. The options are
+    those of `open`.
 """
 
 import asyncio
@@ -11,16 +17,17 @@ from signal import Signals
 from typing import TYPE_CHECKING, Generic, Never
 
 from durable_core._backoff import Retry
-from durable_core._engine.passes import BUDGET
 from durable_core._worker.loop import Loop, Stage
-from durable_core._worker.signals import quiet_interrupt, signals_call
-from durable_core._worker.startup import name_of_process
-from durable_core._worker.turn import Body
+from durable_core._worker.routing import Postponement, Router, Unrouted
+from durable_core._worker.settings import Body
+from durable_core._worker.signals import call_on_signals, quiet_interrupt
+from durable_core._worker.startup import default_worker_name
 from durable_core.client import Store, monotonic_of, open
 from durable_core.contract import Durable, E
 from durable_core.deprecation import current_store, former_argument, former_names
 from durable_core.errors import Misconfigured, shortened
 from durable_core.events import Observer
+from durable_core.execution import BUDGET
 from durable_core.keys import check_duration, check_limit, check_wait
 from durable_core.sealing import Sealer
 
@@ -34,49 +41,34 @@ _RETRY = Retry()
 @former_argument("lapses_alone", "crashes")
 @dataclass(eq=False, repr=False)
 class Worker(Generic[E]):
-    """Advances the workflows of one queue.
+    """Runs the workflows of one queue.
 
-    At most `limit` passes run at once. `budget` is how long a pass may hold its workflow between
-    two steps, at least a lease. `retry` says when what failed is tried again; `give_up_on` are
-    exceptions that are never tried again, besides `GiveUp` and what every pass would raise. After
-    `crashes` a workflow is given up, see RUN-WORK-SUSPECT. `grace` is how long a drained worker
-    lets its passes go on. `observer` is called with the events of `durable_core.events`, in the
-    event loop. `name` is what operators see, by default host, process and version. With
-    `log_messages=False` the log names only the types of errors, because messages may hold personal
-    data. It always does so with an encrypting codec.
+    A worker renews the leases of its workflows, retries the ones that fail, and survives an outage
+    of the store. Any number of workers may share a store.
 
-    [RUN-WORK] The part of an id before the first `/`, or all of it, names the body. Turns are
-        renewed three times per liveness window; a body whose claim is lost ends within a third of
-        it. The worker survives an outage of the store. A body's `CancelledError`, or any other
-        `BaseException` but `KeyboardInterrupt`, is that body's failure.
-    [RUN-WORK-RETRY] A failure is tried again, with exponential backoff and jitter, up to a limit of
-        failures in a row; then the workflow is given up with the reason, in at most 4 000
-        characters. After a pass that recorded anything new the count begins at one. `GiveUp`,
-        `give_up_on`, errors that every pass would raise and mistakes in the code are never tried
-        again. Nor is an exception group that contains only such errors.
-    [RUN-WORK-SUSPECT] When a workflow has lapsed twice in a row, `began:` and the token are
-        recorded before its body runs. Such a pass counts as a crash if it records nothing and is
-        never answered, although the store is reachable. After `crashes` in a row the workflow is
-        given up; lapses alone never cause that. A worker runs only one crashed workflow at a time,
-        and only after it has survived without that workflow: for a third of a lease, and four times
-        as long after each further crash, up to 64 times. So an application that always crashes
-        within five leases of its start gives no workflow up.
-    [RUN-WORK-UNKNOWN] A workflow whose name has no body is left to other workers, and never given
-        up. The catalog shows it as one that is tried again, with the reason, unless it has
-        failed before: then that reason stays. It comes back after a moment, later after a minute,
-        and as soon as a new worker that has the body has room. If its last worker died, it is only
-        handed back, and only the log says why: so its count of crashes is kept.
-    [RUN-WORK-LOG] Without any logging configured, the first failure of a kind prints the workflow,
-        the attempt, the step, the error, its line and the next try, and the traceback without the
-        frames of this library. A name without a body, a store that is unreachable and a worker that
-        ends are logged as well. Values of steps never are.
-    [RUN-WORK-UNREAD] A body whose last look at its inbox found nothing runs once more when a
-        message has come since. If any other body ends with unread messages, that is logged.
-    [RUN-WORK-HELD] At its start a worker logs until when workflows are still held by dead processes
-        of its machine.
+    Args:
+        durable: The store.
+        limit: How many passes run concurrently, at most.
+        budget: How long a pass may hold its workflow between two steps. At least the store's lease.
+        retry: The backoff and the number of attempts for a workflow that raises.
+        observer: Is called in the event loop with the events of `durable_core.events`.
+        give_up_on: Exceptions that fail a workflow permanently. `GiveUp` always does, and so do the
+            errors that every pass would raise.
+        crashes: How often in a row a workflow may kill its process before it fails permanently.
+        grace: How long running passes may continue once a shutdown has begun. Zero is allowed.
+        name: What operators see. By default the host, the process id and the version.
+        log_messages: With `False`, the log names only the types of errors, because messages may
+            hold personal data. With an encrypting codec it always does.
 
-    Raises: `ValueError` for a budget shorter than the store's lease, a limit or crashes below 1,
-    durations of zero or less; a grace time of zero is allowed.
+    Raises:
+        ValueError: The budget is shorter than the store's lease, `limit` or `crashes` is below 1,
+            or `grace` is negative.
+
+    Example:
+        ```python
+        worker = Worker(store, limit=10)
+        await worker.run({"order": order}, signals=[signal.SIGTERM])
+        ```
     """
 
     durable: Durable[E]
@@ -88,7 +80,7 @@ class Worker(Generic[E]):
     give_up_on: Sequence[type[BaseException]] = ()
     crashes: int = 4
     grace: timedelta = _GRACE
-    name: str = field(default_factory=name_of_process)
+    name: str = field(default_factory=default_worker_name)
     log_messages: bool = True
 
     def __post_init__(self) -> None:
@@ -108,56 +100,67 @@ class Worker(Generic[E]):
             raise ValueError(
                 f"grace must be between zero and a thousand years, and is {self.grace}"
             )
-        self.unknown: set[str] = set()  # names that have no body here
-        # their workflows: since when, and until when
-        self.put_off: dict[str, tuple[float, float]] = {}
+        self._unrouted = Unrouted()
+        self.unknown: set[str] = self._unrouted.names
+        self.put_off: dict[str, Postponement] = self._unrouted.workflows
         self._drained = False
         self._loop: Loop[E] | None = None
 
     def __repr__(self) -> str:
-        state = "drained" if self._drained else "idle" if self._loop is None else "at work"
+        if self._drained:
+            state = "drained"
+        elif self._loop is None:
+            state = "idle"
+        else:
+            state = "at work"
         return f"<Worker {self.name} {state}, limit {self.limit}, on {self.durable!r}>"
 
     async def run(
         self, bodies: Mapping[str, Body[E]] | Body[E], /, *, signals: Sequence[Signals] = ()
     ) -> None:
-        """Works until `drain()`, or one of `signals`, and returns once everything is answered.
+        """Runs workflows until `drain()` is called or one of `signals` arrives.
 
-        `bodies` are the bodies by name, with an empty name for ids without a slash, or one function
-        for all ids.
+        The worker then takes nothing more. Running passes get the grace period, and what has not
+        ended by then is requeued without using up an attempt. After a signal no further step
+        begins. A second signal, or cancelling this call, requeues immediately, and only waits for
+        `at_most_once` steps.
 
-        [RUN-WORK-DRAIN] Nothing more is taken; passes go on for the grace time and are handed back
-            at its end, as the same attempt. A second signal hands back at once, and so does a
-            cancellation, which is raised afterwards; then only a step that is `at_most_once` is
-            waited for, within the grace time: a third signal or second cancellation ends that too.
-            Signal handlers are set, and put back, only for `signals`; outside the main thread there
-            are none.
-        [RUN-WORK-BOUNDARY] After a signal no step begins: a workflow is handed back when its
-            running steps have ended. After `drain()` steps still begin in the first fifth of the
-            grace time, so that short workflows finish, unless the time left is less than the step's
-            `within` or, without that, than twice the slowest step of the pass.
-        [RUN-WORK-THREADS] A step with `in_thread` begins when it has a thread; a function that is
-            cancelled before then never runs. When a step's `timeout` cannot stop it, the log says
-            so while it still runs.
+        Args:
+            bodies: The workflow functions by name, or one function for all ids. The name is the
+                part of an id before the first `/`. An empty name serves ids without a slash.
+            signals: The signals that begin a graceful shutdown. They work in the main thread only.
 
-        Raises: `Misconfigured` and `SchemaMismatch` when the store does, and for a worker that runs
-        already.
+        Raises:
+            Misconfigured: The store raised it, or this worker is already running.
+            SchemaMismatch: The store's schema does not fit this code.
+
+        Example:
+            ```python
+            await Worker(store).run({"order": order}, signals=[signal.SIGTERM, signal.SIGINT])
+            ```
         """
         await self._work(bodies, signals, settling=False)
 
     @asynccontextmanager
     async def running(self, bodies: Mapping[str, Body[E]] | Body[E], /) -> AsyncGenerator[None]:
-        """Works while the block runs, and drains at its end: for an application's lifespan, and for
-        scripts.
+        """Runs workflows while the block runs: for an application's lifespan, and for scripts.
 
-        Clauses: [RUN-WORK-DRAIN]
+        At the end of the block the worker drains. If the block raises, the workflows are requeued
+        immediately. If the worker fails, the block is cancelled and the worker's error is raised.
 
-        If the block raises, the workflows are handed back at once.
+        Args:
+            bodies: As for `run`.
 
-        [RUN-WORK-BESIDE] When the worker ends because of an error, the block is cancelled, and the
-            error is raised in its place.
+        Raises:
+            Misconfigured: As for `run`.
+            SchemaMismatch: As for `run`.
 
-        Raises: as `run`.
+        Example:
+            ```python
+            async with Worker(store).running({"order": order}):
+                await start(store, "order/42", 100)
+                print(await result(store, "order/42", wait=timedelta(seconds=10)))
+            ```
         """
         errors: Sequence[BaseException] = ()
         try:
@@ -171,18 +174,27 @@ class Worker(Generic[E]):
             raise errors[0]  # out here, so that it does not come with the group
 
     async def settle(self, bodies: Mapping[str, Body[E]] | Body[E], /) -> None:
-        """Works until nothing is due; what becomes due later is not waited for.
+        """Runs workflows until none is due, and does not wait for those due later. For tests.
 
-        For tests. [RUN-SETTLE]
+        Args:
+            bodies: As for `run`.
 
-        Raises: what the store raises, and `Misconfigured` for a worker that runs already.
+        Raises:
+            Misconfigured: This worker is already running.
+            Exception: Whatever the store raises when it is asked for work.
+
+        Example:
+            ```python
+            await start(store, "order/42", 100)
+            await Worker(store).settle({"order": order})
+            ```
         """
         await self._work(bodies, (), settling=True)
 
     def drain(self) -> None:
-        """Makes `run` stop taking work and return.
+        """Begins a graceful shutdown: `run` takes no more work, and returns when its passes end.
 
-        Safe from any thread, repeatedly, and before `run`. [RUN-WORK-DRAIN]
+        It is safe to call from any thread, repeatedly, and before `run`.
         """
         self._drained = True
         if (loop := self._loop) is not None:  # read once: this may be another thread
@@ -198,11 +210,12 @@ class Worker(Generic[E]):
                 f"a worker takes one function, or a dict of functions such as {{'order': order}}, "
                 f"and not {shortened(bodies)}"
             )
-        self._loop = loop = Loop(self, bodies, settling=settling)
+        router = Router(self, bodies, self._unrouted)
+        loop = self._loop = Loop(self, router, settling=settling)
         try:
             if self._drained:
-                loop.end(Stage.DRAINING)
-            with signals_call(loop.end, signals):
+                loop.shut_down(Stage.DRAINING)
+            with call_on_signals(loop.handle_signal, signals):
                 await loop.run()
         finally:
             self._loop = None
@@ -210,15 +223,30 @@ class Worker(Generic[E]):
 
 @asynccontextmanager
 async def serve(url: str, /, *bodies: Body[Never], **options: object) -> AsyncGenerator[Store]:
-    """Opens a store, and lets workflows run there while the block runs: a whole program in one
-    `async with`.
+    """Opens a store and runs a worker on it while the block runs.
 
-    [RUN-SERVE] Each body serves the ids that begin with its name, as in `order/42`; a single one
-        also serves every id without a slash, such as a UUID. What begins with another name is
-        left alone: it may belong to another program. Ctrl+C ends the program without a traceback.
-        The options are those of `open`.
+    Ctrl+C ends the program without a traceback.
 
-    Raises: as `open` and `Worker.running`; `Misconfigured` when several bodies have one name.
+    Args:
+        url: As for `open`.
+        *bodies: The workflow functions. Each runs the ids that begin with its name, such as
+            `order/42`. A single one also runs every id without a slash, such as a UUID.
+        **options: As for `open`.
+
+    Yields:
+        The store.
+
+    Raises:
+        Misconfigured: There is no function, two have the same name, or no store is installed for
+            the URL.
+        SchemaMismatch: The store's schema does not fit this code.
+
+    Example:
+        ```python
+        async with serve("sqlite:///shop.db", order) as store:
+            await start(store, "order/42", 100)
+            print(await result(store, "order/42", wait=timedelta(seconds=10)))
+        ```
     """
     names = {getattr(body, "__name__", ""): body for body in bodies}
     if len(names) < len(bodies) or not bodies or not all(map(callable, bodies)):

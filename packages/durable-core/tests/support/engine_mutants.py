@@ -415,7 +415,7 @@ def _(real: Callable[..., None], *arguments: object, **options: object) -> None:
 
 @breaks(
     "RUN-WORK-UNKNOWN",
-    "durable_core._worker.loop:Loop._without_body",
+    "durable_core._worker.routing:Router.postpone",
     "a name without a body is handed back without a delay",
 )
 def _(_real: object, *_arguments: object) -> HandBack:
@@ -429,10 +429,10 @@ def _(_real: object, *_arguments: object, **_options: object) -> None:
 
 @breaks(
     "RUN-WORK-DRAIN",
-    "durable_core._worker.loop:Loop.end",
+    "durable_core._worker.loop:Loop.shut_down",
     "a worker that is told to end hands everything back at once",
 )
-def _(real: Callable[..., None], loop: object, _stage: Stage | None = None) -> None:
+def _(real: Callable[..., None], loop: object, _stage: Stage) -> None:
     real(loop, Stage.LEAVING)
 
 
@@ -477,7 +477,7 @@ def _(_real: object, _sealer: object, text: str, _label: str = "") -> str:
 
 @breaks(
     "RUN-CODEC-NOTE",
-    "durable_core._worker.turn:note_codec",
+    "durable_core._worker.sealing:note_codec",
     "nothing shows which codec a workflow has",
 )
 async def _(_real: object, *_arguments: object) -> None:
@@ -486,7 +486,7 @@ async def _(_real: object, *_arguments: object) -> None:
 
 @breaks(
     "RUN-WORK-UNREAD",
-    "durable_core._worker.turn:send",
+    "durable_core._worker.decisions:send_decision",
     "what comes while the body ends is never read",
 )
 async def _(real: Real, durable: object, turn: object, answer: object) -> object:
@@ -497,7 +497,7 @@ async def _(real: Real, durable: object, turn: object, answer: object) -> object
 
 @breaks(
     "RUN-WORK-HELD",
-    "durable_core._worker.startup:tell_what_is_held",
+    "durable_core._worker.startup:log_orphans",
     "a restarted program seems to hang",
 )
 def _(_real: object, _others: object) -> None:
@@ -524,7 +524,7 @@ def _(real: Callable[..., object], *arguments: object) -> tuple[()]:
 
 @breaks(
     "RUN-CHILD",
-    "durable_core._worker.turn:ActiveTurn._tell_parent",
+    "durable_core._worker.parent:ParentLink.report",
     "nobody tells the parent how its child ended",
 )
 async def _(_real: object, *_arguments: object) -> None:
@@ -543,7 +543,7 @@ async def _(real: Real, *arguments: object) -> bool:
 
 @breaks(
     "RUN-CHILD",
-    "durable_core._worker.turn:cancel_children",
+    "durable_core._worker.finalization:cancel_children",
     "a child runs on when its parent has ended",
 )
 async def _(_real: object, *_arguments: object) -> None:
@@ -552,7 +552,7 @@ async def _(_real: object, *_arguments: object) -> None:
 
 @breaks(
     "RUN-AWAIT-ASKED",
-    "durable_core._worker.turn:ActiveTurn.questions",
+    "durable_core._worker.turn:ActiveTurn._unpublished_waits",
     "nobody hears what a body waits for beside its steps",
 )
 def _(_real: object, _turn: object) -> None:
@@ -570,7 +570,7 @@ def _(_real: object, _records: object) -> None:
 
 @breaks(
     "RUN-AGAIN",
-    "durable_core._worker.turn:send",
+    "durable_core._worker.decisions:send_decision",
     "messages that were read are read again in the next life",
 )
 async def _(real: Real, durable: object, turn: object, answer: object) -> object:

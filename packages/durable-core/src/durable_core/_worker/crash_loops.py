@@ -1,86 +1,99 @@
-"""Finds the workflows whose body kills its process, so that they do not do so for ever.
+"""Detects workflows that kill their process, so that they do not do so forever.
 
-Clauses: [RUN-WORK-SUSPECT]
+[RUN-WORK-SUSPECT] When a workflow has lapsed twice in a row, `began:` and the token are recorded
+    before its body runs. Such a pass counts as a crash if it records nothing and is never answered,
+    although the store is reachable. After `crashes` in a row the workflow is given up; lapses alone
+    never cause that. A worker runs only one crashed workflow at a time, and only after it has
+    survived without that workflow: for a third of a lease, and four times as long after each
+    further crash, up to 64 times. So an application that always crashes within five leases of its
+    start gives no workflow up.
 """
 
-from __future__ import annotations
-
+import math
 from collections.abc import Mapping
 from datetime import timedelta
-from typing import TYPE_CHECKING, Generic
+from typing import Generic
 
+from durable_core import history
 from durable_core._backoff import SOON
-from durable_core._engine.children import last_began
 from durable_core._worker.decisions import Fail, HandBack
+from durable_core._worker.outage import Outage
+from durable_core._worker.settings import WorkerSettings
 from durable_core.contract import E, Pass, Turn
-from durable_core.keys import BEGAN
 
-if TYPE_CHECKING:
-    from durable_core._worker.outage import Outage
-    from durable_core.worker import Worker
+_MIN_LAPSES = 2  # in a row, before crashes are counted
+_MAX_EXPONENT = 3  # so that no workflow waits for longer than 64 thirds of a lease
 
 
-_LOOKED_AT = 2  # a workflow is a suspect after this many lapses in a row
-_MOST_FACTORS = 3  # so that nobody waits for longer than 64 thirds of a lease
+class CrashLoopDetector(Generic[E]):
+    """Counts the crashes of a workflow, and decides whether it may run again.
 
+    An expired lease does not prove that the workflow ran: the store may have been unavailable, or
+    the reply to `begin` too late. So after two lapses a record is written before the workflow runs,
+    and only lapses after that record count as crashes.
 
-class Suspects(Generic[E]):
-    """Counts the crashes of a workflow, and says whether its body may run again.
-
-    A lapsed delivery does not prove that the body ran: the store may have been unreachable, or the
-    reply to `begin` too late. So after two lapses a record is written before the body runs, and
-    only lapses after that record count as crashes.
-
-    A crash does not prove that the body caused it: the application may always end after a while. So
-    the workflow runs again only in a process that has survived without it: for a third of a lease,
-    and four times as long after each further crash.
+    A crash does not prove that the workflow caused it: the application may always end after a
+    while. So the workflow runs again only in a process that has survived without it: for a third
+    of a lease, and four times as long after each further crash.
     """
 
-    def __init__(self, worker: Worker[E], outage: Outage, *, settling: bool) -> None:
-        self._worker, self._outage = worker, outage
-        self._began = float("-inf") if settling else worker.monotonic()
-        self._running: Pass | None = None
+    def __init__(self, settings: WorkerSettings[E], outage: Outage, *, settling: bool) -> None:
+        self._settings = settings
+        self._outage = outage
+        self._alive_since = -math.inf if settling else settings.monotonic()
+        self._running: Pass | None = None  # the one pass of a workflow that has crashed
 
-    async def refusal(self, turn: Turn, records: Mapping[str, object]) -> Fail | HandBack | None:
-        """Returns the answer where the body may not run now.
-
-        Otherwise it records that the body is about to run.
-        """
-        holder, lapses = turn.holder, turn.delivery.lapses
-        if lapses < _LOOKED_AT:
+    async def admit(self, turn: Turn, records: Mapping[str, object]) -> Fail | HandBack | None:
+        """Returns `None` if the workflow may run now, and otherwise what to do instead."""
+        lapses = turn.delivery.lapses
+        if lapses < _MIN_LAPSES:
             return None
-        match last_began(records):
-            case {"lapses": int(lapses_then), "crashes": int(crashes)}:
-                crashes += lapses > lapses_then and not self._outage.is_recent
-            case _:
-                crashes = 0
-        if crashes >= self._worker.crashes:
-            how = (
+        crashes = self._count_crashes(lapses, records)
+        if crashes >= self._settings.crashes:
+            reason = (
                 f"each of the last {crashes} times that the body ran, its process ended or was "
-                "blocked for longer than a lease"
+                "blocked for longer than a lease, and nothing was recorded: the body kills its "
+                "process"
             )
-            return Fail(f"{how}, and nothing was recorded: the body kills its process", None)
+            return Fail(reason, None)
+        holder = turn.holder
         if crashes:
-            alone = self._worker.lease / 3 * 4 ** min(crashes - 1, _MOST_FACTORS)
-            if (left := self._began + alone.total_seconds() - self._worker.monotonic()) > 0:
-                why = (
-                    "its last process ended while it ran: it waits until this one has lived for a "
-                    "while without it"
-                )
-                return HandBack(why, timedelta(seconds=left))
-            if self._running is not None:
-                why = (
-                    "its last process ended while it ran, and so did that of another workflow, "
-                    "which runs first"
-                )
-                return HandBack(why, SOON)
+            quarantine = self._quarantine(crashes)
+            if quarantine is not None:
+                return quarantine
             self._running = holder
-        await self._worker.durable.checkpointer.record(
-            holder, f"{BEGAN}{holder.token}", {"lapses": lapses, "crashes": crashes}
-        )
+        note = history.CrashCount(lapses, crashes).as_record()
+        checkpointer = self._settings.durable.checkpointer
+        await checkpointer.record(holder, history.began_key(holder.token), note)
         return None
 
-    def ended(self, holder: Pass) -> None:
-        """The pass is over, and the process is alive: the next suspect may run."""
+    def release(self, holder: Pass) -> None:
+        """Notes that the process has survived a pass, so that the next crashed workflow may run."""
         if self._running == holder:
             self._running = None
+
+    def _count_crashes(self, lapses: int, records: Mapping[str, object]) -> int:
+        last = history.crash_count(records)
+        if last is None:
+            return 0
+        has_crashed = lapses > last.lapses and not self._outage.is_recent
+        return last.crashes + 1 if has_crashed else last.crashes
+
+    def _quarantine(self, crashes: int) -> HandBack | None:
+        """Requeues a crashed workflow while another crash could not be blamed on it alone."""
+        factor: int = 4 ** min(crashes - 1, _MAX_EXPONENT)
+        period = self._settings.lease / 3 * factor
+        left = self._alive_since + period.total_seconds() - self._settings.monotonic()
+        if left > 0:
+            reason = (
+                "its last process ended while it ran: it waits until this one has lived for a "
+                "while without it"
+            )
+            return HandBack(reason, timedelta(seconds=left))
+        if self._running is not None:
+            reason = (
+                "its last process ended while it ran, and so did that of another workflow, "
+                "which runs first"
+            )
+            return HandBack(reason, SOON)
+        return None

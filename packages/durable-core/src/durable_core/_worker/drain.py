@@ -1,4 +1,10 @@
-"""Which steps a worker still begins once it shuts down. [RUN-WORK-BOUNDARY]"""
+"""Which steps a worker still begins once it shuts down.
+
+[RUN-WORK-BOUNDARY] After a signal no step begins: a workflow is handed back when its running steps
+    have ended. After `drain()` steps still begin in the first fifth of the grace time, so that
+    short workflows finish, unless the time left is less than the step's `within` or, without that,
+    than twice the slowest step of the pass.
+"""
 
 import asyncio
 import math
@@ -16,7 +22,8 @@ class Grace:
 
     def __init__(self, length: timedelta) -> None:
         self._length = length.total_seconds()
-        self._ends = self._last_begin = math.inf
+        self._ends = math.inf
+        self._last_begin = math.inf
 
     def start(self) -> None:
         """Starts the period: steps may begin in its early part."""
@@ -29,7 +36,7 @@ class Grace:
         self._last_begin = -math.inf
 
     def covers(self, seconds: float) -> bool:
-        """Says whether a step that is expected to take so long may begin now."""
+        """Returns whether a step that is expected to take so long may begin now."""
         now = time.monotonic()
         return now < self._last_begin and now + seconds < self._ends
 
@@ -43,26 +50,24 @@ class StepGate:
     def __init__(
         self, grace: Grace, is_busy: Callable[[], bool], hand_back: Callable[[], object]
     ) -> None:
-        self._grace, self._is_busy, self._hand_back = grace, is_busy, hand_back
+        self._grace = grace
+        self._is_busy = is_busy
+        self._hand_back = hand_back
         self._slowest = 0.0
         self._stopped = 0  # steps that wait in `stop`
         self._timer: asyncio.TimerHandle | None = None
 
     def note(self, began: float) -> None:
-        """Notes that a step has returned which began at this reading of `time.monotonic`, the clock
-        of the grace period.
-        """
+        """Notes that a step has returned. `began` is its start, by `time.monotonic`."""
         self._slowest = max(self._slowest, time.monotonic() - began)
 
     def admits(self, within: timedelta | None) -> bool:
-        """Says whether a step may begin now. `within` is how long it declares to take."""
+        """Returns whether a step may begin now. `within` is how long it declares to take."""
         expected = self._slowest * _MARGIN if within is None else within.total_seconds()
         return self._grace.covers(expected)
 
     async def stop(self) -> None:
-        """Holds a step until the pass is cancelled, which happens as soon as its running steps have
-        ended.
-        """
+        """Holds a step until the pass is cancelled, which is when its running steps have ended."""
         loop = asyncio.get_running_loop()
         self._stopped += 1
         if self._timer is None:

@@ -1,42 +1,49 @@
-"""One run of a worker: takes turns, lets their bodies run, and ends once everything is answered."""
+"""One run of a worker: takes turns, renews them, and ends once all of them are acknowledged.
 
-from __future__ import annotations
+[RUN-WORK] The part of an id before the first `/`, or all of it, names the body. Turns are renewed
+    three times per liveness window; a body whose claim is lost ends within a third of it. The
+    worker survives an outage of the store. A body's `CancelledError`, or any other `BaseException`
+    but `KeyboardInterrupt`, is that body's failure.
+[RUN-WORK-DRAIN] Nothing more is taken; passes go on for the grace time and are handed back at its
+    end, as the same attempt. A second signal hands back at once, and so does a cancellation, which
+    is raised afterwards; then only a step that is `at_most_once` is waited for, within the grace
+    time: a third signal or second cancellation ends that too. Signal handlers are set, and put
+    back, only for `signals`; outside the main thread there are none.
+[RUN-WORK-THREADS] A step with `in_thread` begins when it has a thread; a function that is cancelled
+    before then never runs. When a step's `timeout` cannot stop it, the log says so while it still
+    runs.
+"""
 
 import asyncio
 import time
-from collections.abc import Coroutine, Mapping
+from collections.abc import Coroutine, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from datetime import timedelta
 from enum import IntEnum
 from functools import partial
-from typing import TYPE_CHECKING, Generic, TypeVar, cast
+from typing import Generic
 
-from durable_core._backoff import without_body
 from durable_core._engine.threads import executor, slots
 from durable_core._failure_report import reason_of
-from durable_core._worker.crash_loops import Suspects
-from durable_core._worker.decisions import HandBack
+from durable_core._worker.crash_loops import CrashLoopDetector
+from durable_core._worker.decisions import SHUTTING_DOWN
 from durable_core._worker.drain import Grace
+from durable_core._worker.lease import Lease
 from durable_core._worker.outage import Outage
-from durable_core._worker.routing import body_of_schedules
-from durable_core._worker.startup import NO_FUNCTION, look_around
-from durable_core._worker.turn import ActiveTurn, Body
+from durable_core._worker.routing import Router
+from durable_core._worker.settings import WorkerSettings, heartbeat_interval
+from durable_core._worker.startup import check_at_startup
+from durable_core._worker.turn import ActiveTurn
+from durable_core.contract import E, Turn
 from durable_core.errors import Misconfigured, SchemaMismatch
 from durable_core.events import log
-from durable_core.keys import SCHEDULE
 
-if TYPE_CHECKING:
-    from durable_core.worker import Worker
-
-E = TypeVar("E")
-
-_MOST_PUT_OFF = 10_000  # how many workflows without a body the worker remembers
-_MOVED_CLOCK = 0.02  # how often to look at a clock that a test moves
+_MOVED_CLOCK = 0.02  # seconds between two readings of a clock that a test moves
 
 
 class Stage(IntEnum):
-    """How far the worker is on its way to its end. [RUN-WORK-DRAIN]"""
+    """How far the shutdown of a worker has come."""
 
     WORKING = 0
     DRAINING = 1  # nothing more is taken, and passes may end or come to a step boundary
@@ -45,254 +52,225 @@ class Stage(IntEnum):
 
 
 class Loop(Generic[E]):
-    """Takes turns and runs them, at most `limit` at once. [RUN-WORK] [RUN-WORK-DRAIN]
+    """Takes turns and runs them, at most `limit` concurrently.
 
     With `settling` it ends when nothing is due, and raises what the store raises. [RUN-SETTLE]
     """
 
-    def __init__(
-        self, worker: Worker[E], bodies: Mapping[str, Body[E]] | Body[E], *, settling: bool
-    ) -> None:
-        self.worker = worker
-        self.outage: Outage = Outage(worker.lease, worker.observer)
-        self.suspects: Suspects[E] = Suspects(worker, self.outage, settling=settling)
-        self.grace: Grace = Grace(worker.grace)
-        self._bodies: Mapping[str, Body[E]] = {} if callable(bodies) else bodies
-        self._only_body: Body[E] | None = bodies if callable(bodies) else None
+    def __init__(self, settings: WorkerSettings[E], router: Router[E], *, settling: bool) -> None:
+        self._settings = settings
+        self._router = router
         self._settling = settling
-        self._turns: dict[ActiveTurn[E], None] = {}
+        self._outage = Outage(settings.lease, settings.observer)
+        self._crash_loops = CrashLoopDetector(settings, self._outage, settling=settling)
+        self.grace: Grace = Grace(settings.grace)
+        self._turns: dict[ActiveTurn[E], None] = {}  # an ordered set
         self._stage = Stage.WORKING
-        self._taking: asyncio.Task[None] | None = None
-        self._runs_in = asyncio.get_running_loop()
-        self._one_ended = asyncio.Event()
-        self._broken: BaseException | None = None
-
-    @property
-    def is_ending(self) -> bool:
-        """Whether passes are to end now, and their answers have little time left."""
-        return self._stage >= Stage.HANDING_BACK
+        self._polling: asyncio.Task[None] | None = None
+        self._event_loop = asyncio.get_running_loop()
+        self._turn_ended = asyncio.Event()
+        self._error: BaseException | None = None
 
     async def run(self) -> None:
-        """Works until it is told to end; a cancellation is raised once everything is answered."""
-        pool = ThreadPoolExecutor(self.worker.limit, "durable")
-        token = executor.set(pool)
-        slots_token = slots.set(asyncio.Semaphore(self.worker.limit))
-        heartbeat = asyncio.create_task(self._renew_all())
-        self._taking = asyncio.create_task(self._take())
-        for task in (heartbeat, self._taking):
-            task.add_done_callback(self._check)
+        """Works until the shutdown. A cancellation is raised once all turns are acknowledged."""
+        pool = ThreadPoolExecutor(self._settings.limit, "durable")
+        executor_token = executor.set(pool)
+        slots_token = slots.set(asyncio.Semaphore(self._settings.limit))
+        heartbeat = asyncio.create_task(self._send_heartbeats())
+        polling = self._polling = asyncio.create_task(self._poll())
+        heartbeat.add_done_callback(self._fail_if_raised)
+        polling.add_done_callback(self._fail_if_raised)
+
         cancelled: asyncio.CancelledError | None = None
-        while True:  # a cancellation is not the end: a turn that nobody answers would lapse
+        while True:  # a cancellation is not the end: the lease of an abandoned turn would expire
             try:
-                while self._turns or not self._taking.done():
-                    await asyncio.wait(
-                        [
-                            self._taking,
-                            *(turn.task for turn in self._turns if turn.task is not None),
-                        ]
-                    )
+                await self._wait_for_turns(polling)
                 heartbeat.cancel()
                 await asyncio.wait((heartbeat,))
                 break
             except asyncio.CancelledError as error:
                 cancelled = error
-                self.end(Stage.HANDING_BACK if self._stage < Stage.HANDING_BACK else Stage.LEAVING)
+                self.shut_down(Stage.LEAVING if self.is_ending else Stage.HANDING_BACK)
+
         slots.reset(slots_token)
-        executor.reset(token)
+        executor.reset(executor_token)
         pool.shutdown(wait=False)
         if cancelled is not None:
             raise cancelled
-        if self._broken is not None:
-            raise self._broken
+        if self._error is not None:
+            raise self._error
 
-    # Ending
+    async def _wait_for_turns(self, polling: asyncio.Task[None]) -> None:
+        while self._turns or not polling.done():
+            tasks = [turn.task for turn in self._turns if turn.task is not None]
+            await asyncio.wait([polling, *tasks])
+
+    # Shutdown
+
+    @property
+    def is_ending(self) -> bool:
+        """Whether passes are to end now, and have little time left for their acknowledgement."""
+        return self._stage >= Stage.HANDING_BACK
 
     def drain(self) -> None:
         """Stops taking turns. Any thread may call this."""
-        with suppress(RuntimeError):  # the event loop is closed, and `run` with it
-            self._runs_in.call_soon_threadsafe(self.end, Stage.DRAINING)
+        with suppress(RuntimeError):  # the event loop is closed, and `run` has ended with it
+            self._event_loop.call_soon_threadsafe(self.shut_down, Stage.DRAINING)
 
-    def end(self, stage: Stage | None = None) -> None:
-        """Moves to a later stage of the shutdown, or for a signal to the next one, in which no step
-        begins.
+    def handle_signal(self) -> None:
+        """Moves to the next stage of the shutdown, and lets no step begin. [RUN-WORK-BOUNDARY]"""
+        self.shut_down(Stage(min(self._stage + 1, Stage.LEAVING)))
+        self.grace.close()
 
-        The grace time starts when `WORKING` is left. [RUN-WORK-BOUNDARY]
-        """
-        if stage is None:
-            self.end(Stage(min(self._stage + 1, Stage.LEAVING)))
-            self.grace.close()
-            return
+    def shut_down(self, stage: Stage) -> None:
+        """Moves to a later stage of the shutdown. The first move starts the grace period."""
         if stage <= self._stage:
             return
         if self._stage is Stage.WORKING:
             self.grace.start()
-            self._runs_in.call_later(self.worker.grace.total_seconds(), self.end, Stage.LEAVING)
+            seconds = self._settings.grace.total_seconds()
+            self._event_loop.call_later(seconds, self.shut_down, Stage.LEAVING)
         self._stage = stage
-        # `begin` may have taken turns all the same: `_start` hands them back
-        if self._taking is not None:
-            self._taking.cancel()
-        if stage >= Stage.HANDING_BACK:
+        # `begin` may have taken turns all the same: `_start` requeues them
+        if self._polling is not None:
+            self._polling.cancel()
+        if self.is_ending:
             for turn in tuple(self._turns):
                 turn.stop(spare=stage is Stage.HANDING_BACK)
 
-    def _check(self, task: asyncio.Task[object]) -> None:
+    def fail(self, error: BaseException) -> None:
+        """Shuts the worker down because of an error, which `run` raises."""
+        if self._error is None:
+            self._error = error
+            log.error("the worker ends: %s", reason_of(error))
+        is_interrupt = isinstance(error, KeyboardInterrupt)
+        self.shut_down(Stage.HANDING_BACK if is_interrupt else Stage.DRAINING)
+
+    def _fail_if_raised(self, task: asyncio.Task[object]) -> None:
         if not task.cancelled() and (error := task.exception()) is not None:
             self.fail(error)
 
-    def fail(self, error: BaseException) -> None:
-        """Ends the worker because of an error, which `run` raises."""
-        if self._broken is None:
-            self._broken = error
-            log.error("the worker ends: %s", reason_of(error))
-        self.end(Stage.HANDING_BACK if isinstance(error, KeyboardInterrupt) else Stage.DRAINING)
+    # Taking turns
 
-    # Taking
-
-    async def _take(self) -> None:
-        worker, outage = self.worker, self.outage
-        wait = timedelta(0) if self._settling else worker.lease / 3
-        is_first = not self._settling
+    async def _poll(self) -> None:
+        settings = self._settings
+        wait = timedelta(0) if self._settling else settings.lease / 3
+        is_starting = not self._settling
         while self._stage < Stage.DRAINING:
-            if len(self._turns) >= worker.limit:
-                await self._until_one_ends()
+            room = settings.limit - len(self._turns)
+            if room <= 0:
+                await self._wait_for_one_turn()
                 continue
-            sent = worker.monotonic()
-            try:
-                async with asyncio.timeout((wait + worker.lease).total_seconds()):
-                    room = worker.limit - len(self._turns)
-                    waited = timedelta(0) if is_first else wait
-                    taken = await worker.durable.begin(
-                        waited, worker.budget, limit=room, worker=worker.name
-                    )
-            except Exception as error:
-                if self._stage >= Stage.DRAINING:
-                    return
-                if self._settling or isinstance(error, (Misconfigured, SchemaMismatch)):
-                    raise
-                await asyncio.sleep(outage.lost("begin", error))
+            sent = settings.monotonic()
+            taken = await self._begin(room, wait, is_starting=is_starting)
+            if taken is None:
                 continue
-            outage.answered("begin")
-            if not self._turns:  # without turns, no renewal would notice that the store is back
-                outage.answered("renew")
             for turn in taken:
-                self._start(ActiveTurn(self, turn, sent))
+                self._start(turn, sent)
             # Only with room left: work comes first. By then a store that detects dead processes has
             # given out their workflows.
-            if is_first and len(taken) < room:
-                is_first = False
-                await look_around(
-                    worker.durable,
-                    self._body_of,
-                    {turn.turn.delivery.workflow for turn in self._turns},
-                )
+            if is_starting and len(taken) < room:
+                is_starting = False
+                own = {active.workflow for active in self._turns}
+                await check_at_startup(settings.durable, self._router, own)
             if self._settling and not taken:
                 if not self._turns:
                     return
-                await self._until_one_ends()
+                await self._wait_for_one_turn()
 
-    async def _until_one_ends(self) -> None:
-        self._one_ended.clear()
-        await self._one_ended.wait()
+    async def _begin(
+        self, room: int, wait: timedelta, *, is_starting: bool
+    ) -> Sequence[Turn] | None:
+        """Asks the store for turns. If it is unavailable, backs off and returns `None`."""
+        settings = self._settings
+        timeout = wait + settings.lease
+        if is_starting:
+            wait = timedelta(0)
+        try:
+            async with asyncio.timeout(timeout.total_seconds()):
+                taken = await settings.durable.begin(
+                    wait, settings.budget, limit=room, worker=settings.name
+                )
+        except Exception as error:
+            if self._stage >= Stage.DRAINING:
+                return None
+            if self._settling or isinstance(error, (Misconfigured, SchemaMismatch)):
+                raise
+            await asyncio.sleep(self._outage.note_failure("begin", error))
+            return None
+        self._outage.note_success("begin")
+        if not self._turns:  # without turns, no renewal would notice that the store is back
+            self._outage.note_success("renew")
+        return taken
 
-    def _start(self, turn: ActiveTurn[E]) -> None:
-        workflow = turn.turn.delivery.workflow
+    async def _wait_for_one_turn(self) -> None:
+        self._turn_ended.clear()
+        await self._turn_ended.wait()
+
+    def _start(self, turn: Turn, sent: float) -> None:
+        lease = Lease(turn, sent, self._settings, self._outage)
+        active = ActiveTurn(lease, self._settings, self._outage, self._crash_loops, self)
+        workflow = turn.delivery.workflow
         if self._stage >= Stage.DRAINING:
-            work = turn.answer(HandBack("the worker ends"))
-        elif (body := self._body_of(workflow)) is None:
-            work = turn.answer(self._without_body(workflow))
+            work = active.acknowledge(SHUTTING_DOWN)
+        elif (body := self._router.find(workflow)) is None:
+            work = active.acknowledge(self._router.postpone(workflow))
         else:
-            work = turn.run(body)
-        self._start_task(turn, work)
+            work = active.run(body)
+        self._start_task(active, work)
 
     def _start_task(self, turn: ActiveTurn[E], work: Coroutine[object, object, object]) -> None:
         self._turns[turn] = None
         turn.task = asyncio.create_task(work)
-        turn.task.add_done_callback(partial(self._task_ended, turn))
+        turn.task.add_done_callback(partial(self._end_turn, turn))
 
-    def _body_of(self, workflow: str) -> Body[E] | None:
-        # every worker has the body of schedules, where the package for it is installed
-        if workflow.startswith(SCHEDULE):
-            make = body_of_schedules()
-            return (
-                None if make is None else cast("Body[E]", make(self.worker.durable, self._body_of))
-            )
-        name = workflow.partition("/")[0]
-        body = self._only_body or self._bodies.get(name)
-        return self._bodies.get("") if body is None and name == workflow else body
-
-    def _without_body(self, workflow: str) -> HandBack:
-        """Puts the workflow off: another worker, newer or older than this one, may have its body.
-
-        Clauses: [RUN-WORK-UNKNOWN]
-        """
-        name, worker, now = workflow.partition("/")[0], self.worker, self.worker.monotonic()
-        known = ", ".join(sorted(filter(None, self._bodies))) or "none"
-        if len(worker.put_off) == _MOST_PUT_OFF:
-            worker.put_off.clear()
-            worker.unknown.clear()
-        if name not in worker.unknown:
-            worker.unknown.add(name)
-            log.warning(
-                "%s: this worker has no function called %r, and leaves the workflow to others; it "
-                "has: %s",
-                workflow,
-                name,
-                known,
-            )
-        since, until = worker.put_off.get(workflow, (now, now))
-        # somebody has woken it, perhaps a worker that has its body, and this one was faster: step
-        # aside
-        if now < until:
-            since = now
-        delay = without_body(now - since)
-        worker.put_off[workflow] = since, now + delay.total_seconds()
-        reason = f"{NO_FUNCTION} {name!r} in the worker {worker.name}, which has: {known}"
-        return HandBack(reason, delay, is_shown=True)
-
-    def _task_ended(self, turn: ActiveTurn[E], task: asyncio.Task[object]) -> None:
-        # before its first line, so nobody has answered
-        if task.cancelled() and turn.answering is None:
-            return self._start_task(turn, turn.answer(HandBack("the worker ends")))
+    def _end_turn(self, turn: ActiveTurn[E], task: asyncio.Task[object]) -> None:
+        if task.cancelled() and turn.decision is None:  # before the first line of its coroutine
+            self._start_task(turn, turn.acknowledge(SHUTTING_DOWN))
+            return
         del self._turns[turn]
-        self._one_ended.set()
-        self._check(task)
+        self._turn_ended.set()
+        self._fail_if_raised(task)
 
-    # Signs of life
+    # Heartbeats
 
-    async def _renew_all(self) -> None:
+    async def _send_heartbeats(self) -> None:
         """Renews turns, and ends the passes of those that are lost, until it is cancelled.
 
-        Clauses: [RUN-WORK]
-
         A renewal is never cancelled: on a slow network it may need several round trips, and its
-        answer counts whenever it comes. Another one is sent beside it, and the pass ends only when
+        reply counts whenever it comes. Another one is sent beside it, and the pass ends only when
         none was confirmed for a whole lease.
         """
-        worker, third = self.worker, self.worker.lease.total_seconds() / 3
-        pause = min(third / 10, 1.0) if worker.monotonic is time.monotonic else _MOVED_CLOCK
-        was_late = False
+        interval = heartbeat_interval(self._settings)
+        has_real_clock = self._settings.monotonic is time.monotonic
+        tick = min(interval / 10, 1.0) if has_real_clock else _MOVED_CLOCK
+        skips_tick = False
         async with asyncio.TaskGroup() as renewals:
             while True:
-                due = self._runs_in.time() + pause
-                await asyncio.sleep(pause)
-                late = self._runs_in.time() - due
-                if late >= third:
-                    advice = "use in_thread for what blocks"
-                    log.warning(
-                        "the event loop was blocked for %.1f s, longer than a third of the lease: "
-                        "%s",
-                        late,
-                        advice,
-                    )
-                was_late = late >= third / 2 and not was_late
-                if was_late:
-                    continue  # the answers to renewals may be here already, unread: they come first
-                now = worker.monotonic()
-                for turn in [
-                    turn for turn in self._turns if turn.due <= now or turn.questions() is not None
-                ]:
-                    turn.due = now + third
-                    if turn.unconfirmed and turn.claim.window_left <= 0:
-                        turn.lose()
-                    else:
-                        renewals.create_task(turn.renew())
+                expected = self._event_loop.time() + tick
+                await asyncio.sleep(tick)
+                lag = self._event_loop.time() - expected
+                if lag >= interval:
+                    _log_blocked(lag)
+                # After a lag, the replies to renewals may be here already, unread. They come first,
+                # but never twice in a row.
+                skips_tick = lag >= interval / 2 and not skips_tick
+                if not skips_tick:
+                    self._renew_due_turns(renewals, interval)
+
+    def _renew_due_turns(self, renewals: asyncio.TaskGroup, interval: float) -> None:
+        now = self._settings.monotonic()
+        for turn in [turn for turn in self._turns if turn.needs_renewal(now)]:
+            turn.lease.next_renewal = now + interval
+            if turn.lease.has_expired:
+                turn.abandon()
+            else:
+                renewals.create_task(turn.renew())
+
+
+def _log_blocked(seconds: float) -> None:
+    log.warning(
+        "the event loop was blocked for %.1f s, longer than a third of the lease: "
+        "use in_thread for what blocks",
+        seconds,
+    )

@@ -5,9 +5,9 @@ Clauses: [RUN-SEAL] [RUN-CODEC-NOTE]
 
 from collections.abc import Mapping
 
-from durable_core._engine.records import Records, last_attempt
 from durable_core._failure_report import leaves
 from durable_core.contract import Checkpointer, E_contra, Pass
+from durable_core.history import History, last_attempt
 from durable_core.sealing import CODEC_NOTE, Sealer
 
 
@@ -24,16 +24,12 @@ def seal_failure(sealer: Sealer, reason: str, error: BaseException | None) -> st
     return reason if error is None else sealer.seal(reason, f"{kind_of(error)}: ")
 
 
-def seal_retry(
-    sealer: Sealer, reason: str | None, records: Records[E_contra], key: str
-) -> str | None:
+def seal_retry(sealer: Sealer, reason: str, records: History, key: str) -> str:
     """Returns what to store as the reason why a step waits for its next attempt."""
-    attempt = None if reason is None else last_attempt(records, key)[1]
-    return (
-        reason
-        if reason is None or attempt is None
-        else sealer.seal(reason, f"step {key!r}: {attempt['kind']}: ")
-    )
+    attempt = last_attempt(records, key)
+    if attempt is None:
+        return reason
+    return sealer.seal(reason, f"step {key!r}: {attempt.kind}: ")
 
 
 def observable(sealer: Sealer, reason: str, error: BaseException | None) -> str:
@@ -47,17 +43,14 @@ async def note_codec(
     holder: Pass,
     records: Mapping[str, object],
 ) -> None:
-    """Records a known value, if a client with the default codec could not tell otherwise that it
-    has the wrong one.
+    """Records a known value, from which a client with the default codec learns its mistake.
 
     [RUN-CODEC-NOTE] With a custom codec, a worker records `None` under `life:codec` before the body
         runs if the workflow has no records, or if the codec's output is valid JSON for another
         value. So the default codec fails on every workflow that has run, or reads something else
         than `None` there.
     """
-    if (
-        sealer.has_custom_codec
-        and CODEC_NOTE not in records
-        and (not records or sealer.looks_like_json)
-    ):
+    if not sealer.has_custom_codec or CODEC_NOTE in records:
+        return
+    if not records or sealer.looks_like_json:
         await checkpointer.record(holder, CODEC_NOTE, None)

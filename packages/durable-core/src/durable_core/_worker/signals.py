@@ -18,18 +18,21 @@ def quiet_interrupt() -> Generator[None]:
     `asyncio.run` answers Ctrl+C by cancelling the block, and would raise `KeyboardInterrupt`
     afterwards.
     """
-    before, interrupted = signal.getsignal(signal.SIGINT), list[int]()
+    before = signal.getsignal(signal.SIGINT)
+    signals = (signal.SIGINT,) if callable(before) and _is_main_thread() else ()
+    was_interrupted = False
 
     def handle(number: int, frame: FrameType | None) -> None:
-        interrupted.append(number)
+        nonlocal was_interrupted
+        was_interrupted = True
         if callable(before):
             before(number, frame)
 
     try:
-        with _handled(handle, (signal.SIGINT,) if callable(before) and _is_main() else ()):
+        with _install_handler(handle, signals):
             yield
     except asyncio.CancelledError:
-        if not interrupted:
+        if not was_interrupted:
             raise
         log.warning(
             "stopped by Ctrl+C: workflows that have not ended go on when a worker runs again"
@@ -38,7 +41,7 @@ def quiet_interrupt() -> Generator[None]:
 
 
 @contextmanager
-def signals_call(call: Callable[[], object], signals: Sequence[Signals]) -> Generator[None]:
+def call_on_signals(call: Callable[[], object], signals: Sequence[Signals]) -> Generator[None]:
     """Calls `call` in the running loop for each signal that comes.
 
     It needs nothing of the loop, so that it works on loops without signal handlers; handlers of the
@@ -46,15 +49,15 @@ def signals_call(call: Callable[[], object], signals: Sequence[Signals]) -> Gene
     and nothing else. [RUN-WORK-DRAIN]
     """
     loop = asyncio.get_running_loop()
-    if signals and not _is_main():
+    if signals and not _is_main_thread():
         log.warning("signals cannot be handled outside the main thread: call drain()")
         signals = ()
-    with _handled(lambda _number, _frame: loop.call_soon_threadsafe(call), signals):
+    with _install_handler(lambda _number, _frame: loop.call_soon_threadsafe(call), signals):
         yield
 
 
 @contextmanager
-def _handled(
+def _install_handler(
     handle: Callable[[int, FrameType | None], object], signals: Sequence[Signals]
 ) -> Generator[None]:
     before = {number: signal.signal(number, handle) for number in signals}
@@ -65,5 +68,5 @@ def _handled(
             signal.signal(number, signal.SIG_DFL if handler is None else handler)
 
 
-def _is_main() -> bool:
+def _is_main_thread() -> bool:
     return threading.current_thread() is threading.main_thread()

@@ -1,0 +1,143 @@
+"""What must be recorded, cancelled or reported before the store gets a turn's decision.
+
+Each part is safe to repeat, because it runs before every attempt to send the decision.
+"""
+
+from dataclasses import replace
+from typing import Generic
+
+from durable_core._engine.children import cancel_children
+from durable_core._engine.records import Records
+from durable_core._store_calls import revive_failed
+from durable_core._worker.decisions import Decision, Fail, Finish, HandBack
+from durable_core._worker.parent import ParentLink
+from durable_core._worker.sealing import kind_of
+from durable_core._worker.settings import WorkerSettings, may_log_messages
+from durable_core.contract import E, Finished
+from durable_core.errors import Unread
+from durable_core.events import log
+from durable_core.execution import ActivePass
+from durable_core.keys import CANCEL, CANCELLED
+from durable_core.run import Again
+
+
+class Finalizer(Generic[E]):
+    """Finalizes one turn.
+
+    `records` is `None` if they were not loaded, and `active` if the workflow function did not run.
+    """
+
+    def __init__(
+        self,
+        settings: WorkerSettings[E],
+        workflow: str,
+        parent: ParentLink[E],
+        records: Records[E] | None,
+        active: ActivePass[E] | None,
+    ) -> None:
+        self._settings = settings
+        self._workflow = workflow
+        self._parent = parent
+        self._records = records
+        self._pass = active
+
+    async def prepare(self, decision: Decision) -> Decision:
+        """Does what the decision requires first, and returns the decision to send.
+
+        Raises:
+            Unread: A message came that the workflow has to see before it finishes.
+        """
+        if isinstance(decision, Fail) and self._records is not None:
+            decision = await self._apply_cancellation(decision, self._records)
+        continues_as_new = isinstance(decision, Finish) and isinstance(decision.value, Again)
+        if continues_as_new or isinstance(decision, HandBack):
+            return decision
+        if self._pass is not None:
+            has_failed = isinstance(decision, Fail)
+            await self._pass.early.record_positions(self._pass.called, has_failed=has_failed)
+        if isinstance(decision, Finish) and self._records is not None:
+            return await self._prepare_finish(decision, self._records)
+        if isinstance(decision, Fail):
+            await self._prepare_failure(decision)
+        return decision
+
+    async def _prepare_finish(self, finish: Finish, records: Records[E]) -> Finish:
+        """Cancels the children and notifies the parent. [RUN-CHILD]
+
+        After that the end is final: a late message does not make the workflow run again.
+        """
+        if not self._parent.is_waiting and not records.children():
+            return finish
+        if finish.seen is not None and self._pass is not None:
+            await records.refresh()
+            if records.entries(finish.seen or None):
+                raise Unread(self._workflow)
+            # should this worker die now, the next pass reads no more than this one
+            await self._pass.record_empty_reads()
+        reason = "the workflow that started it has ended"
+        await cancel_children(self._settings.durable, records, reason)
+        await self._parent.report(Finished(finish.value))
+        return replace(finish, seen=None)
+
+    async def _prepare_failure(self, failure: Fail) -> None:
+        if self._pass is not None:
+            await self._pass.rejections.record()
+        if failure.is_permanent:
+            if self._pass is not None:
+                await self._pass.reset_attempts()
+            await self._parent.report_failure(failure.reason)
+
+    # A cancellation does not depend on a working workflow function. [RUN-CANCEL-FAILED]
+
+    async def _apply_cancellation(self, failure: Fail, records: Records[E]) -> Decision:
+        """Returns what becomes of a failure if the workflow was cancelled."""
+        if CANCEL not in records.loaded:
+            if failure.is_permanent:
+                await records.refresh()
+                if CANCEL in records:
+                    return HandBack("it was cancelled while it failed")
+            return failure
+        if self._has_begun_cleanup(records):  # which has failed, and somebody has to see that
+            return failure
+        reason = str(records[CANCEL])
+        await cancel_children(self._settings.durable, records, reason)
+        may_be_outdated = self._pass is not None and self._pass.may_be_outdated
+        may_recover = failure.error is None or may_be_outdated
+        if may_recover and not failure.is_permanent:
+            return failure
+        self._log_skipped_cleanup(failure)
+        return Finish.cancelled(reason)
+
+    def _has_begun_cleanup(self, records: Records[E]) -> bool:
+        if self._pass is None:
+            return CANCELLED in records
+        return self._pass.is_cancellation_delivered
+
+    def _log_skipped_cleanup(self, failure: Fail) -> None:
+        why = failure.reason
+        if failure.error is not None and not may_log_messages(self._settings):
+            why = kind_of(failure.error)
+        log.warning(
+            "%s: ends as cancelled without cleanup, because it fails before it is told: %s",
+            self._workflow,
+            why,
+        )
+
+    async def revive_if_cancelled(self) -> None:
+        """Revives a workflow that was cancelled just before the store had its permanent failure.
+
+        `cancel` found nothing to revive at that moment.
+        """
+        if self._records is None or CANCEL in self._records.loaded:
+            return
+        store = self._settings.durable
+        try:
+            newer = await store.checkpointer.load(self._workflow, skip=len(self._records.loaded))
+            if CANCEL in newer:
+                await revive_failed(store, self._workflow)
+        except Exception as error:
+            log.warning(
+                "%s: if it was cancelled while it failed, cancel it again: %s",
+                self._workflow,
+                type(error).__name__,
+            )

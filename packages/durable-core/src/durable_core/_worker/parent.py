@@ -1,0 +1,66 @@
+"""The worker's side of a child workflow: reports its end to the parent, once. [RUN-CHILD]"""
+
+from collections.abc import Mapping
+from typing import Generic
+
+from durable_core import history
+from durable_core._store_calls import send_to_engine
+from durable_core._worker.decisions import Fail
+from durable_core._worker.lease import Lease
+from durable_core.contract import Durable, E, Failed, Finished
+from durable_core.errors import Fenced, GiveUp
+from durable_core.keys import ENDED
+
+
+class ParentLink(Generic[E]):
+    """What one turn owes to the workflow that started its workflow, if there is one."""
+
+    def __init__(self, store: Durable[E], lease: Lease[E]) -> None:
+        self._store = store
+        self._lease = lease
+        self._parent: str | None = None  # until it has been notified
+        self.has_reported: bool = False
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether there is a parent that has yet to be notified."""
+        return self._parent is not None
+
+    async def admit(self, records: Mapping[str, object]) -> Fail | None:
+        """Reads who the parent is. Returns a failure if a child that has failed must not run."""
+        parent = self._parent = history.parent_of(records)
+        reported = None if parent is None else history.reported_failure(records)
+        if parent is None or reported is None:
+            return None
+        if not history.is_cancellation_pending(records):  # a cancelled child runs in order to end
+            if self._lease.turn.delivery.lapses:
+                # its worker died after the parent had the failure, and before the store had it
+                return Fail(reported, None, error=GiveUp(reported))
+            if isinstance(await self._store.result(parent), Finished):
+                reason = f"{parent}, which started it, has ended without it: start another one"
+                return Fail(reason, None)
+        # it runs again, so the failure that it reported is void
+        holder = self._lease.turn.holder
+        await self._store.checkpointer.record(holder, history.began_key(holder.token), None)
+        return None
+
+    async def report_failure(self, reason: str) -> None:
+        """Notes a permanent failure in the child's records, and then notifies the parent."""
+        if self._parent is None:
+            return
+        holder = self._lease.turn.holder
+        key = history.failure_report_key(holder.token)
+        await self._store.checkpointer.record(holder, key, history.failure_report_record(reason))
+        await self.report(Failed(reason))
+
+    async def report(self, ended: Finished[object] | Failed) -> None:
+        """Notifies the parent, unless another pass has the workflow and may end differently."""
+        if self._parent is None:
+            return
+        holder = self._lease.turn.holder
+        if await self._store.renew(self._lease.turn) is None:
+            raise Fenced(holder.workflow, holder.token)
+        record = history.child_end_record(ended)
+        await send_to_engine(self._store, self._parent, ENDED + holder.workflow, record)
+        self._parent = None
+        self.has_reported = True
