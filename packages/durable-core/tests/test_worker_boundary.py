@@ -9,7 +9,8 @@ from datetime import timedelta
 import pytest
 
 from durable_conformance.testing import ManualClock, MemoryDurable
-from durable_core import Finished, Run, Worker, _drain, in_thread, result, start, status
+from durable_core import Finished, Run, Worker, in_thread, result, start, status
+from durable_core._worker import drain
 
 MINUTE = timedelta(minutes=1)
 
@@ -50,7 +51,7 @@ class Steps:
 @pytest.fixture
 def steps(monkeypatch):
     made = Steps()
-    monkeypatch.setattr(_drain, "time", made)
+    monkeypatch.setattr(drain, "time", made)
     monkeypatch.setattr("durable_core._engine.steps.time", made)
     return made
 
@@ -114,7 +115,7 @@ async def test_running_steps_end_before_the_workflow_is_handed_back(steps, monke
     """RUN-WORK-BOUNDARY: a branch at the boundary cuts off no other, nor a step inside a running
     step.
     """
-    monkeypatch.setattr(_drain, "_POLL", 0)
+    monkeypatch.setattr(drain, "_POLL", 0)
     second = asyncio.Event()
 
     async def job(run: Run):
@@ -187,10 +188,8 @@ async def test_the_timeout_of_a_blocking_step_is_logged_while_it_blocks(caplog):
 
     await start(store, "report/1")
     settling = asyncio.create_task(Worker(store).settle(report))
-    while (
-        "report/1: step 'download' has passed its timeout" not in caplog.text
-        and not settling.done()
-    ):  # noqa: ASYNC110
+    warning = "report/1: step 'download' has passed its timeout"
+    while warning not in caplog.text and not settling.done():  # noqa: ASYNC110
         await asyncio.sleep(0.005)
     release.set()
     await settling

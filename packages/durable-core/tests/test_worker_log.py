@@ -61,7 +61,7 @@ Traceback (most recent call last):
     return f"receipt for {customer['iban']}"
 KeyError: 'iban'
 payment/42: attempt 2 failed in step 'charge': KeyError: 'iban' (shop.py:10); not tried again until revive(store, 'payment/42')
-"""
+"""  # noqa: E501
 
 
 def test_work_log_the_first_mistake_is_printed_without_any_logging_configured(

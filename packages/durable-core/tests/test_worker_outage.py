@@ -288,9 +288,7 @@ async def test_work_retry_an_outcome_refused_by_finish_gives_up() -> None:
     assert isinstance(await durable.result("job/1"), Failed)
 
 
-async def test_work_a_store_that_stays_away_while_answering_is_given_up_when_the_window_is_over() -> (
-    None
-):
+async def test_work_a_store_that_stays_away_while_answering_is_given_up_after_the_lease() -> None:
     """RUN-WORK: the slot is free again; the workflow comes back when its lease is over, with every
     record.
     """
