@@ -6,8 +6,7 @@ import asyncio
 import threading
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Coroutine
-from datetime import datetime, timedelta
-from enum import StrEnum
+from datetime import timedelta
 from typing import cast
 
 import pytest
@@ -20,12 +19,7 @@ from durable_core.errors import Fenced, Misconfigured, NotEncodable
 
 LEASE = timedelta(seconds=10)
 BUDGET = timedelta(seconds=60)
-SECOND = timedelta(seconds=1)
 INBOX_ONE = "inbox:00000000000000000001"
-
-
-class Colour(StrEnum):
-    RED = "red"
 
 
 REFUSED: list[object] = [
@@ -85,38 +79,13 @@ async def claimed(store: MemoryCheckpointer, workflow: str = "w") -> Pass:
     return holder
 
 
-# -------------------------------------------------------------------------------- values (K13, K14)
-
-
-async def test_values_are_kept_as_they_were_when_handed_in(store: MemoryCheckpointer) -> None:
-    """Case 128: what is mutated afterwards, on either side, changes nothing; a tuple comes back a
-    list.
-
-    Clauses: [CKP-LOAD-CODEC]
-    """
-    holder, value = await claimed(store), [1, [2]]
-    recorded = await store.record(holder, "recorded", value)
-    supplied = await store.supply("w", "supplied", value)
-    entry = await store.append("w", value)
-    await store.record(holder, "tuple", (1, (2,)))
-    value.append(3)
-    for held in (recorded.value, supplied.value, entry.value):
-        mutable(held).append(4)
-    loaded = await store.load("w")
-    assert loaded == {
-        "recorded": [1, [2]],
-        "supplied": [1, [2]],
-        entry.key: [1, [2]],
-        "tuple": [1, [2]],
-    }
-    loaded["recorded"] = "changed"
-    assert (await store.load("w"))["recorded"] == [1, [2]]
+# ------------------------------------------------------------------------------------------- values
 
 
 async def test_a_value_changed_while_the_call_is_under_way_is_recorded_as_it_was(
     store: MemoryCheckpointer,
 ) -> None:
-    """Case 128: the encoding is taken when the call is made. [CKP-LOAD-CODEC]"""
+    """The encoding is taken when the call is made. [CKP-LOAD-CODEC]"""
     holder, value = await claimed(store), [1]
     recording = asyncio.ensure_future(store.record(holder, "k", value))
     await asyncio.sleep(0)
@@ -128,7 +97,7 @@ async def test_a_value_changed_while_the_call_is_under_way_is_recorded_as_it_was
 async def test_record_refused_names_workflow_and_key_and_leaves_the_claim_usable(
     store: MemoryCheckpointer, value: object
 ) -> None:
-    """Cases 53, 56, 60: refused alike by every method, with nothing written.
+    """Refused alike by every method, with nothing written.
 
     Clauses: [CKP-RECORD-REFUSED] [CDC-REFUSE]
     """
@@ -152,7 +121,7 @@ async def test_record_refused_names_workflow_and_key_and_leaves_the_claim_usable
 async def test_odd_and_empty_values_come_back_exactly(
     store: MemoryCheckpointer, value: object
 ) -> None:
-    """Cases 58, 61, 132: NUL, huge integers and empty results are results, through every method.
+    """NUL, huge integers and empty results are results, through every method.
 
     Clauses: [CDC-ROUND]
     """
@@ -188,93 +157,7 @@ async def test_a_codec_of_another_kind_is_used_both_ways() -> None:
         await store.supply("w", "b", "broken")
 
 
-# --------------------------------------------------------------------------------- races (K06, K18)
-
-
-async def test_record_once_of_two_writers_at_once(store: MemoryCheckpointer) -> None:
-    """Case 17: one wins, both get its value, and the loser moves nothing.
-
-    Clauses: [CKP-RECORD-ONCE] [CKP-RECORD-STILL]
-    """
-    holder = await claimed(store)
-    for number in range(1_000):
-        async with asyncio.TaskGroup() as group:
-            writers = [
-                group.create_task(store.record(holder, f"k{number}", value))
-                for value in ("one", "other")
-            ]
-        answers = [writer.result() for writer in writers]
-        assert sorted(answer.first for answer in answers) == [False, True]
-        assert {answer.value for answer in answers} == {
-            (await store.load("w", skip=number))[f"k{number}"]
-        }
-    assert list(await store.load("w")) == [f"k{number}" for number in range(1_000)]
-
-
-async def test_history_keeps_the_time_of_the_winning_write(
-    store: MemoryCheckpointer, clock: ManualClock
-) -> None:
-    """Case 139: replays and losers move nothing; times are aware and never go back.
-
-    Clauses: [CKP-HISTORY-TIME] [CKP-HISTORY-RISING]
-    """
-    holder, times = await claimed(store), list[datetime]()
-    for number in range(5):
-        times.append(clock.now())
-        await store.record(holder, f"k{number}", number)
-        clock.advance(timedelta(milliseconds=200))
-    for _ in range(3):
-        clock.advance(timedelta(seconds=20))
-        replayed = await claimed(store)
-        for number in range(5):
-            assert await store.record(replayed, f"k{number}", number) == Recorded(number, True)
-            assert await store.supply("w", f"k{number}", "late") == Recorded(number, False)
-        await store.release(replayed)
-    history = await store.history("w")
-    assert {key: written.value for key, written in history.items()} == await store.load("w")
-    assert [written.at for written in history.values()] == times
-    assert all(written.at.utcoffset() == timedelta(0) for written in history.values())
-
-
-async def test_append_once_of_many_senders_at_once_makes_one_entry(
-    store: MemoryCheckpointer,
-) -> None:
-    """Case 80: with `once` one entry for all, without it one for each call.
-
-    Clauses: [CKP-APPEND-ONCE] [CKP-APPEND-DISTINCT]
-    """
-    async with asyncio.TaskGroup() as group:
-        same = [group.create_task(store.append("w", "paid", once="id")) for _ in range(200)]
-        others = [group.create_task(store.append("v", "paid")) for _ in range(200)]
-    assert {sender.result().key for sender in same} == {INBOX_ONE}
-    assert sorted(sender.result().key for sender in others) == list(await store.load("v"))
-    assert (len(await store.load("w")), len(await store.load("v"))) == (1, 200)
-
-
-async def test_load_isolated_ids_however_strange(store: MemoryCheckpointer) -> None:
-    """No id sees another one's records or claim. [CKP-LOAD-ISOLATED] [CKP-LOAD-EMPTY]"""
-    ids = [
-        "w",
-        "W",
-        " w",
-        "w ",
-        "w/",
-        "{w}",
-        "w:claim",
-        "é",
-        "e\u0301",
-        "%",
-        "inbox:",
-        "\n",
-        "w" * 1_000,
-    ]
-    for number, workflow in enumerate(ids):
-        assert await store.load(workflow) == {}
-        await store.supply(workflow, "k", number)
-        assert (await claimed(store, workflow)).workflow == workflow
-    assert [await store.load(workflow) for workflow in ids] == [
-        {"k": number} for number in range(len(ids))
-    ]
+# -------------------------------------------------------------------------------------------- races
 
 
 async def test_discard_leaves_nothing_behind_and_the_next_token_is_higher(
@@ -297,7 +180,7 @@ async def test_discard_leaves_nothing_behind_and_the_next_token_is_higher(
     assert (await store.discard("w"), await store.discard("w"), store.data) == (1, 0, {})
 
 
-# ------------------------------------------------------------------------------- effects (K08, K29)
+# ------------------------------------------------------------------------------------------ effects
 
 
 async def test_transact_applies_once_and_then_gives_what_is_recorded(
@@ -318,7 +201,7 @@ async def test_transact_applies_once_and_then_gives_what_is_recorded(
 async def test_transact_atomic_an_effect_that_raises_leaves_the_dict_as_it_was(
     store: MemoryCheckpointer,
 ) -> None:
-    """Case 129: also what lies deep inside, and after an exception of any kind; the claim stays
+    """Also what lies deep inside, and after an exception of any kind; the claim stays
     usable.
 
     Clauses: [CKP-TRANSACT-ATOMIC]
@@ -343,18 +226,6 @@ async def test_transact_atomic_an_effect_that_raises_leaves_the_dict_as_it_was(
     assert await store.transact(holder, "k", lambda data: "fine") == "fine"
 
 
-async def test_transact_fenced_runs_nothing(store: MemoryCheckpointer, clock: ManualClock) -> None:
-    """A superseded pass is asked first, also for a key that is recorded. [CKP-TRANSACT-FENCED]"""
-    holder = await claimed(store)
-    await store.record(holder, "there", 1)
-    clock.advance(LEASE)
-    await claimed(store)
-    for key in ("k", "there"):
-        with pytest.raises(Fenced):
-            await store.transact(holder, key, lambda data: data.update(ran=True))
-    assert store.data == {}
-
-
 def driven(call: Coroutine[object, None, object]) -> object:
     """Run a coroutine of the store to its end without an event loop, as a re-entering effect
     must.
@@ -369,7 +240,7 @@ def driven(call: Coroutine[object, None, object]) -> object:
 async def test_transact_supplied_by_the_effect_itself_undoes_the_effect(
     store: MemoryCheckpointer,
 ) -> None:
-    """Case 129: an effect that re-enters the store neither hangs nor corrupts; first writer wins.
+    """An effect that re-enters the store neither hangs nor corrupts; first writer wins.
 
     Clauses: [CKP-TRANSACT-SUPPLIED]
     """
@@ -389,7 +260,7 @@ async def test_transact_supplied_by_the_effect_itself_undoes_the_effect(
 async def test_transact_superseded_while_the_effect_runs_is_fenced_and_undone(
     store: MemoryCheckpointer, clock: ManualClock
 ) -> None:
-    """Case 129: the fence is asked again when the effect has returned. [CKP-TRANSACT-FENCED]"""
+    """The fence is asked again when the effect has returned. [CKP-TRANSACT-FENCED]"""
     holder = await claimed(store)
 
     def effect(data: dict[str, object]) -> object:
@@ -406,7 +277,7 @@ async def test_transact_superseded_while_the_effect_runs_is_fenced_and_undone(
 async def test_transact_inside_an_effect_is_refused_at_once_and_everything_undone(
     store: MemoryCheckpointer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Case 129: one effect inside another could not be undone without its record.
+    """One effect inside another could not be undone without its record.
 
     Clauses: [CKP-TRANSACT-ATOMIC]
     """
@@ -438,17 +309,6 @@ async def test_transact_refuses_what_is_no_plain_function(store: MemoryCheckpoin
     with pytest.raises(Misconfigured, match="cannot be copied"):
         await store.transact(holder, "k", lambda data: data.clear())
     assert await store.load("w") == {}
-
-
-async def test_transact_live_is_a_sign_of_life(
-    store: MemoryCheckpointer, clock: ManualClock
-) -> None:
-    """Whether its effect runs or is recorded already. [CKP-TRANSACT-LIVE]"""
-    holder = await claimed(store)
-    for _ in range(3):
-        clock.advance(LEASE - SECOND)
-        await store.transact(holder, "k", lambda data: None)
-        assert await store.claim("w", BUDGET, LEASE) is None
 
 
 # ----------------------------------------------------------------------- sharing, validation, words

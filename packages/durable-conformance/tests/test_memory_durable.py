@@ -2,14 +2,14 @@
 
 import asyncio
 import threading
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Coroutine
 from datetime import UTC, datetime, timedelta
 
 import pytest
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import Memory, MemoryCheckpointer, MemoryDurable
-from durable_core.contract import Entry, Failed, Finished, Recorded, Turn
+from durable_core.contract import Finished, Recorded, Turn
 from durable_core.errors import Fenced, Misconfigured, NotEncodable, ReservedKey
 
 LEASE = timedelta(seconds=10)
@@ -40,76 +40,11 @@ async def settled() -> None:
         await asyncio.sleep(0)
 
 
-def read(records: Mapping[str, object] | None) -> dict[str, object]:
-    assert records is not None
-    return dict(records)
-
-
 # --------------------------------------------------------------------------------------- the client
 
 
-async def test_arrive_before_any_pass_is_found_by_the_first(durable: MemoryDurable) -> None:
-    """Case 77: neither the value nor the message is lost.
-
-    Clauses: [DUR-ARRIVE] [DUR-DELIVER] [DUR-BEGIN-FRESH]
-    """
-    assert await durable.arrive("w", "payment", 5) == Recorded(5, True)
-    entry = await durable.deliver("w", "hello")
-    assert read((await begun(durable)).records) == {"payment": 5, entry.key: "hello"}
-    assert await durable.begin(ZERO, BUDGET) == []
-
-
-async def test_arrive_by_many_senders_is_one_value_and_one_wakeup(durable: MemoryDurable) -> None:
-    """Case 80: all calls succeed; delivered without `once` each makes an entry.
-
-    Clauses: [DUR-ARRIVE] [DUR-DELIVER]
-    """
-    async with asyncio.TaskGroup() as group:
-        arrivals = [
-            group.create_task(durable.arrive("w", "order", number)) for number in range(200)
-        ]
-        plain = [group.create_task(durable.deliver("w", "paid")) for _ in range(200)]
-        once = [group.create_task(durable.deliver("w", "paid", once="id")) for _ in range(200)]
-    assert sum(arrival.result().first for arrival in arrivals) == 1
-    assert len({arrival.result().value for arrival in arrivals}) == 1
-    assert (
-        len({sender.result().key for sender in plain}),
-        len({sender.result().key for sender in once}),
-    ) == (200, 1)
-    assert len(await durable.begin(ZERO, BUDGET, limit=10)) == 1
-    assert len(await durable.checkpointer.load("w")) == 202
-
-
-async def test_first_decision_stands_and_the_second_is_told_so(durable: MemoryDurable) -> None:
-    """Case 81: the late one returns normally, with the first value, and wakes too.
-
-    Clauses: [DUR-ARRIVE] [CKP-SUPPLY-ONCE]
-    """
-    assert await durable.arrive("w", "decision", "approve") == Recorded("approve", True)
-    await durable.pause(await begun(durable), None)
-    assert await durable.arrive("w", "decision", "reject") == Recorded("approve", False)
-    assert read((await begun(durable)).records) == {"decision": "approve"}
-
-
-async def test_deliveries_during_and_after_the_last_pass_stay_readable(
-    durable: MemoryDurable,
-) -> None:
-    """Case 79: a finished workflow keeps them, and is answered without a turn.
-
-    Clauses: [CKP-APPEND-RECORD] [DUR-BEGIN] [DUR-FINISH]
-    """
-    await durable.deliver("w", 1)
-    turn = await begun(durable)
-    await durable.deliver("w", 2)
-    await durable.finish(turn, "done")
-    await durable.deliver("w", 3)
-    assert await durable.begin(ZERO, BUDGET) == []
-    assert list((await durable.checkpointer.load("w")).values()) == [1, 2, "done", 3]
-    assert await durable.scheduler.next_delivery(ZERO) is None
-
-
 async def test_delete_while_a_pass_is_inside(durable: MemoryDurable, clock: ManualClock) -> None:
-    """Case 91: the pass is fenced at its record, and its answer reinstates nothing.
+    """The pass is fenced at its record, and its answer reinstates nothing.
 
     Clauses: [DUR-DELETE] [SCH-WAKE-CANCELLED]
     """
@@ -131,27 +66,6 @@ async def test_delete_while_a_pass_is_inside(durable: MemoryDurable, clock: Manu
         None,
         "<Memory of 0 workflows>",
     )
-
-
-async def test_new_life_of_a_deleted_id_sees_nothing_of_the_old_one(durable: MemoryDurable) -> None:
-    """Case 92: not its records, nor the ids of its senders; and its tokens rise.
-
-    Clauses: [DUR-DELETE] [CKP-CLAIM-RISING]
-    """
-    await durable.arrive("w", "input", "old")
-    await durable.deliver("w", "old", once="id")
-    old = await begun(durable)
-    await durable.finish(old, "old")
-    await durable.delete("w")
-    await durable.arrive("w", "input", "new")
-    assert await durable.deliver("w", "new", once="id") == Entry(
-        "inbox:00000000000000000001", "new"
-    )
-    new = await begun(durable)
-    assert list(read(new.records).values()) == ["new", "new"]
-    assert new.holder.token > old.holder.token
-    with pytest.raises(Fenced):
-        await durable.finish(old, "old")
 
 
 async def test_clients_may_not_use_reserved_keys_but_may_start(durable: MemoryDurable) -> None:
@@ -275,52 +189,8 @@ async def test_begin_gives_a_sleeper_no_earlier_than_its_due_instant(
     assert turn.holder.at == turn.delivery.due == due
 
 
-async def test_wakeup_during_a_pass_is_due_at_once_after_it(
-    durable: MemoryDurable, clock: ManualClock
-) -> None:
-    """Whatever deadline the pass chose. [SCH-WAKE-NEWER] [DUR-PAUSE]"""
-    await durable.arrive("w", "input", 1)
-    turn = await begun(durable)
-    await durable.arrive("w", "answer", 2)
-    await durable.pause(turn, clock.now() + YEAR)
-    assert read((await begun(durable)).records) == {"input": 1, "answer": 2}
-
-
-async def test_finish_refused_by_the_codec_changes_nothing(durable: MemoryDurable) -> None:
-    """The turn goes on. [DUR-FINISH]"""
-    await durable.arrive("w", "input", 1)
-    turn = await begun(durable)
-    with pytest.raises(NotEncodable, match=r"the result of workflow 'w'"):
-        await durable.finish(turn, {1: 2})
-    assert await durable.renew(turn) == turn
-    assert await durable.finish(turn, None) == Recorded(None, True)
-    assert await durable.result("w") == Finished(None)
-
-
-async def test_fail_comes_back_later_and_hand_back_as_it_was(
-    durable: MemoryDurable, clock: ManualClock
-) -> None:
-    """Attempts rise by one a failure; a hand-back leaves both counts. [DUR-FAIL] [DUR-HAND-BACK]"""
-    await durable.arrive("w", "input", 1)
-    await durable.fail(await begun(durable), "why", SECOND)
-    clock.advance(SECOND)
-    turn = await begun(durable)
-    assert (turn.delivery.attempt, turn.delivery.lapses) == (2, 0)
-    clock.advance(LEASE)
-    turn = await begun(durable)
-    await durable.hand_back(turn, ZERO)
-    again = await begun(durable)
-    assert (
-        (again.delivery.attempt, again.delivery.lapses)
-        == (turn.delivery.attempt, turn.delivery.lapses)
-        == (3, 1)
-    )
-    await durable.fail(again, "at last", None)
-    assert (await durable.begin(ZERO, BUDGET), await durable.result("w")) == ([], Failed("at last"))
-
-
 async def test_arguments_are_checked_before_anything_is_done(durable: MemoryDurable) -> None:
-    """Case 97 with the rest. [ANY-VALID]"""
+    """[ANY-VALID]"""
     await durable.arrive("w", "input", 1)
     turn = await begun(durable)
     naive = datetime(2024, 1, 1)
@@ -504,7 +374,7 @@ def in_threads(count: int, work: Callable[[int], Coroutine[object, object, objec
 
 
 def test_hundred_threads_at_once_claim_record_and_apply_effects_once() -> None:
-    """Case 129: exclusion and fencing hold across threads and event loops, and no effect is lost.
+    """Exclusion and fencing hold across threads and event loops, and no effect is lost.
 
     Clauses: [CKP-CLAIM-ONE]
     """
@@ -590,7 +460,7 @@ def test_manual_clock_advanced_in_a_thread_wakes_a_sleeper_in_another_loop() -> 
 async def test_effect_in_another_thread_is_waited_for_and_a_joined_one_is_refused(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Case 129: an effect that waits for an effect of another thread does not hang for ever.
+    """An effect that waits for an effect of another thread does not hang for ever.
 
     Clauses: [CKP-TRANSACT-ATOMIC]
     """

@@ -37,27 +37,8 @@ async def settled() -> None:
         await asyncio.sleep(0)
 
 
-async def test_ready_during_a_pass_leads_to_exactly_one_further_delivery(
-    store: MemoryScheduler,
-) -> None:
-    """Case 86: three wakeups while it is out are one more delivery, at once.
-
-    Clauses: [SCH-READY-COALESCE] [SCH-DONE-NEWER]
-    """
-    await store.make_due("w")
-    delivery = await taken(store)
-    for _ in range(3):
-        await store.make_due("w")
-    assert await store.next_delivery(ZERO) is None
-    await store.done(delivery)
-    again = await taken(store)
-    assert (again.attempt, again.lapses, again.receipt != delivery.receipt) == (1, 0, True)
-    await store.done(again)
-    assert await store.next_delivery(ZERO) is None
-
-
 async def test_backlog_is_one_delivery(store: MemoryScheduler, clock: ManualClock) -> None:
-    """Case 90: a wakeup three days past, five more, and a lapsed delivery collapse to one.
+    """A wakeup three days past, five more, and a lapsed delivery collapse to one.
 
     Clauses: [SCH-READY-COALESCE]
     """
@@ -74,46 +55,6 @@ async def test_backlog_is_one_delivery(store: MemoryScheduler, clock: ManualCloc
     await store.done(stale)
     clock.advance(YEAR)
     assert await store.next_delivery(ZERO) is None
-
-
-async def test_late_answer_changes_nothing_and_an_early_one_ends_it(
-    store: MemoryScheduler, clock: ManualClock
-) -> None:
-    """Case 14: what was answered is not given out, and a stale receipt answers for nobody.
-
-    Clauses: [SCH-DONE-ANSWERS] [SCH-DONE-STALE]
-    """
-    await store.make_due("w")
-    await store.done(await taken(store))
-    clock.advance(LEASE)
-    assert await store.next_delivery(ZERO) is None
-    await store.make_due("w")
-    old = await taken(store)
-    clock.advance(LEASE)
-    current = await taken(store)
-    for answer in (
-        store.done(old),
-        store.give_up(old, "why"),
-        store.wake_at(old, clock.now()),
-    ):
-        await answer
-    assert await store.renew(old) == old
-    clock.advance(LEASE - SECOND)
-    assert await store.next_delivery(ZERO) is None
-    await store.done(current)
-    clock.advance(LEASE)
-    assert await store.next_delivery(ZERO) is None
-
-
-async def test_oldest_goes_first(store: MemoryScheduler, clock: ManualClock) -> None:
-    """By due time, and in turn where it is the same. [SCH-NEXT-OLDEST]"""
-    for number in range(1_000):
-        await store.make_due(f"w{number}")
-        if number % 7 == 0:
-            clock.advance(timedelta(milliseconds=1))
-    assert [(await taken(store)).workflow for _ in range(1_000)] == [
-        f"w{number}" for number in range(1_000)
-    ]
 
 
 async def test_oldest_goes_first_also_after_it_changed_its_mind(
@@ -246,59 +187,10 @@ async def test_a_wait_that_is_cancelled_takes_nothing_and_leaves_nothing_behind(
     assert not clock._subscribers  # pyright: ignore[reportPrivateUsage]
 
 
-async def test_give_up_keeps_it_out_of_the_way_until_it_is_revived(
-    store: MemoryScheduler, clock: ManualClock
-) -> None:
-    """The reason stays readable. [SCH-BURY-KEEPS]"""
-    await store.make_due("w")
-    await store.give_up(await taken(store), "why")
-    await store.make_due("w")
-    clock.advance(YEAR)
-    assert (
-        await store.next_delivery(ZERO),
-        await store.given_up("w"),
-        await store.given_up("v"),
-    ) == (None, "why", None)
-    await store.make_due("w", revive=True)
-    assert ((await taken(store)).attempt, await store.given_up("w")) == (1, None)
-
-
-async def test_cancel_takes_every_wakeup(store: MemoryScheduler, clock: ManualClock) -> None:
-    """Due, sleeping, taken and failed; what was out reinstates nothing.
-
-    Clauses: [SCH-CANCEL-ALL] [SCH-WAKE-CANCELLED]
-    """
-    for workflow in ("due", "sleeping", "taken", "failed"):
-        await store.make_due(workflow)
-    out = {delivery.workflow: delivery for delivery in [await taken(store) for _ in range(4)]}
-    await store.done(out["due"])
-    await store.make_due("due")
-    await store.wake_at(out["sleeping"], clock.now() + SECOND)
-    await store.give_up(out["failed"], "why")
-    for workflow in out:
-        await store.cancel(workflow)
-    await store.wake_at(out["taken"], clock.now())
-    clock.advance(YEAR)
-    assert (await store.next_delivery(ZERO), await store.given_up("failed")) == (None, None)
-
-
-async def test_queues_of_different_names_do_not_see_each_other(clock: ManualClock) -> None:
-    """[SCH-QUEUE-NAMED]"""
-    memory = Memory(clock)
-    one, other = MemoryScheduler(memory, queue="one"), MemoryScheduler(memory, queue="other")
-    await one.make_due("w")
-    assert await other.next_delivery(ZERO) is None
-    await other.cancel("w")
-    delivery = await taken(one)
-    await other.make_due("w")
-    await other.done(delivery)
-    assert (await one.next_delivery(ZERO), (await taken(other)).workflow) == (None, "w")
-
-
 async def test_naive_instants_and_nonsense_are_refused_before_anything_is_done(
     store: MemoryScheduler,
 ) -> None:
-    """Case 97. [ANY-VALID]"""
+    """[ANY-VALID]"""
     await store.make_due("w")
     delivery = await taken(store)
     naive = datetime(2024, 1, 1)
@@ -320,7 +212,7 @@ async def test_naive_instants_and_nonsense_are_refused_before_anything_is_done(
 
 
 async def test_clock_is_the_store_s_and_aware(store: MemoryScheduler, clock: ManualClock) -> None:
-    """Case 97. [ANY-CLOCK]"""
+    """[ANY-CLOCK]"""
     assert await store.now() == clock.now()
     assert (await MemoryScheduler().now()).utcoffset() == ZERO
     memory = Memory(clock)

@@ -1,6 +1,4 @@
-"""Cases of people who do this job, as they are on Postgres; those of other files are named
-there.
-"""
+"""Values, time zones and listings on Postgres, beyond the conformance suite."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -73,20 +71,6 @@ async def test_values_come_back(durable: PostgresDurable, value: object) -> None
     assert all(type(one) is type(value) for one in loaded.values())
 
 
-async def test_a_lone_surrogate_is_refused_before_anything_is_sent(
-    durable: PostgresDurable,
-) -> None:
-    """What UTF-8 cannot hold is refused by name, an effect's result undoes it, and the
-    next record works.
-    """
-    holder = await claimed(durable)
-    with pytest.raises(NotEncodable):
-        await durable.checkpointer.record(holder, "k", "x\ud83d")
-    with pytest.raises(NotEncodable):
-        await durable.checkpointer.transact(holder, "k", giving("x\ud83d"))
-    assert (await durable.checkpointer.record(holder, "k", "x")).first
-
-
 async def test_large_values(durable: PostgresDurable) -> None:
     """Ten megabytes as a result and as a message, beside small ones; `begin` leaves such a
     history to `load`.
@@ -138,57 +122,6 @@ async def test_the_column_holds_what_the_codec_gave(
     assert await durable.checkpointer.supply("w", "k", value) == first
 
 
-async def test_before_any_pass(durable: PostgresDurable) -> None:
-    """What arrives before a workflow ever ran is there when it does, in order."""
-    await durable.arrive("w", "payment", 5)
-    entry = await durable.deliver("w", "m")
-    (turn,) = await durable.begin(NOW, LONG)
-    assert dict(turn.records or {}) == {"payment": 5, entry.key: "m"}
-
-
-async def test_two_hundred_senders(durable: PostgresDurable, other: PostgresDurable) -> None:
-    """Of two hundred arrivals at once one is first; of two hundred messages none is lost,
-    and an id makes one.
-    """
-    stores = (durable, other)
-    async with asyncio.TaskGroup() as group:
-        arrivals = [
-            group.create_task(stores[number % 2].arrive("w", "order", number))
-            for number in range(200)
-        ]
-        messages = [
-            group.create_task(stores[number % 2].deliver("v", number)) for number in range(200)
-        ]
-        repeats = [
-            group.create_task(stores[number % 2].deliver("u", number, once="id"))
-            for number in range(50)
-        ]
-    assert sum(task.result().first for task in arrivals) == 1
-    assert len({task.result().key for task in messages}) == 200
-    assert list(await durable.checkpointer.load("v")) == [
-        inbox_key(number + 1) for number in range(200)
-    ]
-    assert len({task.result().key for task in repeats}) == 1
-
-
-async def test_made_ready_while_it_runs(durable: PostgresDurable) -> None:
-    """Wakeups during a delivery are one further delivery, after it is answered."""
-    scheduler = durable.scheduler
-    await scheduler.make_due("w")
-    delivery = await scheduler.next_delivery(NOW)
-    assert delivery is not None
-    for _ in range(3):
-        await scheduler.make_due("w")
-    await durable.arrive("w", "k", 1)
-    assert await scheduler.next_delivery(NOW) is None
-    await scheduler.done(delivery)
-    again = await scheduler.next_delivery(NOW)
-    assert again is not None
-    assert again.attempt == 1
-    await scheduler.done(again)
-    assert await scheduler.next_delivery(NOW) is None
-
-
 GATE = b"""
 CREATE FUNCTION gate() RETURNS trigger LANGUAGE plpgsql SET lock_timeout = 0
     AS $$ BEGIN PERFORM pg_advisory_xact_lock(77); RETURN NULL; END $$;
@@ -224,25 +157,6 @@ async def test_done_and_a_taker_at_one_moment(
         await answering
         assert await durable.scheduler.next_delivery(NOW) is None
     assert await durable.workflows() == []
-
-
-async def test_answered_too_late(durable: PostgresDurable, make_pool: MakePool) -> None:
-    """A lapsed delivery that somebody else has is not answered by its old receipt; a
-    finished one runs nothing.
-    """
-    async with (
-        make_pool(2) as pool,
-        PostgresDurable.on(pool, lease=timedelta(milliseconds=1)) as hasty,
-    ):
-        await hasty.arrive("w", "input", 1)
-        (late,) = await hasty.begin(LONG, LONG)
-        (turn,) = await durable.begin(LONG, LONG)
-        await hasty.scheduler.done(late.delivery)
-        assert await durable.renew(turn)
-        await durable.finish(turn, 1)
-        await durable.scheduler.make_due("w")
-        assert await durable.begin(NOW, LONG) == []
-        assert [listed.state for listed in await durable.workflows()] == ["finished"]
 
 
 class Broken(JsonCodec):

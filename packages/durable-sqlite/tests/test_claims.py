@@ -1,18 +1,15 @@
-"""The claim of a pass: who holds it, for how long, and what keeps it."""
+"""Which writes of a pass renew its claim, and how often the claim is written."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
-from pathlib import Path
 
 import pytest
 
 from durable_core.contract import Pass
-from durable_core.errors import Fenced
 from durable_sqlite import SqliteCheckpointer, SqliteDurable, _transaction
 
 LONG = timedelta(hours=1)
-MOMENT = timedelta(milliseconds=20)
 
 
 @pytest.fixture
@@ -33,116 +30,7 @@ async def claimed(
     return holder
 
 
-# -------------------------------------------------------------------------------------------- claim
-
-
-async def test_claim_one_for_any_number_of_claimants(
-    checkpointer: SqliteCheckpointer, other: SqliteDurable
-) -> None:
-    """[CKP-CLAIM-ONE] [CKP-CLAIM-REFUSED] Of many at once one is granted, and the refused changed
-    nothing.
-    """
-    async with asyncio.TaskGroup() as group:
-        stores = (checkpointer, other.checkpointer)
-        tasks = [
-            group.create_task(stores[number % 2].claim("w", LONG, LONG)) for number in range(40)
-        ]
-    granted = [holder for task in tasks if (holder := task.result()) is not None]
-    assert len(granted) == 1
-    assert (await checkpointer.record(granted[0], "k", 1)).first
-
-
-async def test_claim_rising_for_ever(checkpointer: SqliteCheckpointer, path: Path) -> None:
-    """[CKP-CLAIM-RISING] Tokens rise across release, lapse, discard and restart."""
-    first = await claimed(checkpointer)
-    await checkpointer.release(first)
-    second = await claimed(checkpointer, alive=MOMENT)
-    third = await claimed(checkpointer)
-    await checkpointer.discard("w")
-    fourth = await claimed(checkpointer)
-    await checkpointer.discard("w")
-    await checkpointer.connection.aclose()
-    async with SqliteDurable.at(path) as again:
-        fifth = await claimed(again.checkpointer)
-    assert first.token < second.token < third.token < fourth.token < fifth.token
-
-
-async def test_claim_lapse_and_clock(checkpointer: SqliteCheckpointer) -> None:
-    """[CKP-CLAIM-LAPSE] [CKP-CLAIM-CLOCK] It lapses with the window and with the budget, not before
-    either, by the store's clock.
-    """
-    for budget, alive in ((MOMENT, LONG), (LONG, MOMENT)):
-        one = await claimed(checkpointer, budget=budget, alive=alive)
-        two = await claimed(checkpointer)
-        assert two.at - one.at >= MOMENT
-        await checkpointer.release(two)
-
-
-async def test_extend_grants_from_now_and_never_less(checkpointer: SqliteCheckpointer) -> None:
-    """[CKP-EXTEND-GRANT] [CKP-EXTEND-LAPSED] A lapsed claim that nobody took is extended; a granted
-    budget is not brought forward.
-    """
-    holder = await claimed(checkpointer, budget=MOMENT)
-    await claimed(checkpointer, "probe", budget=MOMENT)
-    await claimed(checkpointer, "probe")
-    assert await checkpointer.renew(holder, LONG) is False
-    assert await checkpointer.extend(holder, LONG, LONG) is True
-    assert await checkpointer.extend(holder, MOMENT, LONG) is True
-    await claimed(checkpointer, "probe2", budget=MOMENT)
-    await claimed(checkpointer, "probe2")
-    assert await checkpointer.renew(holder, LONG) is True
-    assert await checkpointer.claim("w", LONG, LONG) is None
-
-
-async def test_renew_does_not_touch_the_budget(checkpointer: SqliteCheckpointer) -> None:
-    """[CKP-RENEW-LIVE] [CKP-RENEW-BUDGET] It is a sign of life while there is budget, and False
-    afterwards.
-    """
-    holder = await claimed(checkpointer, budget=MOMENT * 3, alive=MOMENT)
-    async with asyncio.timeout(30):
-        while await checkpointer.renew(holder, MOMENT):  # noqa: ASYNC110 - until the budget is spent
-            await asyncio.sleep(0)
-    assert await checkpointer.claim("w", LONG, LONG) is not None
-
-
-async def test_hold_lost_answers_false_and_changes_nothing(
-    checkpointer: SqliteCheckpointer,
-) -> None:
-    """[CKP-HOLD-LOST] [CKP-RELEASE-FREE] [CKP-RELEASE-FINAL] After a release or a rival's claim
-    there is nothing to keep.
-    """
-    old = await claimed(checkpointer)
-    await checkpointer.release(old)
-    assert await checkpointer.renew(old, LONG) is False
-    assert await checkpointer.extend(old, LONG, LONG) is False
-    # lands: nobody has claimed, and it takes nothing back
-    assert (await checkpointer.record(old, "k", 1)).first
-    new = await claimed(checkpointer)
-    assert await checkpointer.renew(old, LONG) is False
-    assert await checkpointer.extend(old, LONG, LONG) is False
-    await checkpointer.release(old)
-    with pytest.raises(Fenced):
-        await checkpointer.record(old, "l", 1)
-    assert await checkpointer.claim("w", LONG, LONG) is None
-    assert (await checkpointer.record(new, "l", 2)).first
-
-
 # ------------------------------------------------------------------------------------ signs of life
-
-
-async def test_record_lapsed_still_writes_until_somebody_claims(
-    checkpointer: SqliteCheckpointer,
-) -> None:
-    """[CKP-RECORD-LAPSED] [CKP-RECORD-LIVE] A lapsed claim that nobody took may write, and lives
-    again by that, within its budget.
-    """
-    holder = await claimed(checkpointer, alive=MOMENT)
-    probe = await claimed(checkpointer, "probe", alive=MOMENT)
-    await claimed(checkpointer, "probe")  # by now, the window of both has passed
-    assert probe.at >= holder.at
-    await checkpointer.renew(holder, LONG)
-    assert await checkpointer.claim("w", LONG, LONG) is None
-    assert (await checkpointer.record(holder, "k", 1)).first
 
 
 class Clock:
@@ -229,24 +117,6 @@ async def test_record_live_revives_a_lapsed_claim_and_no_released_one(
     await checkpointer.release(holder)
     assert (await checkpointer.record(holder, "l", 1)).first
     assert await checkpointer.claim("w", LONG, LONG) is not None
-
-
-async def test_record_live_never_past_the_budget(checkpointer: SqliteCheckpointer) -> None:
-    """[CKP-RECORD-LIVE] [CKP-CLAIM-LAPSE] However often it writes, a pass ends with its budget."""
-    holder = await claimed(checkpointer, budget=MOMENT * 3)
-
-    async def write() -> None:
-        number = 0
-        while True:
-            try:
-                await checkpointer.record(holder, f"k{number}", number)
-            except Fenced:
-                return
-            number += 1
-
-    async with asyncio.TaskGroup() as group:
-        group.create_task(write())
-        assert (await claimed(checkpointer)).token > holder.token
 
 
 async def test_record_live_is_left_out_while_the_last_sign_is_young(

@@ -1,6 +1,4 @@
-"""`SqliteDurable`: each transition is one commit, and each clause of the pair holds at least
-once.
-"""
+"""`SqliteDurable`: each transition is one commit, and an idle worker makes none."""
 
 import asyncio
 import shutil
@@ -12,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from durable_core.contract import Recorded, Turn
-from durable_core.errors import Fenced, NotEncodable, ReservedKey
+from durable_core.contract import Turn
+from durable_core.errors import NotEncodable, ReservedKey
 from durable_core.keys import INBOX, OUTCOME, inbox_key
-from durable_sqlite import SqliteCheckpointer, SqliteDurable, SqliteScheduler
+from durable_sqlite import SqliteDurable
 from durable_sqlite._transaction import Tx
 
 NOW = timedelta(0)
@@ -24,21 +22,9 @@ LONG = timedelta(hours=1)
 MOMENT = timedelta(milliseconds=20)
 
 
-@pytest.fixture
-def hasty(durable: SqliteDurable) -> SqliteDurable:
-    """On the same file and queue, with a lease that is over at once."""
-    connection = durable.checkpointer.connection
-    return SqliteDurable(SqliteCheckpointer(connection), SqliteScheduler(connection, lease=MOMENT))
-
-
 async def begun(durable: SqliteDurable, wait: timedelta = SOON, budget: timedelta = LONG) -> Turn:
     (turn,) = await durable.begin(wait, budget)
     return turn
-
-
-async def started(durable: SqliteDurable, workflow: str = "w") -> Turn:
-    await durable.arrive(workflow, "input", None)
-    return await begun(durable)
 
 
 def verbs(statements: Sequence[str]) -> list[str]:
@@ -46,47 +32,6 @@ def verbs(statements: Sequence[str]) -> list[str]:
 
 
 # ------------------------------------------------------------------------------------------- client
-
-
-async def test_arrive_before_anything_ran(durable: SqliteDurable) -> None:
-    """[DUR-ARRIVE] [DUR-DELIVER] What came before the first pass is there for it; a second
-    arrive loses and wakes all the same.
-    """
-    assert await durable.arrive("w", "input", {"sum": 3}) == Recorded({"sum": 3}, True)
-    assert (await durable.deliver("w", "m")).key == inbox_key(1)
-    turn = await begun(durable, NOW)
-    assert turn.records is not None
-    assert dict(turn.records) == {"input": {"sum": 3}, inbox_key(1): "m"}
-    await durable.pause(turn, None)
-    assert await durable.arrive("w", "input", "other") == Recorded({"sum": 3}, False)
-    assert (await begun(durable, NOW)).delivery.workflow == "w"
-
-
-async def test_arrive_from_two_hundred_senders(
-    durable: SqliteDurable, other: SqliteDurable
-) -> None:
-    """One value and one delivery; of messages with an id one entry, of those without as
-    many as were sent.
-    """
-    async with asyncio.TaskGroup() as group:
-        stores = (durable, other)
-        arrivals = [
-            group.create_task(stores[number % 2].arrive("w", "order", number))
-            for number in range(200)
-        ]
-        once = [
-            group.create_task(stores[number % 2].deliver("w", "m", once="m1"))
-            for number in range(50)
-        ]
-        free = [group.create_task(stores[number % 2].deliver("v", number)) for number in range(50)]
-    assert len({task.result().value for task in arrivals}) == 1
-    assert sum(task.result().first for task in arrivals) == 1
-    assert len({task.result().key for task in once}) == 1
-    assert len({task.result().key for task in free}) == 50
-    assert sorted(turn.delivery.workflow for turn in await durable.begin(NOW, LONG, limit=9)) == [
-        "v",
-        "w",
-    ]
 
 
 async def test_client_refuses_reserved_keys(durable: SqliteDurable) -> None:
@@ -97,32 +42,6 @@ async def test_client_refuses_reserved_keys(durable: SqliteDurable) -> None:
     with pytest.raises(NotEncodable):
         await durable.arrive("w", "k", {1})
     assert await durable.workflows() == []
-
-
-async def test_delete_while_a_pass_is_at_it(durable: SqliteDurable) -> None:
-    """[DUR-DELETE] The pass is fenced, its answers reinstate nothing, and the id may begin
-    a new life that sees nothing.
-    """
-    turn = await started(durable)
-    await durable.checkpointer.record(turn.holder, "a", 1)
-    await durable.deliver("w", "m", once="m1")
-    assert await durable.delete("w") == 3
-    with pytest.raises(Fenced):
-        await durable.checkpointer.record(turn.holder, "b", 1)
-    with pytest.raises(Fenced):
-        await durable.finish(turn, 1)
-    assert await durable.renew(turn) is None
-    for end in (
-        durable.pause(turn, None),
-        durable.pause(turn, turn.delivery.due),
-        durable.fail(turn, "x", SOON),
-        durable.hand_back(turn, NOW),
-    ):
-        await end
-    assert await durable.workflows() == []
-    assert await durable.delete("w") == 0
-    assert (await durable.deliver("w", "new", once="m1")).key == inbox_key(1)
-    assert list((await begun(durable, NOW)).records or ()) == [inbox_key(1)]
 
 
 # -------------------------------------------------------------------------------------------- begin
@@ -152,27 +71,6 @@ async def test_begin_takes_claims_and_loads_in_one_commit(
     assert await durable.begin(NOW, LONG) == []
 
 
-async def test_begin_wakes_by_itself_when_something_is_due(
-    durable: SqliteDurable, other: SqliteDurable
-) -> None:
-    """[DUR-BEGIN] It sleeps until the next due instant, and is told of what comes before, from its
-    own store and from another.
-    """
-    turn = await started(durable)
-    when = await durable.scheduler.now() + MOMENT * 2
-    await durable.pause(turn, when)
-    turn = await begun(durable, LONG)
-    assert turn.delivery.due == when
-    assert turn.holder.at >= when
-    await durable.pause(turn, None)
-    for store in (durable, other):
-        async with asyncio.timeout(60), asyncio.TaskGroup() as group:
-            waiting = group.create_task(durable.begin(LONG, LONG))
-            await asyncio.sleep(0)
-            await store.arrive("v", "k", 1)
-        await durable.pause(waiting.result()[0], None)
-
-
 async def test_begin_and_what_wakes_it_are_one_commit(
     durable: SqliteDurable, statements: list[str]
 ) -> None:
@@ -199,23 +97,6 @@ async def test_begin_idle_asks_the_database_hardly_ever(
     assert await durable.begin(poll * 20, LONG) == []
     assert len(statements) <= 20
     assert set(verbs(statements)) == {"SELECT"}
-
-
-async def test_begin_answers_for_the_finished_without_a_turn(durable: SqliteDurable) -> None:
-    """[DUR-BEGIN] A message to a finished workflow stays readable and makes no turn."""
-    await durable.finish(await started(durable), "done")
-    for number in range(3):
-        await durable.deliver("w", number)
-    await durable.arrive("v", "input", 1)
-    assert [turn.delivery.workflow for turn in await durable.begin(NOW, LONG, limit=5)] == ["v"]
-    assert list(await durable.checkpointer.load("w")) == [
-        "input",
-        OUTCOME,
-        inbox_key(1),
-        inbox_key(2),
-        inbox_key(3),
-    ]
-    assert (await durable.workflows(prefix="w"))[0].due is None
 
 
 async def test_begin_all_finds_what_can_run_behind_what_cannot(durable: SqliteDurable) -> None:

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from durable_core.contract import Failed, Finished, Recorded, Turn
-from durable_core.errors import Fenced, Misconfigured, NotEncodable
+from durable_core.errors import Fenced, Misconfigured
 from durable_core.keys import OUTCOME
 from durable_sqlite import SqliteCheckpointer, SqliteConnection, SqliteDurable, SqliteScheduler
 
@@ -81,17 +81,6 @@ async def test_finish_is_one_commit_and_final(
         await durable.finish(turn, [1, 2])
 
 
-async def test_finish_refused_writes_nothing(durable: SqliteDurable) -> None:
-    """[DUR-FINISH] A value that the codec refuses leaves claim and delivery as they were."""
-    turn = await started(durable)
-    with pytest.raises(NotEncodable) as refused:
-        await durable.finish(turn, {1})
-    assert (refused.value.workflow, refused.value.key) == ("w", OUTCOME)
-    assert await durable.result("w") is None
-    assert await durable.renew(turn) == turn
-    assert (await durable.finish(turn, 1)).first
-
-
 async def test_finish_with_an_outcome_that_was_supplied(durable: SqliteDurable) -> None:
     """[DUR-FINISH] The first writer wins: the pass learns the outcome that is there, and the
     workflow is finished.
@@ -101,58 +90,6 @@ async def test_finish_with_an_outcome_that_was_supplied(durable: SqliteDurable) 
     assert await durable.finish(turn, "own") == Recorded("supplied", False)
     assert await durable.begin(NOW, LONG) == []
     assert (await durable.workflows())[0].held_until is None
-
-
-async def test_turn_fenced_changes_neither_half(
-    durable: SqliteDurable, hasty: SqliteDurable
-) -> None:
-    """[DUR-TURN-FENCED] The turn of a superseded pass ends nothing: not the new claim, not the new
-    delivery.
-    """
-    await hasty.arrive("w", "input", 1)
-    old = await begun(hasty)
-    new = await begun(durable)
-    assert (new.delivery.attempt, new.delivery.lapses) == (2, 1)
-    with pytest.raises(Fenced):
-        await durable.finish(old, 1)
-    for end in (
-        durable.pause(old, None),
-        durable.fail(old, "x", None),
-        durable.fail(old, "x", SOON),
-        durable.hand_back(old, NOW),
-    ):
-        await end
-    assert await durable.result("w") is None
-    assert await durable.renew(new) == new
-    assert (await durable.finish(new, 2)).first
-
-
-async def test_turn_fenced_after_another_end(durable: SqliteDurable) -> None:
-    """[DUR-TURN-FENCED] A `finish` after a `pause` of the same turn is fenced; every other repeat
-    changes nothing.
-    """
-    turn = await started(durable)
-    await durable.pause(turn, None)
-    with pytest.raises(Fenced):
-        await durable.finish(turn, 1)
-    await durable.pause(turn, turn.delivery.due)
-    await durable.fail(turn, "why", None)
-    assert await durable.result("w") is None
-    assert await durable.begin(NOW, LONG) == []
-
-
-async def test_turn_fenced_answers_while_its_receipt_is_current(durable: SqliteDurable) -> None:
-    """[DUR-TURN-FENCED] A pass that lost only its claim answers its delivery and leaves the new
-    claim alone.
-    """
-    turn = await started(durable)
-    await durable.checkpointer.release(turn.holder)
-    rival = await durable.checkpointer.claim("w", LONG, LONG)
-    assert rival is not None
-    await durable.pause(turn, None)
-    assert (await durable.checkpointer.record(rival, "k", 1)).first
-    assert await durable.checkpointer.claim("w", LONG, LONG) is None
-    assert (await durable.workflows())[0].due is None
 
 
 async def test_pause_until_and_for_good(durable: SqliteDurable, statements: list[str]) -> None:
@@ -206,44 +143,7 @@ async def test_fail_comes_back_or_is_given_up(
             await durable.fail(turn, "x", again_in)
 
 
-async def test_hand_back_leaves_the_counts(durable: SqliteDurable, hasty: SqliteDurable) -> None:
-    """[DUR-HAND-BACK] After a lapse and a failure the counts are what they were, at once or
-    later.
-    """
-    await hasty.arrive("w", "input", 1)
-    await begun(hasty)
-    turn = await begun(durable)
-    for delay in (NOW, MOMENT):
-        await durable.hand_back(turn, delay)
-        turn = await begun(durable, SOON)
-        assert (turn.delivery.attempt, turn.delivery.lapses) == (2, 1)
-
-
 # ------------------------------------------------------------------------------------------- result
-
-
-async def test_result_and_watch(durable: SqliteDurable, other: SqliteDurable) -> None:
-    """[DUR-RESULT] `watch` returns when the workflow ends, is failed, or the wait is over; any
-    store sees the result.
-    """
-    await durable.watch("nobody", MOMENT)
-    turn = await started(durable)
-    assert await durable.result("w") is None
-    for store in (durable, other):
-        async with asyncio.timeout(60), asyncio.TaskGroup() as group:
-            watching = group.create_task(store.watch("w", LONG))
-            await asyncio.sleep(0)
-            await (
-                durable.finish(turn, 1)
-                if store is durable
-                else durable.fail(await started(durable, "v"), "why", None)
-            )
-            if store is other:
-                watching.cancel()
-        assert await store.result("w") == Finished(1)
-    async with asyncio.timeout(60):
-        await other.watch("v", LONG)
-    assert await other.result("v") == Failed("why")
 
 
 async def test_an_outcome_that_is_supplied_is_met_at_once(
