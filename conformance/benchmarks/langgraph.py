@@ -1,6 +1,7 @@
 """A node of a graph in a workflow, and with LangGraph's own savers, in turn.
 
-    uv run --with langgraph-checkpoint-sqlite,langgraph-checkpoint-postgres python -m conformance.benchmarks.langgraph [ROUNDS]
+    uv run --with langgraph-checkpoint-sqlite,langgraph-checkpoint-postgres \\
+        python -m conformance.benchmarks.langgraph [ROUNDS]
 
 says how many milliseconds a node takes, and how many of them are time of this process's CPU
 (medians), and how both compare with LangGraph's saver for the same database, round by round. The

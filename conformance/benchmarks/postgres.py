@@ -20,7 +20,10 @@ from durable_core.worker import Worker
 
 STEPS = 200
 TABLES = """
-CREATE TABLE bare (workflow text COLLATE "C", key text COLLATE "C", value text, at timestamptz, PRIMARY KEY (workflow, key));
+CREATE TABLE bare (
+    workflow text COLLATE "C", key text COLLATE "C", value text, at timestamptz,
+    PRIMARY KEY (workflow, key)
+);
 CREATE TABLE stock AS SELECT 0 AS sold
 """
 INSERT = "INSERT INTO bare VALUES ('bench/1', %s, %s, clock_timestamp())"

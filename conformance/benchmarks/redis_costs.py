@@ -32,7 +32,8 @@ OURS = frozenset(
 SEED = """
 for number = tonumber(ARGV[2]), tonumber(ARGV[3]) do
   local workflow, now = ARGV[1] .. '/' .. number, tonumber(ARGV[4])
-  local score = string.format('%.0f', ARGV[1] == 'queued' and now - 1e9 + number or now + 36e8 + number)
+  local due = ARGV[1] == 'queued' and now - 1e9 + number or now + 36e8 + number
+  local score = string.format('%.0f', due)
   redis.call('ZADD', KEYS[1], score, workflow)
   if ARGV[1] == 'taken' then
     redis.call('HSET', KEYS[2], workflow, 'r' .. number .. '|1|0|0|' .. score .. '|')

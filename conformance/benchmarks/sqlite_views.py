@@ -46,7 +46,8 @@ RECORD = "INSERT INTO workflow_checkpoint (workflow, id, key, at, value) VALUES 
 OPEN = "INSERT INTO workflow_open VALUES (?)"
 CLAIM = """
 INSERT INTO workflow_claim
-    (workflow, token, held, until, alive, seen, wanted, worker, process, began, ended, listed, failed, reason, trace)
+    (workflow, token, held, until, alive, seen, wanted, worker, process, began, ended, listed,
+     failed, reason, trace)
 VALUES (?, ?, ?, ?, ?, ?, 0, ?, '', ?, ?, 1, ?, ?, ?)
 """
 WAKEUP = """

@@ -1,8 +1,10 @@
 """Run as a process of its own by the tests of the migration from data format 1.
 
-python -m conformance.compatibility.format1_process work URL      a worker, inside a step until it reads a line
-python -m conformance.compatibility.format1_process start URL     opens the store, reads a line, and starts a workflow
-python -m conformance.compatibility.format1_process pickle URL    writes a workflow with another codec
+    python -m conformance.compatibility.format1_process COMMAND URL
+
+work      a worker, inside a step until it reads a line
+start     opens the store, reads a line, and starts a workflow
+pickle    writes a workflow with another codec
 """
 
 from __future__ import annotations

@@ -149,9 +149,12 @@ def add_records(url, count):
     at = "1" if url.startswith("sqlite") else "now()"
     execute(
         url,
-        f"""WITH RECURSIVE numbers (n) AS (SELECT 0 UNION ALL SELECT n + 1 FROM numbers WHERE n < {count - 1})
+        f"""WITH RECURSIVE numbers (n) AS (
+            SELECT 0 UNION ALL SELECT n + 1 FROM numbers WHERE n < {count - 1}
+        )
         INSERT INTO workflow_checkpoint (workflow, key, value, at)
-        SELECT 'bulk/' || (n % {count // 10}), 'k' || ({count} - n), CAST(n AS text), {at} FROM numbers ORDER BY numbers.n""",
+        SELECT 'bulk/' || (n % {count // 10}), 'k' || ({count} - n), CAST(n AS text), {at}
+        FROM numbers ORDER BY numbers.n""",
     )
 
 
@@ -175,15 +178,19 @@ def check_records(url, count):
 
 
 POSTGRES_SCHEMA = """
-SELECT c.relname || ' ' || concat_ws(' ', c.relkind, c.reloptions, c.relowner::regrole, obj_description(c.oid),
-    pg_get_indexdef(c.oid), pg_get_viewdef(c.oid), pg_get_expr(c.relpartbound, c.oid),
-    (SELECT array_agg((attname, atttypid::regtype, attnotnull, attstorage, attcollation) ORDER BY attnum)
+SELECT c.relname || ' ' || concat_ws(' ', c.relkind, c.reloptions, c.relowner::regrole,
+    obj_description(c.oid), pg_get_indexdef(c.oid), pg_get_viewdef(c.oid),
+    pg_get_expr(c.relpartbound, c.oid),
+    (SELECT array_agg((attname, atttypid::regtype, attnotnull, attstorage, attcollation)
+            ORDER BY attnum)
         FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0),
-    (SELECT array_agg(conname || pg_get_constraintdef(oid) ORDER BY conname) FROM pg_constraint WHERE conrelid = c.oid))
+    (SELECT array_agg(conname || pg_get_constraintdef(oid) ORDER BY conname)
+        FROM pg_constraint WHERE conrelid = c.oid))
 FROM pg_class c WHERE c.relnamespace::regnamespace::text IN ('public', 'workflows')
 UNION ALL SELECT concat(pg_get_functiondef(oid), proacl) FROM pg_proc
 WHERE pronamespace::regnamespace::text IN ('public', 'workflows')
-UNION ALL SELECT typname FROM pg_type WHERE typnamespace::regnamespace::text IN ('public', 'workflows') ORDER BY 1
+UNION ALL SELECT typname FROM pg_type
+WHERE typnamespace::regnamespace::text IN ('public', 'workflows') ORDER BY 1
 """
 
 

@@ -1,7 +1,9 @@
 """Run with the code of a release: leaves workflows in every state in a store.
 
-python -m conformance.compatibility.write work LAYOUT URL      runs them, until it is killed inside two steps
-python -m conformance.compatibility.write report LAYOUT URL    prints what the release reads from the store
+    python -m conformance.compatibility.write COMMAND LAYOUT URL
+
+work      runs them, until it is killed inside two steps
+report    prints what the release reads from the store
 """
 
 from __future__ import annotations

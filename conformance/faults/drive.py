@@ -129,8 +129,8 @@ class Customers:
         await self._door.call(lambda durable: start(durable, workflow, stored(transfer)))
         for letter in range(transfer.letters):
             await self._door.call(
-                lambda durable, letter=letter: durable.deliver(workflow, letter, once=str(letter))
-            )  # type: ignore[misc]
+                lambda durable, letter=letter: durable.deliver(workflow, letter, once=str(letter))  # type: ignore[misc]
+            )
         await asyncio.sleep(chance.uniform(0, 1))
         if transfer.answer:
             told = await self._door.call(
@@ -169,8 +169,8 @@ class Customers:
             if seen.ended is not None and seen.transfer.last:
                 workflow = seen.transfer.workflow
                 now = await self._door.call(
-                    lambda durable, workflow=workflow: result(durable, workflow, Ended)
-                )  # type: ignore[misc]
+                    lambda durable, workflow=workflow: result(durable, workflow, Ended)  # type: ignore[misc]
+                )
                 if now not in (Finished(seen.ended), Failed(str(seen.ended))):
                     changed.append(
                         f"{seen.transfer.name}: ended as {seen.ended}, and later that was {now}"

@@ -21,12 +21,14 @@ Pool = AsyncConnectionPool[AsyncConnection[TupleRow]]
 
 # one for all: to make it takes longer than most cases do, and the longer the more there are
 SCHEMA = "of_a_case"
+_DATA_TABLES = [f"of_a_case.{name}" for name in made("table") if name != "workflow_schema"]
 EMPTY = f"""
 CREATE TABLE IF NOT EXISTS of_a_case.counter (name text PRIMARY KEY, times bigint NOT NULL);
 DO $$
 BEGIN
-    IF NOT EXISTS (SELECT FROM of_a_case.counter WHERE name = '{{case}}') THEN  -- another case was here before
-        TRUNCATE of_a_case.counter, {", ".join(f"of_a_case.{name}" for name in made("table") if name != "workflow_schema")};
+    -- another case was here before
+    IF NOT EXISTS (SELECT FROM of_a_case.counter WHERE name = '{{case}}') THEN
+        TRUNCATE of_a_case.counter, {", ".join(_DATA_TABLES)};
         INSERT INTO of_a_case.counter VALUES ('{{case}}', 0);
     END IF;
 END $$
@@ -36,7 +38,8 @@ ADD = (
     b"counter.times + 1"
 )
 WORK = """
-SELECT coalesce(sum(calls), 0), coalesce(sum(shared_blks_hit + shared_blks_read), 0) FROM pg_stat_statements
+SELECT coalesce(sum(calls), 0), coalesce(sum(shared_blks_hit + shared_blks_read), 0)
+FROM pg_stat_statements
 WHERE query LIKE '%of_a_case%' AND query NOT LIKE '%pg_stat_statements%' AND toplevel
 """
 
@@ -324,7 +327,9 @@ class CitusHarness(PreparedHarness):
             {printed(SCHEMA)}
             SET search_path = of_a_case;
             SELECT create_distributed_table('workflow_checkpoint', 'workflow');
-            SELECT create_distributed_table('workflow_claim', 'workflow', colocate_with => 'workflow_checkpoint');
+            SELECT create_distributed_table(
+                'workflow_claim', 'workflow', colocate_with => 'workflow_checkpoint'
+            );
         """
 
 
@@ -359,10 +364,7 @@ class PoolOfOneHarness(PostgresHarness):
 
 
 class PgBouncerHarness(PostgresHarness):
-    """Through pgbouncer in transaction mode, with two connections to the server for everybody.
-
-    Case 112.
-    """
+    """Through pgbouncer in transaction mode, with two connections to the server for everybody."""
 
     name = "Postgres, through pgbouncer"
     options: ClassVar[dict[str, object]] = {"autocommit": True, "prepare_threshold": None}

@@ -4,7 +4,9 @@ The *path* of a pass is the order in which its calls returned, and what each gro
 binding once an effect that it led to has begun, or the pass has ended in order. Every later pass
 has to begin with the binding path.
 
-    python -m conformance.scenarios.races 1000    # on the memory store; exits with 1 if a workflow changed its path
+    python -m conformance.scenarios.races 1000
+
+runs them on the memory store, and exits with 1 if a workflow changed its path.
 """
 
 from __future__ import annotations

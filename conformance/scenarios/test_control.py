@@ -36,8 +36,8 @@ class Stalled(Effect):
 
 
 async def test_an_effect_that_blocks_the_loop(place: Place) -> None:
-    """Case 7: past its window, and claimed by somebody else meanwhile, the pass is Fenced at its
-    record and goes no further.
+    """Past its window, and claimed by somebody else meanwhile, the pass is Fenced at its record and
+    goes no further.
     """
     later = Effect("later")
 
@@ -67,8 +67,8 @@ async def test_an_effect_that_blocks_the_loop(place: Place) -> None:
 
 
 async def test_two_writers_of_one_key(durable: Durable[object]) -> None:
-    """Case 17: one is first, both get its value, which is what is loaded, and no error of a driver
-    comes out.
+    """One is first, both get its value, which is what is loaded, and no error of a driver comes
+    out.
     """
     holder = await claimed(durable)
     for number in range(100):
@@ -85,8 +85,8 @@ async def test_two_writers_of_one_key(durable: Durable[object]) -> None:
 
 
 async def test_losing_the_workflow_compensates_nothing(durable: Durable[object]) -> None:
-    """Case 21: a pass that was taken over while it stalled is Fenced past `except Exception`;
-    nothing is refunded.
+    """A pass that was taken over while it stalled is Fenced past `except Exception`; nothing is
+    refunded.
     """
     charge, refund, stalled = Effect("charged"), Effect("refunded"), Stalled("shipped late")
 
@@ -114,7 +114,7 @@ async def test_losing_the_workflow_compensates_nothing(durable: Durable[object])
 
 
 async def test_a_pause_for_a_human_is_no_exception(durable: Durable[object]) -> None:
-    """Case 39: `except Exception` around a wait does not see it, and nothing is recorded."""
+    """`except Exception` around a wait does not see it, and nothing is recorded."""
 
     async def body(run: Run[object]) -> str:
         try:
@@ -127,9 +127,7 @@ async def test_a_pause_for_a_human_is_no_exception(durable: Durable[object]) -> 
 
 
 async def test_exceptions_handed_back_as_values(durable: Durable[object]) -> None:
-    """Case 40: a body that hid two waits still waits for both; the step beside them has run
-    once.
-    """
+    """A body that hid two waits still waits for both; the step beside them has run once."""
     effect = Effect("c")
 
     async def body(run: Run[object]) -> str:
@@ -144,8 +142,8 @@ async def test_exceptions_handed_back_as_values(durable: Durable[object]) -> Non
 
 
 async def test_results_belong_to_names(durable: Durable[object]) -> None:
-    """Case 44: after a crash anywhere, and whatever order the branches take next time, every step
-    has its own value.
+    """After a crash anywhere, and whatever order the branches take next time, every step has its
+    own value.
     """
     names, chance = [f"step {number}" for number in range(20)], random.Random(44)
     for attempt in range(10):
@@ -183,9 +181,7 @@ async def test_results_belong_to_names(durable: Durable[object]) -> None:
 
 
 async def test_one_name_for_two(durable: Durable[object]) -> None:
-    """Case 45: always DuplicateStep, on the first pass as on a replay; the second effect never
-    runs.
-    """
+    """Always DuplicateStep, on the first pass as on a replay; the second effect never runs."""
     effects = [Effect("first"), Effect("second")]
 
     async def one_after_the_other(run: Run[object]) -> None:
@@ -206,9 +202,7 @@ async def test_one_name_for_two(durable: Durable[object]) -> None:
 
 
 async def test_what_came_before_the_first_pass(durable: Durable[object]) -> None:
-    """Case 77: a value and a message that came before the workflow ever ran are there when it
-    does.
-    """
+    """A value and a message that came before the workflow ever ran are there when it does."""
     await durable.arrive("w", "payment", 5)
     await durable.deliver("w", "m")
 
@@ -221,8 +215,8 @@ async def test_what_came_before_the_first_pass(durable: Durable[object]) -> None
 
 
 async def test_messages_to_one_that_is_ending(durable: Durable[object]) -> None:
-    """Case 79: those that come after the last read, or after the end, stay readable, and no effect
-    runs again.
+    """Those that come after the last read, or after the end, stay readable, and no effect runs
+    again.
     """
     effect = Effect("sent")
 
@@ -247,8 +241,8 @@ async def test_messages_to_one_that_is_ending(durable: Durable[object]) -> None:
 
 
 async def test_senders_at_once(durable: Durable[object]) -> None:
-    """Case 80: of many arrivals one is first and one delivery follows; no message is lost; with an
-    id there is one.
+    """Of many arrivals one is first and one delivery follows; no message is lost; with an id there
+    is one.
     """
     async with asyncio.TaskGroup() as group:
         arrivals = [group.create_task(durable.arrive("w", "order", number)) for number in range(50)]
@@ -263,8 +257,8 @@ async def test_senders_at_once(durable: Durable[object]) -> None:
 
 
 async def test_two_decisions(durable: Durable[object]) -> None:
-    """Case 81: the first stands for all passes, the second operator learns it, and what came before
-    runs once.
+    """The first stands for all passes, the second operator learns it, and what came before runs
+    once.
     """
     before = Effect("prepared")
 
@@ -284,7 +278,7 @@ async def test_two_decisions(durable: Durable[object]) -> None:
 
 
 async def test_parallel_approvals(durable: Durable[object]) -> None:
-    """Case 82: each answer lets its own branch go on, once, and the rest is still waited for."""
+    """Each answer lets its own branch go on, once, and the rest is still waited for."""
     effects = {name: Effect(name) for name in ("finance", "legal", "ops")}
 
     async def branch(run: Run[object], name: str) -> str:
@@ -306,7 +300,7 @@ async def test_parallel_approvals(durable: Durable[object]) -> None:
 
 
 async def test_wakeups_during_a_pass(durable: Durable[object]) -> None:
-    """Case 86: however many come while it runs, exactly one further delivery follows, at once."""
+    """However many come while it runs, exactly one further delivery follows, at once."""
     await durable.arrive("w", "input", 1)
     (turn,) = await durable.begin(NOW, MINUTE)
     for number in range(3):
@@ -319,9 +313,7 @@ async def test_wakeups_during_a_pass(durable: Durable[object]) -> None:
 
 
 async def test_deleted_inside_a_step(durable: Durable[object]) -> None:
-    """Cases 91, 144: the delete waits for nobody; the pass is Fenced at its record, and nothing
-    comes back.
-    """
+    """The delete waits for nobody; the pass is Fenced at its record, and nothing comes back."""
     effect = Stalled("late")
 
     async def body(run: Run[object]) -> str:
@@ -345,8 +337,8 @@ async def test_deleted_inside_a_step(durable: Durable[object]) -> None:
 
 
 async def test_instants_without_a_zone(durable: Durable[object]) -> None:
-    """Case 97: refused at the call; one that somebody else wrote with an offset is that instant, a
-    naive one is refused.
+    """Refused at the call; one that somebody else wrote with an offset is that instant, a naive one
+    is refused.
     """
     await durable.arrive("w", "input", 1)
     (turn,) = await durable.begin(NOW, MINUTE)
@@ -371,8 +363,8 @@ async def test_instants_without_a_zone(durable: Durable[object]) -> None:
 
 @pytest.mark.parametrize("days", [25, 36_500, 2_900_000])
 async def test_very_long_sleeps(durable: Durable[object], days: int) -> None:
-    """Case 100: they park with the right instant and stay asleep; what no calendar holds is
-    refused, nothing recorded.
+    """They park with the right instant and stay asleep; what no calendar holds is refused, nothing
+    recorded.
     """
 
     async def body(run: Run[object]) -> None:
@@ -391,9 +383,7 @@ async def test_very_long_sleeps(durable: Durable[object], days: int) -> None:
 
 
 async def test_a_deploy_adds_and_renames_steps(durable: Durable[object]) -> None:
-    """Case 102: no mismatch; the old record stays, the new steps run once, the wait is as
-    before.
-    """
+    """No mismatch; the old record stays, the new steps run once, the wait is as before."""
     effects = {name: Effect(name) for name in ("a", "b", "a2", "b_new", "c")}
 
     async def steps(run: Run[object], *names: str) -> None:
@@ -419,7 +409,7 @@ async def test_a_deploy_adds_and_renames_steps(durable: Durable[object]) -> None
 
 
 async def test_an_attempt_that_raised_records_nothing(durable: Durable[object]) -> None:
-    """Case 131: the effect runs again on the next pass, and its value is recorded once."""
+    """The effect runs again on the next pass, and its value is recorded once."""
     effect = Effect(OSError("first"), OSError("second"), "done")
 
     async def body(run: Run[object]) -> str:
@@ -435,8 +425,8 @@ async def test_an_attempt_that_raised_records_nothing(durable: Durable[object]) 
 
 
 async def test_the_idempotency_key_outlives_passes(durable: Durable[object]) -> None:
-    """Cases 134, 136: the same on every pass; an intent without a result is seen in the history, in
-    order and in time.
+    """The same on every pass; an intent without a result is seen in the history, in order and in
+    time.
     """
     sent: list[str] = []
 
@@ -459,9 +449,7 @@ async def test_the_idempotency_key_outlives_passes(durable: Durable[object]) -> 
 
 
 async def test_the_same_workflow_twice_in_one_process(place: Place) -> None:
-    """Case 137: one body runs, through one store or two; the other claim is refused, and no turn is
-    given.
-    """
+    """One body runs, through one store or two; the other claim is refused, and no turn is given."""
     effect = Stalled("once")
 
     async def body(run: Run[object]) -> str:
@@ -481,9 +469,7 @@ async def test_the_same_workflow_twice_in_one_process(place: Place) -> None:
 
 
 async def test_history_is_of_the_first_write(durable: Durable[object]) -> None:
-    """Case 139: order, values and times are those of the first write, whatever replays and loses
-    afterwards.
-    """
+    """Order, values and times are those of the first write, whatever replays and loses later."""
 
     async def body(run: Run[object]) -> None:
         for number in range(5):
@@ -503,8 +489,8 @@ async def test_history_is_of_the_first_write(durable: Durable[object]) -> None:
 
 
 async def test_what_a_parked_pass_waits_for(durable: Durable[object]) -> None:
-    """Case 141: the report has every key and the earliest deadline; the sibling step is recorded,
-    and never runs again.
+    """The report has every key and the earliest deadline; the sibling step is recorded, and never
+    runs again.
     """
     effect = Effect("done")
 

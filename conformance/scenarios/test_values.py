@@ -56,8 +56,8 @@ REFUSED: list[object] = [
 
 @pytest.mark.parametrize("value", CARRIED, ids=map(str, range(len(CARRIED))))
 async def test_values_that_are_carried(durable: Durable[object], value: object) -> None:
-    """Cases 58, 61, 132: NUL, large integers and what is empty come back type for type, on this
-    pass and on later ones.
+    """NUL, large integers and what is empty come back type for type, on this pass and on later
+    ones.
     """
     effect = Effect(value)
 
@@ -84,8 +84,8 @@ async def test_values_that_are_carried(durable: Durable[object], value: object) 
 
 @pytest.mark.parametrize("value", ["text", "", 2**53 + 1, [], {}, None])
 async def test_values_of_an_effect_in_the_store(place: Place, value: object) -> None:
-    """Case 132: what a `transact` gives comes back, however empty, and its effect is applied once
-    over five passes.
+    """What a `transact` gives comes back, however empty, and its effect is applied once over five
+    passes.
     """
     effect = place.effects.add("c", value)
     async with place.open() as durable:
@@ -100,9 +100,7 @@ async def test_values_of_an_effect_in_the_store(place: Place, value: object) -> 
 
 @pytest.mark.parametrize("value", REFUSED, ids=map(str, range(len(REFUSED))))
 async def test_values_that_are_refused(durable: Durable[object], value: object) -> None:
-    """Cases 49, 53, 56, 60: refused by name through every door, nothing is recorded, and the next
-    record works.
-    """
+    """Refused by name through every door, nothing is recorded, and the next record works."""
 
     async def body(run: Run[object]) -> object:
         return await run.step("quote", Effect(value), returns=same)
@@ -120,7 +118,7 @@ async def test_values_that_are_refused(durable: Durable[object], value: object) 
 
 
 async def test_a_tuple_is_a_list_on_both_passes(durable: Durable[object]) -> None:
-    """Case 49: the parser makes the right type of it again, from the same thing on every pass."""
+    """The parser makes the right type of it again, from the same thing on every pass."""
     seen: list[object] = []
 
     async def body(run: Run[object]) -> None:
@@ -133,7 +131,7 @@ async def test_a_tuple_is_a_list_on_both_passes(durable: Durable[object]) -> Non
 
 @pytest.mark.timing
 async def test_large_values(durable: Durable[object]) -> None:
-    """Case 64: ten megabytes, as a result and as a message, are the same on both passes."""
+    """Ten megabytes, as a result and as a message, are the same on both passes."""
     large = "x" * 10_000_000
     await durable.deliver("w", large)
 
@@ -146,9 +144,7 @@ async def test_large_values(durable: Durable[object]) -> None:
 
 
 async def test_names_of_any_length(durable: Durable[object]) -> None:
-    """Case 66: up to the limit they work, and all that is longer is refused before any effect
-    runs.
-    """
+    """Up to the limit they work, and all that is longer is refused before any effect runs."""
     longest = "".join(chr(33 + (number * 7919) % 90) for number in range(MAX_BYTES))
     effect = Effect("done")
 
@@ -170,8 +166,8 @@ async def test_names_of_any_length(durable: Durable[object]) -> None:
 
 
 async def test_an_equal_encoding_is_a_tie(durable: Durable[object]) -> None:
-    """Case 69: the same value again is `first` as well, in whatever order its parts were put in;
-    another one is not.
+    """The same value again is `first` as well, in whatever order its parts were put in; another one
+    is not.
     """
     holder = await claimed(durable)
     value = {"b": 1, "a": [1.0, 1.10, 1e2]}
@@ -184,7 +180,7 @@ async def test_an_equal_encoding_is_a_tie(durable: Durable[object]) -> None:
 
 @pytest.mark.parametrize("answer", [None, False, 0, ""])
 async def test_an_empty_answer_is_an_answer(durable: Durable[object], answer: object) -> None:
-    """Case 132: it is not taken for one that has not come."""
+    """It is not taken for one that has not come."""
 
     async def body(run: Run[object]) -> object:
         return await run.awaiting("answer", same)

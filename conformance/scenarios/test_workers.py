@@ -90,7 +90,7 @@ def fleet(shared_place: Place) -> Generator[Fleet]:
 
 
 async def test_a_slow_pass_that_renews_is_nobody_elses(fleet: Fleet) -> None:
-    """Case 1: for four windows, with another worker on the queue: one effect, one attempt.
+    """For four windows, with another worker on the queue: one effect, one attempt.
 
     Clauses: [RUN-WORK]
     """
@@ -108,7 +108,7 @@ async def test_a_slow_pass_that_renews_is_nobody_elses(fleet: Fleet) -> None:
 
 @pytest.mark.parametrize("shared_place", ["sqlite", "postgres", "redis"], indirect=True)
 async def test_a_killed_workers_workflow_is_taken_up(fleet: Fleet) -> None:
-    """Cases 10, 131: once its window is over, and not its budget; what was recorded is replayed.
+    """Once its window is over, and not its budget; what was recorded is replayed.
 
     Clauses: [RUN-WORK]
     """
@@ -124,8 +124,8 @@ async def test_a_killed_workers_workflow_is_taken_up(fleet: Fleet) -> None:
 
 
 async def test_a_stopped_workers_pass_ends_soon_after_it_wakes(fleet: Fleet) -> None:
-    """Cases 4, 8: its body is cancelled by the next renewal, it records nothing, and the worker
-    goes on working.
+    """Its body is cancelled by the next renewal, it records nothing, and the worker goes on
+    working.
 
     Clauses: [RUN-WORK]
     """
@@ -149,8 +149,7 @@ async def test_a_stopped_workers_pass_ends_soon_after_it_wakes(fleet: Fleet) -> 
     "number", [signal.SIGTERM, pytest.param(signal.SIGINT, marks=pytest.mark.slow)]
 )
 async def test_a_signal_hands_the_work_over_at_once(fleet: Fleet, number: signal.Signals) -> None:
-    """Case 105: after the grace time the pass is cancelled and given on as the same attempt; exit
-    code 0.
+    """After the grace time the pass is cancelled and given on as the same attempt; exit code 0.
 
     Clauses: [RUN-WORK-DRAIN]
     """
@@ -187,7 +186,7 @@ async def test_a_signal_hands_the_work_over_at_once(fleet: Fleet, number: signal
 async def test_the_killer_is_given_up_and_none_of_the_innocents_is(
     fleet: Fleet, killer: str, processes: int
 ) -> None:
-    """Case 15: all twenty finish, and the killer is given up after its sixth crash.
+    """All twenty finish, and the killer is given up after its sixth crash.
 
     Clauses: [RUN-WORK-SUSPECT] [RUN-STEP-EXIT]
     """
@@ -216,7 +215,7 @@ async def test_the_killer_is_given_up_and_none_of_the_innocents_is(
 
 
 async def test_deleted_in_a_crash_loop(fleet: Fleet) -> None:
-    """Case 144: the delete waits for nobody, and the workflow never comes back."""
+    """The delete waits for nobody, and the workflow never comes back."""
     async with fleet.place.open() as durable:
         await start(durable, "bad/1")
         assert await asyncio.to_thread(fleet.worker("crowd").wait, 60) == 13

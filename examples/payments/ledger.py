@@ -9,7 +9,9 @@ from pathlib import Path
 
 _SCHEMA = """
 CREATE TABLE card (name TEXT PRIMARY KEY, cents INTEGER);
-CREATE TABLE charge (receipt INTEGER PRIMARY KEY, key TEXT, reference TEXT, card TEXT, cents INTEGER);
+CREATE TABLE charge (
+    receipt INTEGER PRIMARY KEY, key TEXT, reference TEXT, card TEXT, cents INTEGER
+);
 CREATE TABLE refund (receipt INTEGER PRIMARY KEY, key TEXT, charge INTEGER);
 CREATE TABLE repeat (key TEXT);
 """

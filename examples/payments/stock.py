@@ -215,12 +215,16 @@ class RedisStock:
 
 
 _MOVED: Final = """
-if tonumber(redis.call('HGET', KEYS[1], ARGV[1])) < tonumber(ARGV[3]) then error('there is too little of ' .. ARGV[1]) end
+if tonumber(redis.call('HGET', KEYS[1], ARGV[1])) < tonumber(ARGV[3]) then
+  error('there is too little of ' .. ARGV[1])
+end
 redis.call('HINCRBY', KEYS[1], ARGV[1], -ARGV[3])
 redis.call('HINCRBY', KEYS[1], ARGV[2], ARGV[3])
 redis.call('RPUSH', KEYS[2], ARGV[4])
 """
 
+# cjson keeps fourteen digits and knows no empty list: there are fewer goods than that, and no list
+# here is empty.
 _COUNTED: Final = """
 local shelves, moves = {}, {}
 local fields = redis.call('HGETALL', KEYS[1])
@@ -235,7 +239,7 @@ for _, move in ipairs(redis.call('LRANGE', KEYS[2], 0, -1)) do
   table.insert(moves[reference], what)
 end
 return cjson.encode({shelves = shelves, moves = moves})
-"""  # cjson keeps fourteen digits and knows no empty list: there are fewer goods than that, and no list here is empty
+"""
 
 
 class MemoryStock:

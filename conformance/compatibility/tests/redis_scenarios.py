@@ -2,7 +2,9 @@
 
 Every release can import this module.
 
-python -m conformance.compatibility.tests.redis_scenarios SCENARIO URL OPTIONS    with the store's options as JSON
+    python -m conformance.compatibility.tests.redis_scenarios SCENARIO URL OPTIONS
+
+OPTIONS are the store's options, as JSON.
 """
 
 import asyncio

@@ -245,10 +245,11 @@ def test_a_report_of_a_mutant_is_broken_in_its_clause() -> None:
 def test_the_plugin_brings_nothing_of_the_kit_into_other_peoples_sessions(folder: Path) -> None:
     """A session without conformance tests loads neither the kit nor the core."""
     (folder / "test_some.py").write_text(
-        "import sys\n\ndef test_nothing():\n    assert 'durable_conformance.plugin' in "
-        "sys.modules\n"
-        "    assert not {'durable_core', 'durable_conformance._support.case', 'hypothesis.stateful'} & "
-        "set(sys.modules)\n"
+        "import sys\n\n"
+        "def test_nothing():\n"
+        "    assert 'durable_conformance.plugin' in sys.modules\n"
+        "    heavy = {'durable_core', 'durable_conformance._support.case', 'hypothesis.stateful'}\n"
+        "    assert not heavy & set(sys.modules)\n"
     )
     done = ran(folder, "pytest", "-q", "-p", "no:hypothesispytest", "-p", "no:cacheprovider")
     assert done.returncode == 0, done.stdout + done.stderr

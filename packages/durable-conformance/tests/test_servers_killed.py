@@ -31,7 +31,9 @@ from durable_conformance import servers
 from durable_conformance.servers._units import own_keeper
 
 stack = ExitStack()
-makers = [servers.postgres, servers.redis, servers.redis_replica, servers.sentinel, servers.redis_cluster]
+makers = [
+    servers.postgres, servers.redis, servers.redis_replica, servers.sentinel, servers.redis_cluster
+]
 made = {}
 
 def make(maker):
@@ -43,7 +45,8 @@ for thread in threads:
 for thread in threads:
     thread.join()
 replica, watched, cluster = made["redis_replica"], made["sentinel"], made["redis_cluster"]
-singles = [made["postgres"], made["redis"], replica.primary, replica.replica, watched.primary, watched.replica]
+singles = [made["postgres"], made["redis"]]
+singles += [replica.primary, replica.replica, watched.primary, watched.replica]
 everything = [*singles, *watched.sentinels, *cluster.nodes]
 try:
     everything.append(stack.enter_context(servers.pgbouncer(made["postgres"])))

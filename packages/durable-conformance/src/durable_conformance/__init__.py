@@ -1,8 +1,13 @@
 """All that tests need: test your workflows, test your store, start real servers.
 
-    await crash_everywhere(body)                  # durable_conformance.testing: dies after every record, and begins again
-    class TestMyStore(Conformance): ...           # a test for every clause of the contract; `harness` says how to open your store
-    with servers.postgres() as server: ...        # durable_conformance.servers: real ones, which can be killed
+    # durable_conformance.testing: dies after every record, and begins again
+    await crash_everywhere(body)
+
+    # a test for every clause of the contract; `harness` says how to open your store
+    class TestMyStore(Conformance): ...
+
+    # durable_conformance.servers: real ones, which can be killed
+    with servers.postgres() as server: ...
 
 What is here is loaded when it is asked for: the pytest plugin imports this package in every
 session, and needs none of it.

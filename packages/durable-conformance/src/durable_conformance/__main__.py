@@ -13,8 +13,12 @@ from durable_conformance._runner.report import Report, terminal, to_junit, to_ma
 from durable_conformance._runner.run import check, chosen
 from durable_conformance._support.subprocess_main import found
 
-_EPILOG = """exit codes: 0 each clause is held, a gap with a reason, or not applicable; 1 one is broken, or a declared gap
-is closed; 2 the stores could not be run; 3 none is broken, and one is not covered and no gap says why"""
+_EPILOG = (
+    "exit codes: 0 each clause is held, a gap with a reason, or not applicable; "
+    "1 one is broken, or a declared gap is closed; "
+    "2 the stores could not be run; "
+    "3 none is broken, and one is not covered and no gap says why"
+)
 
 
 def main(arguments: Sequence[str] | None = None) -> int:

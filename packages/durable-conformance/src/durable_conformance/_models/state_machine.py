@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import AsyncExitStack, ExitStack
 from dataclasses import replace
 from datetime import datetime, timedelta
-from typing import TypeVar
+from typing import TypeVar, cast
 
 import hypothesis
 from hypothesis import HealthCheck, Phase
@@ -135,7 +135,8 @@ class Compared(RuleBasedStateMachine):
         Clauses: [CDC-SAME]
         """
         if isinstance(answer, Recorded) and type(value) is dict:
-            return first_by_value(self.bench.checkpointer, value, answer)
+            mapping = cast("dict[str, object]", value)
+            return first_by_value(self.bench.checkpointer, mapping, answer)
         return answer
 
 

@@ -25,7 +25,8 @@ sys.path[:0] = {path!r}
 skew = {skew!r}
 if skew:
     import copyreg, datetime, time
-    real, real_time, real_time_ns, wrong_by = datetime.datetime, time.time, time.time_ns, datetime.timedelta(seconds=skew)
+    real, real_time, real_time_ns = datetime.datetime, time.time, time.time_ns
+    wrong_by = datetime.timedelta(seconds=skew)
     class Kind(type(real)):
         def __instancecheck__(self, thing):
             return isinstance(thing, real)

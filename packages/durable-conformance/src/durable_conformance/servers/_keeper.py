@@ -6,7 +6,8 @@ works for is gone, however that went. Orders come as lines on its standard input
 of strings; each is answered by one line that begins with `ok` or `error`.
 
     _keeper.py parent PID       until standard input ends, or the parent is no longer PID
-    _keeper.py users FILE       until no process holds a lock on FILE; then it removes FILE and FILE.state
+    _keeper.py users FILE       until no process holds a lock on FILE; then it removes FILE
+                                and FILE.state
 
 It imports as little as it can: every test run waits for it to start.
 """
