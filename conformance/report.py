@@ -1,5 +1,6 @@
-"""Prints what the repository's own stores keep, as a Markdown table:
-`python -m conformance.report [STORE …]`
+"""Prints what the repository's own stores keep, as a Markdown table.
+
+Run `python -m conformance.report [STORE …]`.
 """
 
 from __future__ import annotations

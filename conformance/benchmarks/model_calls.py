@@ -36,9 +36,7 @@ numbers = count()
 
 
 def bodies(calls: int) -> dict[str, Callable[[Run], Awaitable[None]]]:
-    """Workflows that ask a model so many times; called without a run they ask it as any program
-    does.
-    """
+    """Workflows that ask a model so many times; without a run they ask it directly."""
     agent = Agent(TestModel(custom_output_text="tea"), name="agent", capabilities=[Durability()])
 
     async def pydantic_ai(run: Run) -> None:

@@ -1,5 +1,6 @@
-"""What an operator waits for among 300 000 workflows: `python -m conformance.benchmarks.night_shift
-sqlite` (or postgres, redis).
+"""What an operator waits for among 300 000 workflows.
+
+Run `python -m conformance.benchmarks.night_shift sqlite` (or postgres, redis).
 
 It lets a worker bring one workflow into each state, has the store copy those, and asks each
 question of `docs/how-to/night-shift.md` with the `durable` command. Beside the time stand the CPU
@@ -203,9 +204,7 @@ def copy_redis(url: str, copies: Mapping[str, int]) -> None:
 
 @contextmanager
 def filled(kind: str, count: int) -> Generator[tuple[str, Callable[[], float]]]:
-    """Gives the URL of a store with so many workflows, and what says how much CPU time its server
-    has taken.
-    """
+    """Gives the URL of a store with so many workflows, and a reader of its server's CPU time."""
     copies = {body: max(1, count * share // 1_000 - 1) for body, share in PER_MILLE.items()}
     with tempfile.TemporaryDirectory(dir=Path.cwd()) as folder:
         if kind == "sqlite":

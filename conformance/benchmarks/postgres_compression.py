@@ -1,5 +1,6 @@
-"""What it costs and saves to compress values of 100 kB: `python -m
-conformance.benchmarks.postgres_compression`.
+"""What it costs and saves to compress values of 100 kB.
+
+Run `python -m conformance.benchmarks.postgres_compression`.
 """
 
 import asyncio

@@ -45,9 +45,7 @@ end
 
 @dataclass(frozen=True, slots=True)
 class Cost:
-    """What one call costs: commands inside its script, microseconds in it, bytes of the log and
-    both ways.
-    """
+    """What a call costs: commands and microseconds in its script, bytes logged and sent."""
 
     calls: float
     commands: float
@@ -138,8 +136,9 @@ async def _once(durable: RedisDurable) -> None:
 async def take(
     url: str, server: RedisServer, meter: Meter, depth: int, *, stream: bool
 ) -> tuple[Cost, float, float]:
-    """Measure takes with so many queued, asleep and taken each; gives the cost, the median and the
-    99th percentile in ms.
+    """Measure takes with so many queued, asleep and taken each.
+
+    Gives the cost, the median and the 99th percentile in ms.
     """
     server.call("FLUSHALL")
     async with open(url, namespace=f"deep{stream}", stream=stream) as durable:

@@ -1,5 +1,6 @@
-"""SQLite beside a bare `INSERT ... ON CONFLICT`: `python -m conformance.benchmarks.sqlite` from the
-root of the repository.
+"""SQLite beside a bare `INSERT ... ON CONFLICT`.
+
+Run `python -m conformance.benchmarks.sqlite` from the root of the repository.
 
 Every round measures everything once, each time on a new file, so that a slow minute of the machine
 falls on all alike. What is printed are medians; read the ratios, and compare no two runs.

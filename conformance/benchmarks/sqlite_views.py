@@ -1,5 +1,6 @@
-"""How long operators wait among many workflows: `python -m conformance.benchmarks.sqlite_views`
-from the root of the repository.
+"""How long operators wait among many workflows.
+
+Run `python -m conformance.benchmarks.sqlite_views` from the root of the repository.
 
 It writes a file of 300 000 workflows, most of which have finished, and asks for every view of the
 catalog five times. What is printed is the fastest of the five, so that a busy machine matters less.

@@ -1,3 +1,4 @@
-"""Checks that programs and data of every release work with this code: see "Compatibility" in
-CONTRIBUTING.md.
+"""Checks that programs and data of every release work with this code.
+
+See "Compatibility" in CONTRIBUTING.md.
 """

@@ -35,9 +35,7 @@ _CALLED_BY_SYNTAX = {
 
 
 def public_names(package: str) -> Iterator[str]:
-    """Yields `module:name` for each public name of each public module, and `module:` for the module
-    itself.
-    """
+    """Yields `module:` for each public module, and `module:name` for its public names."""
     (folder, *_) = importlib.import_module(package).__path__
     pending = [griffe.load(folder, allow_inspection=False)]
     while pending:

@@ -96,9 +96,7 @@ def _postgres_lines(url: str) -> Iterator[str]:
 
 
 def _redis_lines(url: str) -> Iterator[str]:
-    """Yields one command in each line, as a JSON array in which each character stands for one
-    byte.
-    """
+    """Yields one command a line, as a JSON array in which each character is one byte."""
     with servers.Resp(url) as server:
         for key in sorted(_words(server.call("KEYS", "*"))):
             commands = list(_redis_commands(server, key))

@@ -119,9 +119,7 @@ def _freeze(release: Release, tree: Path) -> None:
 
 
 def main() -> None:
-    """Makes the fixtures that a release does not have yet, and records the checksums of its
-    migrations and fixtures.
-    """
+    """Makes a release's missing fixtures, and records the checksums of them and its migrations."""
     parser = argparse.ArgumentParser(
         prog="python -m conformance.compatibility.fixture", description=main.__doc__
     )

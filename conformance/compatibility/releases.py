@@ -71,8 +71,7 @@ class Checkout:
         )
 
     def environment(self, *distributions: str) -> dict[str, str]:
-        """Returns the environment of a process that has these distributions of the release, or all
-        of them.
+        """Returns the environment of a process with these distributions, or all of them.
 
         They are installed with `--no-deps`. Everything else comes from the current environment.
         """

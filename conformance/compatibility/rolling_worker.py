@@ -1,5 +1,6 @@
-"""A worker process of the rolling deploy: `python -m conformance.compatibility.rolling_worker
-LAYOUT URL NAME FOLDER`.
+"""A worker process of the rolling deploy.
+
+Run as `python -m conformance.compatibility.rolling_worker LAYOUT URL NAME FOLDER`.
 
 It runs under a release and under this code. Each effect appends a line to `FOLDER/effects`.
 """

@@ -54,9 +54,7 @@ class Surface:
 
 
 def breaks(old: Surface, new: Surface) -> Iterator[tuple[str, str]]:
-    """Yields the name and the description of each change that can break a program written for
-    `old`.
-    """
+    """Yields name and description of each change that can break a program written for `old`."""
     gone = old.offers.keys() - new.offers.keys()
     for name, before in old.offers.items():
         if name in gone:

@@ -27,8 +27,7 @@ def _as_stored(value: object) -> object:
 
 
 class Workflows:
-    """The workflow functions, for the release that writes a fixture (`old`) or for the code that
-    reads it.
+    """The workflow functions, for the release that writes a fixture (`old`) or its reader.
 
     Each step returns who ran it. A wait that is short for the release takes a century afterwards,
     so a workflow whose wait starts again never ends.

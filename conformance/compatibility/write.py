@@ -68,8 +68,9 @@ async def work(layout: Layout, url: str) -> None:
 
 
 async def report(layout: Layout, url: str) -> None:
-    """Adds a workflow that no worker has seen, and prints the last fencing token and what the store
-    says of each workflow.
+    """Adds a workflow that no worker has seen, and prints the store's state.
+
+    That is the last fencing token, and what the store says of each workflow.
     """
     async with layout.open(url) as durable:
         await start(durable, "plain/due")

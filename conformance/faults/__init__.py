@@ -1,3 +1,1 @@
-"""Money that moves while everything breaks: lost, doubled, stuck and failed are counted from
-outside, for every store.
-"""
+"""Money transfers under faults: lost, doubled, stuck and failed ones are counted from outside."""

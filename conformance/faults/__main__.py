@@ -24,9 +24,7 @@ LOGS: Final = "The workers' log and the times of the faults are in"
 
 
 def main(arguments: list[str]) -> int:
-    """Read the command line, run, and give the exit code: 0 for all right, 1 for something wrong, 2
-    for not judged.
-    """
+    """Run, and give the exit code: 0 for all right, 1 for something wrong, 2 for not judged."""
     parser = argparse.ArgumentParser(prog="python -m conformance.faults", description=__doc__)
     parser.add_argument("store", choices=PLACES)
     parser.add_argument(

@@ -1,6 +1,4 @@
-"""The count: what customers were told, held against the ledgers of the store's database and of the
-payment gateway.
-"""
+"""Compares what customers were told with the ledgers of the database and the payment gateway."""
 
 from __future__ import annotations
 
@@ -20,8 +18,7 @@ or went.
 
 @dataclass(slots=True)
 class Seen:
-    """What its customer knows of a transfer: the answer that the store acknowledged, and how the
-    transfer ended.
+    """What a customer knows of a transfer: the acknowledged answer, and how it ended.
 
     `ended` is the reason, as a text, where it was given up, and `None` where it has not ended or
     was deleted.
@@ -123,9 +120,7 @@ def _judge_ended(
 def _judge_deleted(
     verdict: Verdict, name: str, moved: list[tuple[str, int]], charged: Mapping[str, list[Charge]]
 ) -> None:
-    """A life that was deleted got as far as it got; but nothing of it happened twice, and no move
-    by half.
-    """
+    """A deleted life may stop anywhere, but nothing happened twice, and no move by half."""
     if sum(cents for _, cents in moved):
         verdict.lost.append(f"{name}: half of a move is missing: {moved}")
     verdict.doubled += [
@@ -139,9 +134,7 @@ def _judge_deleted(
 
 
 def _written_after_deletion(lines: Sequence[Line]) -> Iterator[str]:
-    """A line of an earlier life that stands behind one of a later life was written by a pass that
-    had lost its workflow.
-    """
+    """Find lines of an earlier life behind one of a later life: a fenced pass wrote them."""
     lives: dict[str, int] = {}
     for name, account, cents in lines:
         workflow, _, life = name.rpartition("#")

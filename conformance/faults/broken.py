@@ -34,9 +34,7 @@ def _forgets_effects(durable: Durable[object]) -> None:
 
 
 def _two_commits(durable: Durable[object]) -> None:
-    """The effect and its record are two commits, and now and then something goes wrong between
-    them.
-    """
+    """The effect and its record are two commits, and sometimes it fails between them."""
     checkpointer = durable.checkpointer
     applied, numbers = checkpointer.transact, count(1)
 
@@ -95,9 +93,7 @@ def _sleeps_for_ever(durable: Durable[object]) -> None:
 
 
 def _ends_differently(durable: Durable[object]) -> None:
-    """The outcome that is recorded is not the one that the workflow gave: it has read each letter
-    twice.
-    """
+    """The recorded outcome is not the workflow's: it has read each letter twice."""
     finished = durable.finish
 
     async def finish(turn: Turn, value: object, /, *, seen: str | None = None) -> Recorded:

@@ -1,6 +1,4 @@
-"""One run: customers make transfers while things break, then everything is put right, and what is
-left is counted.
-"""
+"""One run: customers make transfers under faults, then all is repaired and counted."""
 
 from __future__ import annotations
 
@@ -42,8 +40,7 @@ Customers wait longer.
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """What to run: which store, which seed, for how many seconds, which faults, how many customers
-    at once.
+    """What to run: store, seed, seconds, faults, and how many customers at once.
 
     `patience` is how many seconds without one more end make the transfers that are left count as
     stuck. `broken` names a defect that the workers shall have, see `broken.py`.
@@ -153,9 +150,7 @@ class Customers:
                     pass
 
     async def _under_way(self, workflow: str) -> None:
-        """Wait until a pass has recorded something, so that a deletion mostly meets one that is
-        writing.
-        """
+        """Wait until a pass has recorded something, so that a deletion meets a writer."""
         until = time.monotonic() + LONGEST
         while time.monotonic() < until:
             if "hold" in await self._door.call(lambda durable: durable.checkpointer.load(workflow)):
@@ -237,9 +232,7 @@ async def _lived(plan: Plan, scene: Scene, customers: Customers, diary: Diary) -
 
 
 async def _broken(scene: Scene, plan: Plan, lane: int, until: float, diary: Diary) -> None:
-    """Have one fault of a lane after the other until the time is over, and each of them once at
-    least.
-    """
+    """Inject the faults of a lane in turn until the time is over, each at least once."""
     faults = {
         name: fault for name, fault in faults_of(plan.store)[lane].items() if name in plan.only
     }

@@ -122,9 +122,7 @@ async def freeze(scene: Scene, chance: Random) -> bool:
 
 
 async def deploy(scene: Scene, chance: Random) -> bool:
-    """Replace the workers one by one by those of the next release; meanwhile both releases are at
-    work.
-    """
+    """Replace the workers one by one by those of the next release; both run meanwhile."""
     scene.fleet.release += 1
     for member in list(scene.fleet.members):
         member.end()
@@ -133,9 +131,7 @@ async def deploy(scene: Scene, chance: Random) -> bool:
 
 
 async def clock(scene: Scene, chance: Random) -> bool:
-    """Replace a worker by one whose clock is an hour wrong, and wait until that one has begun
-    something.
-    """
+    """Replace a worker by one whose clock is an hour wrong, and wait until it has begun work."""
     old = await scene.fleet.busy(chance)
     before = list(scene.fleet.members)
     scene.fleet.env = environment(library(), FAKETIME=chance.choice(("+3600", "-3600")))
@@ -219,8 +215,9 @@ async def promote(scene: Scene, chance: Random) -> bool:
 
 
 async def hour(scene: Scene, chance: Random) -> bool:
-    """Set the server's clock an hour forward for good, or back for some seconds: what sleeps until
-    then has to wait for it.
+    """Set the server's clock an hour forward for good, or back for some seconds.
+
+    What sleeps until then has to wait for it.
     """
     clock = _server(scene).clock
     assert clock is not None
@@ -274,9 +271,7 @@ async def disk(scene: Scene, chance: Random) -> bool:
 
 
 async def power(scene: Scene, chance: Random) -> bool:
-    """Cut the power: whatever the disk was not told to flush is lost, and so is every process that
-    wrote there.
-    """
+    """Cut the power: what the disk has not flushed is lost, and so is every writing process."""
     disk = scene.place.disk
     assert disk is not None
     if isinstance(scene.place, ServerPlace):

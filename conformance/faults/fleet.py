@@ -1,6 +1,4 @@
-"""The worker processes: each is replaced when it ends, and can be killed, stopped and told to
-end.
-"""
+"""The worker processes: each is replaced when it ends, and can be killed, stopped or drained."""
 
 from __future__ import annotations
 
@@ -36,8 +34,9 @@ class Member:
         return self.said["PassBegan"] - self.said["PassEnded"]
 
     def send(self, number: signal.Signals) -> None:
-        """Send a signal, unless it is gone. (`Process.send_signal` may take the exit code away from
-        asyncio.)
+        """Send a signal, unless it is gone.
+
+        `Process.send_signal` may take the exit code away from asyncio.
         """
         if self.process.returncode is None:
             with suppress(ProcessLookupError):

@@ -1,6 +1,4 @@
-"""Where the workflows and the money are: a file, or a server with its replica and the network
-before it.
-"""
+"""Where the workflows and the money are: a file, or a server with its replica and network."""
 
 from __future__ import annotations
 
@@ -184,9 +182,7 @@ class RedisPlace(ServerPlace):
         )
 
     def _have_replica(self) -> None:
-        """Have a replica that has everything, also on its disk: one without that must not take
-        over.
-        """
+        """Wait for a replica that has everything on its disk: no other may take over."""
         if self.replica is None:
             self.replica = self._made()
         # a server that was started again has forgotten it

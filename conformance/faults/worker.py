@@ -1,5 +1,6 @@
-"""The process that does the transfers, and is killed for it:
-`python -m conformance.faults.worker ORDER`, the order as JSON.
+"""The process that does the transfers, and is killed.
+
+Run as `python -m conformance.faults.worker ORDER`, with the order as JSON.
 
 It says on its standard output when a pass begins and ends, so that a fault can be aimed at a worker
 that has work in hand.

@@ -1,5 +1,7 @@
-"""The work: a transfer holds money, charges a card, waits for an answer and for letters, and pays
-or gives everything back.
+"""The workload: money transfers.
+
+A transfer holds money, charges a card, waits for an answer and for letters, and pays or gives
+everything back.
 """
 
 from __future__ import annotations
@@ -78,9 +80,7 @@ def stored(transfer: Transfer) -> dict[str, object]:
 
 
 def planned(seed: int, number: int) -> list[Transfer]:
-    """Give the lives of one workflow: mostly one, sometimes a first one that is deleted and a
-    second one.
-    """
+    """Give the lives of one workflow: mostly one, sometimes a deleted one and a second one."""
     chance = Random(f"{seed}/{number}")
     lives = 2 if chance.random() < 0.2 else 1
     return [
@@ -183,9 +183,7 @@ class Bodies(Generic[E]):
         return read
 
     async def _wired(self, run: Run[E], transfer: Transfer) -> str:
-        """Pay a bank that knows no idempotency keys, at most once: each request has a key of its
-        own.
-        """
+        """Pay a bank without idempotency keys, at most once: each request has its own key."""
         wire = secrets.token_hex(8), f"{transfer.name} wire", FULL_CARD, 1
         try:
             await run.step("wire", self._bank.charge, *wire, returns=str, at_most_once=True)

@@ -310,9 +310,7 @@ class PartitionedHarness(PreparedHarness):
 
 
 class CitusHarness(PreparedHarness):
-    """Records and claims distributed by workflow over the shards of a Citus node, wakeups on
-    the coordinator: see the how-to.
-    """
+    """Records and claims sharded by workflow on a Citus node, wakeups on the coordinator."""
 
     name = "Postgres, Citus"
     settings: ClassVar[dict[str, str]] = {
@@ -334,9 +332,7 @@ class CitusHarness(PreparedHarness):
 
 
 class RepeatableReadHarness(PostgresHarness):
-    """A database whose default isolation is REPEATABLE READ, and pools that are not in
-    autocommit.
-    """
+    """A database whose default isolation is REPEATABLE READ, and pools without autocommit."""
 
     name = "Postgres, REPEATABLE READ by default"
     settings: ClassVar[dict[str, str]] = {

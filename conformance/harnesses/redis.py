@@ -1,6 +1,4 @@
-"""The harnesses of durable-redis: on one node, on a cluster, through Sentinel, with every kind of
-client, and split.
-"""
+"""The harnesses of durable-redis: one node, a cluster, Sentinel, every kind of client, split."""
 
 from __future__ import annotations
 
@@ -85,9 +83,7 @@ class LossyWire:
 
 
 class RedisMeter:
-    """Counts the commands of servers: `asked` those that were sent, `touched` also those inside
-    scripts.
-    """
+    """Counts servers' commands: `asked` those sent, `touched` also those inside scripts."""
 
     def __init__(self, *servers: RedisServer) -> None:
         self._servers = servers

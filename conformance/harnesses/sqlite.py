@@ -114,9 +114,7 @@ class SqliteApplication:
 
 
 class SqliteMeter:
-    """Counts the statements of a connection, and the instructions of SQLite's machine that they
-    took.
-    """
+    """Counts the statements of a connection, and the SQLite instructions that they took."""
 
     def __init__(self) -> None:
         self.asked = 0

@@ -1,3 +1,1 @@
-"""Cases of people who do this job, on every store: the same bodies, values and kills, whoever keeps
-the records.
-"""
+"""The engine and a store together, end to end: the same bodies, values and kills on each store."""

@@ -58,9 +58,7 @@ def place(request: pytest.FixtureRequest, started: Started, tmp_path: Path) -> P
     ]
 )
 def shared_place(request: pytest.FixtureRequest, started: Started, tmp_path: Path) -> Place:
-    """A datastore that several processes can open: the workers are the same on each, so that one is
-    enough by default.
-    """
+    """A datastore that several processes can open; one kind is enough by default."""
     return Place.fresh(*started.given(str(request.param)), tmp_path)
 
 

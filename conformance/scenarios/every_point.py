@@ -1,5 +1,6 @@
-"""Workers that meet a fault before each callback of their event loop: `python -m
-conformance.scenarios.every_point PLACE FAULT`.
+"""Workers that meet a fault before each callback of their event loop.
+
+Run as `python -m conformance.scenarios.every_point PLACE FAULT`.
 
 Each point has its own process, workflow and queue. The program prints how many points it tried.
 """
@@ -19,9 +20,7 @@ from durable_core import Run, Worker, start
 
 
 class Order:
-    """A workflow with steps, branches, effects in the store, a clock, a sleep, an answer and a
-    message.
-    """
+    """A workflow with steps, branches, transactions, a clock, a sleep, an answer and a message."""
 
     def __init__(self, place: Place, point: int) -> None:
         self.place = replace(place, at=replace(place.at, queue=f"q{point}"))

@@ -1,5 +1,6 @@
-"""What newcomers look for, as workflows, and workers for them that are killed:
-`python -m conformance.scenarios.first_hour PLACE`.
+"""What newcomers look for, as workflows, and workers for them that are killed.
+
+Run as `python -m conformance.scenarios.first_hour PLACE`.
 
 A worker is killed just after each record that it writes, and once inside an effect. Then the next
 one begins.
@@ -45,9 +46,7 @@ def killed() -> None:
 
 
 def called(step: str, *, dies: bool = False) -> int:
-    """Say how often the effect of a step has begun; with `dies` the process is killed there for the
-    first time.
-    """
+    """Say how often a step's effect has begun; with `dies` the first call kills the process."""
     count = note(f"began {step}")
     if dies and count == 1:
         killed()

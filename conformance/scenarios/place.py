@@ -1,6 +1,4 @@
-"""Where a case happens: one datastore of one store, opened as often as the case wants, in this
-process or another.
-"""
+"""Where a scenario happens: one datastore, opened as often as needed, in any process."""
 
 from __future__ import annotations
 
@@ -83,8 +81,9 @@ class Place:
 
 
 class Effect:
-    """An effect that counts its calls, and gives or raises its answers in turn, the last one for
-    ever.
+    """An effect that counts its calls, and gives or raises its answers in turn.
+
+    The last answer repeats for ever.
     """
 
     def __init__(self, *answers: object) -> None:

@@ -266,9 +266,7 @@ async def faults_of(
 
 
 async def search(seeds: range, store: Durable[Never] | None = None) -> list[str]:
-    """Runs many workflows, ten at a time: on a store, or each in a memory of its own with a clock
-    that jumps.
-    """
+    """Runs many workflows, ten at a time: on a store, or each in memory with a jumping clock."""
     slots = asyncio.Semaphore(10)
 
     async def one(seed: int) -> list[str]:

@@ -1,6 +1,4 @@
-"""Cases of one pass and the next, on every store: who decides, what is replayed, what parks, what
-comes to an end.
-"""
+"""One pass and the next, on every store: who decides, what is replayed, what parks, what ends."""
 
 import asyncio
 import random

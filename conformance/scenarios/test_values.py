@@ -1,4 +1,4 @@
-"""Cases of values and names, on every store: one verdict, and exactly what was given."""
+"""Values and names, on every store: one verdict, and exactly what was given."""
 
 import math
 from dataclasses import dataclass

@@ -1,6 +1,4 @@
-"""Cases of worker processes, on every store that several can open: killed, stopped, told to end,
-and taken down by a body.
-"""
+"""Worker processes that are killed, stopped, told to end, or taken down by a body."""
 
 import asyncio
 import os

@@ -1,5 +1,6 @@
-"""A worker process that is killed, stopped or told to end:
-`python -m conformance.scenarios.worker PLACE WHO GRACE`.
+"""A worker process that is killed, stopped or told to end.
+
+Run as `python -m conformance.scenarios.worker PLACE WHO GRACE`.
 """
 
 import asyncio

@@ -119,9 +119,7 @@ class Records(Mapping[str, object]):
         return Records(log, self._length + 1, inbox, hash((self._hash, record.key)))
 
     def with_value(self, key: str, value: object) -> Records:
-        """Returns these with another value under a key that is here, in its place and of its
-        time.
-        """
+        """Returns a copy with another value under an existing key, at its position and time."""
         items = list(self.since(0))
         position = self._log.index[key]
         items[position] = replace(items[position], value=value)

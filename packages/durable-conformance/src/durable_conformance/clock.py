@@ -1,6 +1,4 @@
-"""The clocks that the memory double can live by: the system's, and one that a test moves by
-hand.
-"""
+"""The clocks of the memory store: the system's, and one that a test moves by hand."""
 
 from __future__ import annotations
 
@@ -29,14 +27,16 @@ class Clock(Protocol):
         ...
 
     def timer(self, seconds: float, /) -> float | None:
-        """Returns after how many seconds of real time to look again, or `None`: not before the
-        clock wakes its subscribers.
+        """Returns after how many seconds of real time to look again.
+
+        `None` means not before the clock wakes its subscribers.
         """
         ...
 
     def subscribe(self, wake: Callable[[], object], /) -> Callable[[], None]:
-        """Has `wake` called, from any thread, whenever the clock jumps; gives the function that
-        ends this.
+        """Has `wake` called, from any thread, whenever the clock jumps.
+
+        Returns the function that unsubscribes.
         """
         ...
 
@@ -58,9 +58,7 @@ def earlier(now: datetime, duration: timedelta) -> datetime:
 
 
 class SystemClock:
-    """The system's clock, read once and carried on by its monotonic one, so that it never goes
-    back.
-    """
+    """The system's clock, read once and advanced monotonically, so it never goes back."""
 
     def __init__(self) -> None:
         self._began = time.monotonic()
@@ -87,8 +85,9 @@ class SystemClock:
 
 
 class ManualClock:
-    """A clock for tests that stands still until `advance` is called, and then wakes what sleeps on
-    it; threads may share it.
+    """A clock for tests that stands still until `advance` is called.
+
+    `advance` wakes what sleeps on the clock. Threads may share it.
 
     `start` is an aware datetime. Raises: `ValueError` for a naive one.
     """

@@ -78,15 +78,11 @@ class Effects(Generic[E]):
         raise NotImplementedError
 
     def fail(self, counter: str, /, *, first: bool) -> E:
-        """Fails with an exception that is not ours: before the first write, or after adding one to
-        the counter.
-        """
+        """Raises a foreign exception: before the first write, or after adding to the counter."""
         raise NotImplementedError
 
     async def applied(self, counter: str, /) -> int:
-        """Returns how often the counter stands added to, as another client of the datastore sees it
-        now.
-        """
+        """Returns the counter's value, as another client of the datastore sees it now."""
         raise NotImplementedError
 
     def commit(self, counter: str, /) -> E | None:
@@ -98,21 +94,18 @@ class Effects(Generic[E]):
         return None
 
     def meanwhile(self, counter: str, call: Callable[[], Awaitable[object]], /) -> E | None:
-        """Adds one, and awaits the call before the effect ends: for stores whose effects
-        interleave.
-        """
+        """Adds one, and awaits the call inside the effect: for effects that interleave."""
         return None
 
     def inside(self, counter: str, call: Callable[[], object], /) -> E | None:
-        """Adds one, and calls a function before the effect ends, where an effect is code of this
-        process.
-        """
+        """Adds one, and calls a function inside the effect: for effects run in this process."""
         return None
 
 
 class Wire(Protocol):
-    """The same datastore through a connection that can lose replies; the client behind it repeats
-    what it got no reply to.
+    """The same datastore through a connection that can lose replies.
+
+    The client behind it repeats a request that got no reply.
     """
 
     @property
@@ -199,9 +192,7 @@ class AnyHarness:
     """
 
     def start(self) -> str:
-        """Starts what the store needs, once a run, and gives an address that every `Opening`
-        carries.
-        """
+        """Starts what the store needs, once a run; returns the address for every `Opening`."""
         return ""
 
     def stop(self) -> None:
@@ -239,14 +230,16 @@ class AnyHarness:
         raise NotImplementedError
 
     def mismatched(self, at: Opening, /) -> AbstractAsyncContextManager[Callable[[], object]]:
-        """Returns a function that builds the store's own `Durable` of halves that do not share
-        their connection. Offered as "halves".
+        """Returns a function that builds the store's `Durable` from mismatched halves.
+
+        The halves do not share their connection. Offered as "halves".
         """
         raise NotImplementedError
 
     def wire(self, at: Opening, /) -> AbstractAsyncContextManager[Wire]:
-        """Opens the datastore through a connection that can lose replies. Offered as "wire"; leave
-        it out where no client repeats.
+        """Opens the datastore through a connection that can lose replies.
+
+        Offered as "wire"; leave it out where no client repeats.
         """
         raise NotImplementedError
 
@@ -259,8 +252,7 @@ class AnyHarness:
         raise NotImplementedError
 
     def stall(self, at: Opening, /) -> AbstractAsyncContextManager[timedelta]:
-        """Lets nobody answer the store for the length of a block: freezes its server, or holds a
-        lock that it needs.
+        """Stalls the store during a block: freezes its server, or holds a lock that it needs.
 
         Gives the time within which the store, as `open` sets it up, promises that every call ends.
         Offered as "stall".
@@ -269,8 +261,9 @@ class AnyHarness:
 
     @classmethod
     def importable(cls) -> str:
-        """Returns the name by which another process finds this class: `module:class` or
-        `path/of/a/file.py:class`.
+        """Returns the name by which another process finds this class.
+
+        That is `module:class` or `path/of/a/file.py:class`.
         """
         path = inspect.getsourcefile(cls)
         if path is None or _origin(cls.__module__) == path:
@@ -325,9 +318,7 @@ def durable_of(opened: object, at: Opening) -> Durable[object]:
 
 
 def _origin(name: str) -> str | None:
-    """Returns the file that another process would find under a module's name, whatever this one has
-    loaded under it.
-    """
+    """Returns the file that another process would import under a module's name."""
     found, path = "", None
     spec: ModuleSpec | None = None
     for part in name.split("."):

@@ -1,6 +1,4 @@
-"""A TCP proxy between a client and its server that cuts, delays, and loses requests or replies when
-it is told to.
-"""
+"""A TCP proxy that cuts or delays connections, and loses requests or replies, on demand."""
 
 from durable_conformance.servers._proxy import Fault, Proxy
 

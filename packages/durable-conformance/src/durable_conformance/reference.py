@@ -1,5 +1,6 @@
-"""The contract as a pure machine: the state of one workflow and the time in, its next state and the
-answer out.
+"""The contract as a pure machine: from a workflow's state and the time to its next state.
+
+Each transition also returns the store's answer.
 
 Each function is a method of a protocol and has its name; where protocols share one, the scheduler's
 is `renew_delivery` and the pair's `renew_turn`. Values are encodings, compared as encodings. What
@@ -66,8 +67,9 @@ changed nothing.
 
 @dataclass(frozen=True, slots=True)
 class Unasked:
-    """Nobody waits for what was sent: the state of the workflow, `None` for an unknown one, and the
-    keys that it waits for.
+    """Nobody waits for what was sent.
+
+    It has the state of the workflow, `None` for an unknown one, and the keys that it waits for.
     """
 
     state: ListedState | None
@@ -110,8 +112,7 @@ class Said:
 
 @dataclass(frozen=True, slots=True)
 class Ledger:
-    """The checkpointer's half; `issued` is the last token of this workflow, which outlives
-    everything.
+    """The checkpointer's half. `issued`, the workflow's last token, outlives everything.
 
     `sent` are messages that went with a restart, with its time for theirs, and `gone` is the
     highest number of an inbox at a restart; `stream` is what the workflow published, and `queue` is
@@ -130,9 +131,7 @@ class Ledger:
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """A place that a step of a pass took: until an instant, or as long as the pass holds its
-    workflow.
-    """
+    """A place that a step took: until an instant, or as long as its pass holds the workflow."""
 
     workflow: str
     token: int
@@ -142,8 +141,9 @@ class Place:
 
 @dataclass(frozen=True, slots=True)
 class Wakeup:
-    """The scheduler's half: the right to run from `due` on; or, with a receipt, taken, and due
-    again then unless answered.
+    """The scheduler's half: the right to run from `due` on.
+
+    With a receipt it is taken, and is due again at `due` unless it is answered.
 
     `newer` says that something made it due since it was taken or given up; `reason` is there when
     it has failed.
@@ -492,9 +492,7 @@ def make_due(state: State, now: datetime, revive: bool = False) -> State:
 
 
 def due_at(state: State) -> datetime | None:
-    """Returns when the workflow may next be given out, or `None`: never by the mere passing of
-    time.
-    """
+    """Returns when the workflow may next be delivered; `None` if time alone never does it."""
     wakeup = state.wakeup
     return None if wakeup is None or wakeup.reason is not None else wakeup.due
 
@@ -933,9 +931,7 @@ def _made(claim: Claim, key: str, value: object, now: datetime, took: timedelta 
 
 
 def _ended(state: State, now: datetime, turn: Turn, said: Said) -> State:
-    """Releases, and keeps what the pass said; one that holds the claim no longer has nothing to
-    say.
-    """
+    """Releases, and keeps what the pass said, unless the pass has lost its claim."""
     released = release(state, now, turn.holder)
     return (
         state

@@ -1,6 +1,4 @@
-"""The names that the first release of this package had: where each one is, and what to use
-instead.
-"""
+"""The former names of this package: where each one is, and what to use instead."""
 
 FORMER = {
     module: {"Stores": ("durable_conformance._compat.stores:Stores", "durable_core.Durable")}

@@ -1,6 +1,4 @@
-"""The first release's JSON report: `--json` writes it, and `Conformance.report` compares a run with
-it.
-"""
+"""The first release's JSON report, which `--json` writes and `Conformance.report` compares."""
 
 import argparse
 import json

@@ -1,6 +1,4 @@
-"""Whether a recorded history of concurrent calls is one that some order of the calls explains, by
-the reference machine.
-"""
+"""Checks a history of concurrent calls for linearizability against the reference machine."""
 
 from __future__ import annotations
 
@@ -20,9 +18,7 @@ NEVER: Final = 10**9
 
 
 class Unknown:
-    """The answer of a call that did not come back: it may have been carried out, or not, or
-    later.
-    """
+    """The answer of a call that did not return: it may take effect now, later or never."""
 
     def __repr__(self) -> str:
         return "no answer"
@@ -33,8 +29,9 @@ UNKNOWN: Final = Unknown()
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """One call: who made it, what it asked, when it began and ended (in the order of all such
-    moments), and what came of it.
+    """One call: its caller, its request, its answer, and when it began and ended.
+
+    Those two moments are positions in the order of all such moments.
     """
 
     client: str
@@ -66,9 +63,7 @@ Step = Callable[[State, Call], State | None]
 
 
 def after(state: State, call: Call) -> State | None:
-    """Returns the state after a call that answered so, or `None` when the reference machine answers
-    otherwise.
-    """
+    """Returns the state after a call, or `None` if the reference answers it differently."""
     if call.answer is UNKNOWN:
         return _unanswered(state, call)
     try:
@@ -197,8 +192,9 @@ _STEPS: Final[dict[str, Step]] = {
 
 
 def explained(calls: Sequence[Call]) -> bool:
-    """Says whether some order of the calls, in which none that had ended stands after one that then
-    began, gives all their answers.
+    """Says whether some order of the calls gives all their answers.
+
+    In that order, a call that had ended when another began comes before it.
 
     Wing and Gong's search: take any call that began before every other one left had ended, and see
     whether the rest can follow; what was seen not to work from a state, with the same calls left,
@@ -236,9 +232,7 @@ def until(calls: Iterable[Call], moment: int) -> list[Call]:
 
 
 def shortest(calls: Sequence[Call]) -> list[Call]:
-    """Returns the shortest beginning of a history that nothing explains which nothing explains
-    either.
-    """
+    """Returns the shortest prefix of a non-linearizable history that is not linearizable."""
     for moment in sorted(call.ended for call in calls):
         beginning = until(calls, moment)
         if not explained(beginning):

@@ -1,6 +1,4 @@
-"""A hypothesis state machine that makes the same calls of a store and of the reference machine, and
-compares the answers.
-"""
+"""State machines that make the same calls to a store and the reference, and compare answers."""
 
 from __future__ import annotations
 
@@ -92,8 +90,9 @@ class Compared(RuleBasedStateMachine):
 
     @property
     def now(self) -> datetime:
-        """The time of both; where the store's clock cannot be moved nothing lapses, and it stands
-        still for the reference.
+        """The time of the store and the reference.
+
+        If the store's clock cannot be moved, nothing lapses and the reference's time stands still.
         """
         clock = self.bench.at.clock
         return EPOCH if clock is None else clock.now()
@@ -115,9 +114,7 @@ class Compared(RuleBasedStateMachine):
             raise Broken(f"{what} answers as the reference machine does: {promised!r}", repr(seen))
 
     def decoded(self, encoded: object) -> object:
-        """Returns what the store makes of a value: the reference holds what was handed in, as the
-        codec has it.
-        """
+        """Returns a value of the reference as it would come back through the store's codec."""
         return self.bench.checkpointer.roundtrip(encoded)
 
     def recorded(self, answer: reference.Answer) -> object:
@@ -129,8 +126,9 @@ class Compared(RuleBasedStateMachine):
         )
 
     def by_value(self, value: object, answer: object) -> object:
-        """Returns a store's answer to a write as the engine takes it: a mapping in another order is
-        a tie.
+        """Returns a store's answer to a write as the engine takes it.
+
+        A mapping in another order is a tie.
 
         Clauses: [CDC-SAME]
         """
@@ -141,9 +139,7 @@ class Compared(RuleBasedStateMachine):
 
 
 def _text(value: object) -> str:
-    """Encodes a value for the reference, which compares encodings: with sorted keys, so that equal
-    values give equal text.
-    """
+    """Encodes a value for the reference, with sorted keys, so equal values give equal text."""
     return json.dumps(value, sort_keys=True)
 
 
@@ -295,8 +291,9 @@ class Wakeups(Compared):
 
     @rule(target=deliveries)
     def next_delivery(self) -> Delivery:
-        """next_delivery: whatever it gives must be due, as a first, a lapse or a wakeup, and
-        nothing only when nothing is.
+        """next_delivery: it gives only what is due, and nothing only when nothing is due.
+
+        A delivery is due as a first one, after a lapse, or for a wakeup.
         """
         given = self.ask(self.bench.scheduler.next_delivery(NOW), "next_delivery")
         if not isinstance(given, Delivery):
@@ -403,8 +400,9 @@ class Turns(Compared):
 
     @rule(target=turns)
     def begin(self) -> Turn:
-        """begin: a turn of what is due and free, with its records, and nothing only when there is
-        none; what is finished is answered for.
+        """begin: a turn of a due and free workflow, with its records, if there is one.
+
+        Deliveries of finished workflows are answered.
         """
         given = self.ask(self.bench.durable.begin(NOW, LONG), "begin")
         lease = self.bench.scheduler.lease
@@ -501,8 +499,9 @@ class Turns(Compared):
 def driven(
     machine: type[Compared], opened: Opened, seed: str, patience: timedelta, *, programs: int
 ) -> None:
-    """Drives a store and the reference by random programs, the short ones first, so that none has
-    to be made shorter.
+    """Drives a store and the reference by random programs.
+
+    The short ones run first, so that none has to be shrunk.
 
     Raises: `Broken` at the first program in which they differ, and `Stuck` at one whose call keeps
     the event loop from turning.

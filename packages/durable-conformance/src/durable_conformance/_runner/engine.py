@@ -46,7 +46,9 @@ _runs = itertools.count(1)
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """What came of one case: held, broken, error (the store raised what nobody promised), gap
+    """The result of one case.
+
+    The verdict is one of: held, broken, error (the store raised what nobody promised), gap
     (declared, and not held), closed (a declared gap that holds: remove it), not covered (a hook is
     missing), not applicable (the store says that it has no such thing).
     """
@@ -137,9 +139,7 @@ class Session:
         return None
 
     def _is_beyond_contract(self, name: str) -> bool:
-        """Says whether the store is written to the first release's contract, and the case of this
-        name came later.
-        """
+        """Says whether the store has the first release's contract, and the case came later."""
         if not self._has_first_contract or name == "describe":
             return False
         from durable_conformance._compat.stores import first_cases
@@ -166,9 +166,7 @@ class Session:
     def _alone(
         self, name: str, body: Body, *, real: bool, short: bool = False, times: int = 1
     ) -> Judged:
-        """Runs something on a datastore and in an event loop of its own, with windows so many times
-        the harness's.
-        """
+        """Runs something on its own datastore and event loop, with the windows scaled."""
         if self._address is None:
             self._address = self.harness.start()
         manual = self._manual(real)
@@ -204,9 +202,7 @@ class Session:
         )
 
     def _driven(self, case: Case) -> Judged:
-        """Runs a state machine; each of its programs has a datastore and an event loop of its
-        own.
-        """
+        """Runs a state machine, each program on its own datastore and event loop."""
         from durable_conformance._models import state_machine
 
         if self._address is None:
@@ -308,9 +304,7 @@ METHODS = frozenset(
 
 
 def _absent(raised: BaseException) -> str:
-    """Names the method that a case needed and the store does not have: it is missing, or raises
-    `NotImplementedError`.
-    """
+    """Names the method that a case needed and that is missing or not implemented."""
     for one in leaves(raised):
         for cause in (one, one.__cause__, one.__context__):
             for part in leaves(cause) if cause is not None else ():

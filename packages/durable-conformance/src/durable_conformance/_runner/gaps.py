@@ -15,9 +15,7 @@ from durable_conformance.clauses import clauses
 
 @dataclass(frozen=True, slots=True)
 class Gaps:
-    """The gaps of one store: reasons, by the name of a test, or of a clause for all of its
-    tests.
-    """
+    """The gaps of one store: reasons, by the name of a test or of a whole clause."""
 
     reasons: Mapping[str, str]
 
@@ -26,9 +24,7 @@ class Gaps:
         return self.reasons.get(result.case.name, self.reasons.get(result.case.clause.id))
 
     def applied(self, result: Result) -> Result:
-        """Returns a result as the gaps have it: what is known is a gap, and what is known and holds
-        is a closed one.
-        """
+        """Returns a result with the gaps applied: a declared one is a gap, or closed if held."""
         reason = self.of(result)
         if reason is None or result.verdict == "not applicable":
             return result

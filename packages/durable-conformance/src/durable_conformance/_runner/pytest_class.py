@@ -18,8 +18,9 @@ from durable_conformance.harness import AnyHarness
 
 
 class Conformance:
-    """A test for each case of the kit; inherit from it, in a class whose name begins with `Test`,
-    and name your harness.
+    """A test for each case of the kit.
+
+    Inherit from it in a class whose name begins with `Test`, and name your harness.
 
         class TestMyStore(Conformance):
             harness = MyHarness
@@ -50,9 +51,7 @@ class Conformance:
             cls._session = None
 
     def test_every_clause_is_covered(self) -> None:
-        """The harness offers what each case needs, or says what the store lacks, or the gaps file
-        says why not.
-        """
+        """The harness offers what each case needs, or it or the gaps file says why not."""
         session, declared = self._running(), known.read(self.gaps, self.harness.title())
         outside = [
             result

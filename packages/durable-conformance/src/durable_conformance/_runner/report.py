@@ -1,6 +1,4 @@
-"""What came of a run over a store, and how it is told: text for the terminal, JUnit XML and
-Markdown.
-"""
+"""The results of a run over a store, as text for the terminal, JUnit XML and Markdown."""
 
 from __future__ import annotations
 
@@ -41,9 +39,7 @@ class Report:
     seconds: float
 
     def verdict(self, clause: Clause) -> Verdict:
-        """Returns the worst that any case of the clause came to; a clause is held when each of its
-        cases that applies is.
-        """
+        """Returns the worst verdict among the clause's cases that apply."""
         verdicts = {result.verdict for result in self.results if result.case.clause == clause}
         for verdict in _WORST_FIRST:
             if verdict in verdicts:
@@ -67,8 +63,10 @@ class Report:
 
     @property
     def exit_code(self) -> int:
-        """0: each clause is held, a gap with a reason, or not applicable. 1: one is broken, or a
-        gap is closed. 3: one is not covered.
+        """The exit code of the run.
+
+        0: each clause is held, a gap with a reason, or not applicable. 1: one is broken, or a gap
+        is closed. 3: one is not covered.
         """
         verdicts = {result.verdict for result in self.results}
         return 1 if verdicts & _BAD else 3 if "not covered" in verdicts else 0
@@ -116,9 +114,7 @@ def terminal(report: Report) -> str:
 
 
 def by_cause(results: Iterable[Result]) -> Sequence[Sequence[Result]]:
-    """Returns the tests that are not simply held, those together that saw the same, the cause of
-    most tests first.
-    """
+    """Groups the tests that are not simply held by what they saw, the largest group first."""
     causes: dict[tuple[Verdict, str], list[Result]] = {}
     for result in results:
         if result.verdict in ("broken", "error", "closed", "gap"):
@@ -127,9 +123,7 @@ def by_cause(results: Iterable[Result]) -> Sequence[Sequence[Result]]:
 
 
 def by_reason(results: Iterable[Result], verdict: Verdict) -> Mapping[str, Sequence[str]]:
-    """Returns the names of the tests that came to a verdict, by the reason, the one of most tests
-    first.
-    """
+    """Groups the names of the tests with a verdict by reason, the largest group first."""
     reasons: dict[str, list[str]] = {}
     for result in results:
         if result.verdict == verdict:
@@ -199,8 +193,9 @@ _SIGNS: Final[Mapping[Verdict, str]] = {
 
 
 def to_markdown(reports: Sequence[Report]) -> str:
-    """Returns a table with a column for each store and a row for each clause, then the reasons;
-    nothing in it changes from run to run.
+    """Returns a table with a column for each store and a row for each clause.
+
+    The reasons follow the table. Nothing in it changes from run to run.
     """
     lines = [
         "| clause | " + " | ".join(report.store for report in reports) + " |",

@@ -22,9 +22,7 @@ def wants_long() -> bool:
 
 
 def seed_of(long: bool) -> str:
-    """Returns the seed: DURABLE_CONFORMANCE_SEED, else always the same, else (in a long run) a new
-    one each time.
-    """
+    """Returns DURABLE_CONFORMANCE_SEED, or else a fixed seed; a new one in a long run."""
     return os.environ.get("DURABLE_CONFORMANCE_SEED") or (secrets.token_hex(4) if long else "0")
 
 

@@ -1,6 +1,4 @@
-"""What a case is handed: the stores of one fresh datastore, names that nobody uses, time that
-passes, and other clients.
-"""
+"""What a case is given: the stores of a fresh datastore, unused names, time and other clients."""
 
 from __future__ import annotations
 
@@ -148,8 +146,9 @@ class Bench:
             yield durable_of(opened, at)
 
     async def process(self, *, lease: timedelta | None = None, skew: timedelta = NOW) -> Process:
-        """Starts another process on the same datastore, whose own clocks are wrong by so much;
-        killed when the case ends.
+        """Starts another process on the same datastore, with its clocks skewed.
+
+        It is killed when the case ends.
         """
         at = replace(self.at, lease=lease or self.at.lease)
         process = await Process.started(self.harness, at, skew=skew.total_seconds())
@@ -185,8 +184,9 @@ class Bench:
             await asyncio.sleep(duration.total_seconds() + 0.02)
 
     def windows(self) -> Iterator[timedelta]:
-        """Returns windows to try, each twice the last: for what must happen before one is over, on
-        a machine that may be slow.
+        """Returns windows to try, each twice the last.
+
+        They are for what must happen within one window, on a machine that may be slow.
 
         Raises: `NotShown` when the caller still asks after the last.
         """
@@ -197,9 +197,7 @@ class Bench:
         raise NotShown(f"the machine was too slow to do it within {window.total_seconds():g} s")
 
     def stopwatch(self) -> Callable[[], timedelta]:
-        """Returns a function that says how much time has passed on the store's clock since now, at
-        most.
-        """
+        """Returns a function that gives an upper bound of the store's time since now."""
         if self.at.clock is not None:
             clock, began = self.at.clock, self.at.clock.now()
             return lambda: clock.now() - began

@@ -54,9 +54,7 @@ def holds(condition: bool, promised: str, seen: object) -> None:
 
 
 def same(seen: object, promised: object, what: str) -> None:
-    """Asks for an equal value of the same types at every level: 1, 1.0 and True are three
-    values.
-    """
+    """Asks for an equal value of the same types at every level: 1, 1.0 and True differ."""
     if not alike(seen, promised):
         raise Broken(f"{what}: {shortened(promised, 600)}", shortened(seen, 600))
 
@@ -74,9 +72,7 @@ def sequence(value: object) -> Sequence[object]:
 
 
 def alike(one: object, other: object) -> bool:
-    """Says whether two values are equal, type for type at every level; mappings also in their
-    order.
-    """
+    """Says whether two values are equal in value, type and order of keys at every level."""
     if type(one) is not type(other):
         return False
     kind = type(one)
@@ -115,8 +111,7 @@ async def fenced(call: Awaitable[object], what: str) -> Fenced:
 
 
 async def answers(call: Awaitable[T], what: str, *, times: int = 1) -> T:
-    """Asks for an answer in good time, whatever it is: an exception or a silence is what was seen
-    instead.
+    """Asks for any answer in good time. An exception or a timeout is reported instead.
 
     `times` is for a call that may take so many times as long as one.
     """

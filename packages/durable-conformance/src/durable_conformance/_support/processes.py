@@ -66,9 +66,7 @@ class Remote:
 
 @cache
 def _nursery(harness: str, skew: float) -> socket.socket:
-    """Starts the process whose forks are the other processes; it makes one for each connection that
-    it is sent.
-    """
+    """Starts the process that forks one other process for each connection that it is sent."""
     ours, theirs = socket.socketpair()
     code = _BOOT.format(path=search_path(), skew=skew, harness=harness)
     process = subprocess.Popen([sys.executable, "-c", code], stdin=theirs.fileno())
@@ -90,9 +88,7 @@ class Process:
 
     @classmethod
     async def started(cls, harness: AnyHarness, at: Opening, *, skew: float = 0.0) -> Process:
-        """Starts another process, which opens the datastore; its own clocks are wrong by so many
-        seconds.
-        """
+        """Starts another process that opens the datastore, with its clocks skewed."""
         ours, theirs = socket.socketpair()
         with theirs:
             socket.send_fds(_nursery(harness.importable(), skew), [b"1"], [theirs.fileno()])

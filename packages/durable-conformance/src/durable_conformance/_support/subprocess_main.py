@@ -1,6 +1,4 @@
-"""The other process: opens a case's datastore by the harness's name, and does what its parent asks
-over a pipe.
-"""
+"""The other process: opens a case's datastore, and serves its parent's requests over a pipe."""
 
 from __future__ import annotations
 
@@ -24,9 +22,7 @@ from durable_conformance.harness import AnyHarness, Effects, Opening, durable_of
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """A call of a store's method; an argument that is an `EffectOf` becomes an effect of the
-    child's own.
-    """
+    """A call of a store's method. The child makes its own effect of an `EffectOf` argument."""
 
     number: int
     part: str
@@ -46,9 +42,7 @@ class Reply:
 
 @dataclass(frozen=True, slots=True)
 class EffectOf:
-    """An effect that adds to a counter and gives a value; or one during which the child's process
-    is killed.
-    """
+    """An effect that adds to a counter and returns a value, or that kills the child."""
 
     counter: str
     gives: object = "done"
@@ -151,8 +145,9 @@ class Child:
 
 
 def main(harness: str) -> None:
-    """Forks a child for each connection that the parent sends, until the parent is gone: so the
-    store is imported once.
+    """Forks a child for each connection that the parent sends, until the parent is gone.
+
+    That way the store is imported only once.
     """
     found(harness)
     os.dup2(2, 1)  # what a store prints is not the parent's output

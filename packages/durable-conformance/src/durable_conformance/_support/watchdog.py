@@ -1,6 +1,4 @@
-"""Interrupts a case whose store keeps the event loop from turning, which no timeout of asyncio
-can.
-"""
+"""Interrupts a case whose store blocks the event loop, which no timeout of asyncio can do."""
 
 from __future__ import annotations
 
@@ -20,14 +18,11 @@ _TICK = timedelta(milliseconds=100)
 
 
 class Stuck(BaseException):
-    """The event loop has not turned for too long: something runs, or blocks, without ever
-    waiting.
-    """
+    """The event loop has been blocked for too long."""
 
 
 class Watchdog:
-    """Raises `Stuck` in its thread when a loop there does not turn, and again as long as it does
-    not.
+    """Raises `Stuck` in its thread, repeatedly, while an event loop there is blocked.
 
     In the main thread that is done by a signal, which ends most calls that block. In another
     thread, and where there are no such signals, a call that blocks in C must come back first.

@@ -61,8 +61,9 @@ __all__ = ["Memory", "MemoryCheckpointer", "MemoryDurable", "MemoryEffect", "Mem
 
 @reveals
 class MemoryDurable:
-    """Durable workflows in memory, for tests: exclusion, fencing, rollback and refusals as in the
-    real stores.
+    """Durable workflows in memory, for tests.
+
+    Exclusion, fencing, rollback and refusals are as in the real stores.
 
     `clock` is its clock: the system's, or a `ManualClock`; `codec` is by default `JsonCodec()`. A
     second instance on the same `memory` sees the same workflows, in the same queue or in another.

@@ -1,6 +1,4 @@
-"""Which workflow is due next, and who sleeps until one is: the parts of the memory double that are
-not the contract's.
-"""
+"""The memory store's queue: which workflow is due next, and who sleeps until one is."""
 
 from __future__ import annotations
 

@@ -1,6 +1,4 @@
-"""The datastore of the memory double: all workflows under one lock, the dict of the effects, and
-who sleeps until when.
-"""
+"""The memory store's data: all workflows under one lock, the effects' dict, and the sleepers."""
 
 from __future__ import annotations
 
@@ -234,9 +232,7 @@ class Memory:
     async def _told(
         self, workflow: str, queue: str | None, wait: timedelta, look: Callable[[State], T | None]
     ) -> T | None:
-        """Looks at a workflow each time that it changes, until there is something or the wait is
-        over.
-        """
+        """Checks a workflow at each change, until there is something or the wait is over."""
         try:
             return await self._found(
                 lambda: self._watchers.setdefault(workflow, set()),
@@ -348,8 +344,9 @@ class Memory:
         look: Callable[[datetime], T | None],
         again: Callable[[], datetime | None],
     ) -> T | None:
-        """Looks until something is found or the wait is over; in between, sleeps among the
-        `sleepers` until woken or `again`.
+        """Looks until something is found or the wait is over.
+
+        In between it sleeps among the `sleepers`, until it is woken or until `again`.
 
         The three functions are called under the lock.
         """
@@ -387,8 +384,9 @@ class Memory:
 
     @contextmanager
     def _effect_at_work(self, workflow: str, key: str) -> Generator[None]:
-        """One effect at a time; one inside another would be undone with it, and its record would
-        stay.
+        """Allows one effect at a time.
+
+        One inside another would be undone with it, and its record would stay.
         """
         thread = threading.get_ident()
         inside = self._effect_thread == thread
@@ -416,8 +414,9 @@ class Memory:
 
 
 async def entered(home: Home) -> None:
-    """Begins a call: refuses it from elsewhere, and lets the event loop turn once, as any store
-    that has a network does.
+    """Begins a call: refuses it from elsewhere, and yields to the event loop once.
+
+    Any store that has a network yields as well.
 
     What follows is done as a whole or not at all. [ANY-HOME]
     """

@@ -1,5 +1,4 @@
-"""Real servers for tests: found, started, put in trouble, and gone when the tests are, however
-those end.
+"""Real servers for tests: found, started, disturbed, and removed however the tests end.
 
 A server comes from the first of these that is there: the path in `DURABLE_TEST_<KIND>_BIN`, a
 wheel, the PATH, a Docker engine with testcontainers. Where none is, `NoServer` says what to

@@ -1,6 +1,4 @@
-"""Prints which servers tests would use, and from where; ends with 1 when one that is named is
-missing.
-"""
+"""Prints which servers tests would use, and from where; exits with 1 if a named one is missing."""
 
 from __future__ import annotations
 
@@ -15,9 +13,7 @@ from durable_conformance.servers._units import DidNotStart
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Prints a line for each kind of server, and in full what would bring the named ones that are
-    missing.
-    """
+    """Prints a line for each kind of server, and how to get the named ones that are missing."""
     parser = argparse.ArgumentParser(
         prog="python -m durable_conformance.servers", description=__doc__
     )

@@ -24,8 +24,7 @@ SLOTS = 16_384
 
 @dataclass(frozen=True, slots=True)
 class Cluster:
-    """The nodes of a cluster that belongs to the test; each can be killed, paused and started
-    again.
+    """The nodes of a test's own cluster; each can be killed, paused and started again.
 
     Args:
         kind: `redis-cluster` or `valkey-cluster`.
@@ -204,9 +203,7 @@ def _in_sync(replica: RedisServer) -> bool:
 
 
 def _ranges(url: str) -> list[tuple[str, int, int, int]]:
-    """The master's host and port, and the first and the last slot, of every range that the node at
-    the URL knows.
-    """
+    """Returns the master's host and port, and the first and last slot, of each known range."""
     said = call(url, "CLUSTER", "SLOTS")
     found: list[tuple[str, int, int, int]] = []
     for entry in said if isinstance(said, list) else []:

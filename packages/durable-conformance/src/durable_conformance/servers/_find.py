@@ -1,6 +1,4 @@
-"""Finds something to start a server from: a wheel, the PATH, or an image where a Docker engine
-answers.
-"""
+"""Finds something to start a server from: a wheel, the PATH, or a Docker image."""
 
 from __future__ import annotations
 
@@ -177,9 +175,7 @@ def find(kind: Kind, environ: Mapping[str, str] = os.environ) -> Program:
 
 
 def may_be_missing(kind: str, environ: Mapping[str, str] = os.environ) -> bool:
-    """Whether somebody asked for the tests of this kind of server to be left out where there is
-    none.
-    """
+    """Says whether the tests of this kind of server may be skipped where there is none."""
     return kind in re.split(r"[\s,]+", environ.get("DURABLE_TEST_ALLOW_MISSING", ""))
 
 

@@ -34,9 +34,7 @@ def fresh_database(server: Address | PostgresServer) -> Generator[str]:
 
 @contextmanager
 def fresh_namespace(server: Address | RedisServer | Cluster) -> Generator[str]:
-    """Gives a prefix that no key has, and in the end deletes the keys that begin with it, on every
-    master of a cluster.
-    """
+    """Gives an unused prefix, and finally deletes its keys, on every master of a cluster."""
     prefix = f"durable-test-{secrets.token_hex(8)}:"
     try:
         yield prefix

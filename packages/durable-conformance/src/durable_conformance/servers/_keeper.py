@@ -1,5 +1,4 @@
-"""Keeps servers for a process that may be killed at any moment; run as a script, beside that
-process.
+"""Keeps servers for a process that may be killed at any moment; runs as a script beside it.
 
 It starts servers when it is told to, and ends them, and removes their folders, once the process it
 works for is gone, however that went. Orders come as lines on its standard input, each a JSON list
@@ -203,9 +202,7 @@ class Keeper:
             time.sleep(0.002)
 
     def _end(self, pid: int, number: int, grace: float) -> None:
-        """Tells a server to leave and, where the grace is over, kills it with all its children;
-        waits until they are gone.
-        """
+        """Stops a server, kills it and its children after the grace time, and waits for them."""
         family = _family(pid)
         if number != signal.SIGKILL:
             _signal([pid], number)

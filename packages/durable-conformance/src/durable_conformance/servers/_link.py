@@ -110,9 +110,7 @@ class Link:
         await self._let_pass(self._board.reply_delay)
 
     def _struck_by(self, chunk: bytes) -> Order | None:
-        """Takes in a piece of a request; answers the order whose moment this is, which is thereby
-        used up.
-        """
+        """Takes in a piece of a request, and removes and returns the order that it triggers."""
         window = self._tail + chunk
         self._asked, self._tail = True, window[-LONGEST:]
         for order in self._board.orders:

@@ -20,9 +20,7 @@ PoolMode = Literal["session", "transaction", "statement"]
 
 
 class PgBouncerServer(Server):
-    """A PgBouncer: it has every database of the Postgres behind it, under the same name, without a
-    password.
-    """
+    """A PgBouncer with every database of its Postgres, by the same name, without a password."""
 
     def __init__(
         self, url: str, program: Binary, unit: Process, settings: Mapping[str, str]

@@ -1,6 +1,4 @@
-"""Just enough of Postgres' protocol to ask a server whether it is ready, and to create and drop
-databases, without a client.
-"""
+"""Just enough of Postgres' protocol to check readiness and to create and drop databases."""
 
 from __future__ import annotations
 
@@ -36,8 +34,9 @@ class QueryError(Exception):
 
 
 class PgWire:
-    """A connection to the server at a URL such as
-    `postgresql://user:password@127.0.0.1:5432/postgres?sslmode=require`.
+    """A connection to the server at a URL.
+
+    For example `postgresql://user:password@127.0.0.1:5432/postgres?sslmode=require`.
 
     It knows the ways to log in that servers have used since version 10: none, the bare password,
     and SCRAM-SHA-256.

@@ -14,8 +14,7 @@ _TRIES = 1_000
 
 
 def free_ports(count: int) -> list[int]:
-    """Gives distinct ports of 127.0.0.1 on which nothing listens now, nor on the one 10,000 above
-    each.
+    """Gives distinct ports of 127.0.0.1 that are free, as is the one 10,000 above each.
 
     Another process may take one before it is used: whoever starts a server must be ready to try
     again.

@@ -95,9 +95,7 @@ def _says_ready(data: Path) -> bool:
 
 
 def _release_segment(data: Path) -> None:
-    """Frees the few bytes of System V shared memory that a killed postmaster leaves behind, unless
-    it was started again.
-    """
+    """Frees the System V shared memory of a killed postmaster, unless it was started again."""
     lines = _lock_file(data)  # only there if it was killed
     if len(lines) > 6 and len(ids := lines[6].split()) == 2:
         ctypes.CDLL(None).shmctl(int(ids[1]), 0, None)  # 0 is IPC_RMID
@@ -233,9 +231,7 @@ def make_postgres(
 
 
 def _readable(program: Binary, keeper: Keeper, account: Account | None) -> Path:
-    """The program where the account can read it: a copy, when the wheel is below somebody's private
-    folder.
-    """
+    """Returns the program where the account can read it: a copy, if its folder is private."""
     path = program.path
     if account is None or open_to_others(path):
         return path
@@ -256,8 +252,9 @@ _templates: dict[tuple[int, Path], Path] = {}
 
 
 def _template(program: Binary) -> Path:
-    """A data folder that was initialised once in this process; copying it is ten times as fast as
-    initialising another.
+    """Returns a data folder that was initialised once in this process.
+
+    Copying it is ten times as fast as initialising another.
     """
     known = _templates.get((os.getpid(), program.path))
     if known is not None:

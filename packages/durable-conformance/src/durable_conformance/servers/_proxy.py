@@ -1,5 +1,4 @@
-"""A TCP proxy between a client and its server that cuts, delays, and loses requests or replies when
-it is told to.
+"""A TCP proxy that cuts or delays connections, and loses requests or replies, on demand.
 
 It runs a loop of its own in a thread of its own, so that synchronous and asynchronous tests use it
 alike. It knows no protocol: a request is what a client sends on one connection until the server
@@ -158,8 +157,9 @@ class Proxy:
         self._within(self._abort_links)
 
     def silence(self) -> None:
-        """Carries nothing more on the connections there are, and leaves them open, as a firewall
-        may. New ones are served.
+        """Carries nothing more on existing connections, but leaves them open.
+
+        A firewall may do that. New connections are served.
         """
 
         def change() -> None:
@@ -178,9 +178,7 @@ class Proxy:
             self._within(self._listen)
 
     def freeze(self) -> None:
-        """Stops carrying anything, while every connection stays open and new ones are accepted: the
-        network went silent.
-        """
+        """Stops carrying anything, while connections stay open and new ones are accepted."""
         self._within(self._board.flowing.clear)
 
     def thaw(self) -> None:
@@ -202,8 +200,9 @@ class Proxy:
         self._within(change)
 
     def lose_request(self, pattern: bytes = b"", *, nth: int = 1, cut: bool = True) -> Fault:
-        """Loses the n-th request from now on that contains the pattern: the server never sees it
-        whole.
+        """Loses the n-th request from now on that contains the pattern.
+
+        The server never sees it whole.
 
         Args:
             pattern: bytes that the request must contain; every request contains the empty one.
@@ -214,8 +213,9 @@ class Proxy:
         return self._order(Order("request", pattern, nth, cut))
 
     def lose_reply(self, pattern: bytes = b"", *, nth: int = 1, cut: bool = True) -> Fault:
-        """Loses the answer to the n-th request from now on that contains the pattern: the server
-        did it, nobody is told.
+        """Loses the reply to the n-th request from now on that contains the pattern.
+
+        The server has carried out the request.
 
         The connection is cut when the server has begun to answer, so not before it has seen the
         request. Arguments as for `lose_request`.

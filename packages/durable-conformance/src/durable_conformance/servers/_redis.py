@@ -28,8 +28,7 @@ class RedisServer(Server):
     """A Redis or Valkey server without a password."""
 
     def call(self, *arguments: str | bytes | int) -> Reply:
-        """Sends one command on a connection of its own, and returns the answer as it is on the
-        wire.
+        """Sends one command on its own connection, and returns the reply as on the wire.
 
         Raises:
             ReplyError: the answer is an error.
@@ -186,9 +185,7 @@ def _executable(kind: Kind) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Replicated:
-    """A primary and its replica, which hears from it through a proxy: cut or freeze the link to
-    part them.
-    """
+    """A primary and its replica, linked by a proxy: cut or freeze the link to part them."""
 
     primary: RedisServer
     replica: RedisServer
@@ -249,8 +246,7 @@ def redis_replica(
 
 @dataclass(frozen=True, slots=True)
 class Watched:
-    """A primary and its replica, and the sentinels that promote the replica when the primary is
-    gone.
+    """A primary, its replica, and the sentinels that promote it when the primary is gone.
 
     Args:
         name: what the sentinels call the pair.

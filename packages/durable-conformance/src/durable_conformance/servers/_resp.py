@@ -1,6 +1,4 @@
-"""Just enough of Redis' protocol to ask a server whether it is ready, and to set up replicas and
-clusters, without a client.
-"""
+"""Just enough of Redis' protocol to check readiness and to set up replicas and clusters."""
 
 from __future__ import annotations
 
@@ -19,8 +17,9 @@ class ReplyError(Exception):
 
 
 class Resp:
-    """A connection to the server at a URL such as `redis://user:password@127.0.0.1:6379/0`;
-    `rediss:` encrypts it.
+    """A connection to the server at a URL.
+
+    For example `redis://user:password@127.0.0.1:6379/0`; `rediss:` encrypts it.
 
     Raises:
         OSError: nobody listens there.

@@ -103,9 +103,7 @@ class Server(ABC):
 
     @property
     def pids(self) -> tuple[int, ...]:
-        """Its processes, the server's first; none while it is not running, and none of a
-        container.
-        """
+        """Its processes, the server's first; none if it is not running or in a container."""
         return self._unit.pids()
 
     def start(self) -> None:
@@ -137,8 +135,9 @@ class Server(ABC):
         self.start()
 
     def pause(self) -> None:
-        """Stops it and all its children with SIGSTOP: it hangs, connections stay open and the port
-        still accepts.
+        """Stops it and all its children with SIGSTOP.
+
+        It hangs, connections stay open and the port still accepts.
         """
         self._unit.pause()
 
@@ -184,9 +183,7 @@ AnyServer = TypeVar("AnyServer", bound=Server)
 
 
 def start_on_free_port(make: Callable[[int], AnyServer]) -> AnyServer:
-    """Makes and starts a server, with another port when somebody else took the one that was free a
-    moment ago.
-    """
+    """Makes and starts a server; tries another port if somebody else took the free one."""
     for left in reversed(range(_PORT_TRIES)):
         server = make(free_port())
         try:

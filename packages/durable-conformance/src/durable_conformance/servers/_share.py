@@ -144,9 +144,7 @@ def _join(kind: Shareable, users: Path) -> _Use:
 
 
 def _become_user(users: Path) -> int:
-    """Takes a read lock on the file, and makes sure that it still is the file of that name: the
-    last keeper removes it.
-    """
+    """Takes a read lock on the file, and checks that the last keeper has not removed it."""
     while True:
         lock = os.open(users, os.O_RDWR | os.O_CREAT, 0o600)
         fcntl.lockf(lock, fcntl.LOCK_SH)

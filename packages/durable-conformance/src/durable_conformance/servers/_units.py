@@ -1,6 +1,4 @@
-"""A running server as a thing that can be started, ended, killed and paused; and our end of the
-keeper that outlives us.
-"""
+"""A server that can be started, ended, killed and paused; and the handle to its keeper."""
 
 from __future__ import annotations
 
@@ -49,17 +47,13 @@ class Unit(Protocol):
     """One server: a process of our own, or a container."""
 
     def start(self) -> None:
-        """Starts it, on what it left behind if it ran before; it need not be ready when this
-        returns.
-        """
+        """Starts it, on its earlier data if it ran before; it need not be ready on return."""
 
     def exited(self) -> str | None:
         """How it ended, or None while it runs."""
 
     def end(self, grace: float) -> None:
-        """Tells it to leave in order, kills it when the grace (seconds) is over, and returns when
-        it is gone.
-        """
+        """Stops it, kills it after the grace time in seconds, and returns when it is gone."""
 
     def kill(self) -> None:
         """Kills it and its children with SIGKILL, and returns when they are gone."""
@@ -133,9 +127,7 @@ class Keeper:
         return answer
 
     def make_folder(self, name: str, within: Path | None = None) -> Path:
-        """Makes a folder that every user of the machine may pass through, and that goes when the
-        keeper goes.
-        """
+        """Makes a folder that every user may pass through, and that goes with the keeper."""
         folder = Path(
             tempfile.mkdtemp(prefix=f"durable-{name}-", dir=within or _open_temporary_folder())
         )
@@ -178,9 +170,7 @@ def own_keeper() -> Keeper:
 
 
 def open_to_others(path: Path) -> bool:
-    """Whether any user may read this file, or pass through this folder, and through every folder
-    above it.
-    """
+    """Says whether any user may read this file or enter this folder, and those above it."""
     needed = 0o005 if path.is_file() else 0o001
     return path.stat().st_mode & needed == needed and all(
         above.stat().st_mode & 0o001 for above in path.resolve().parents
@@ -206,8 +196,9 @@ class Account:
 
 
 def servers_account() -> Account | None:
-    """Whom a server runs as that refuses to be root, where we are: nobody, who owns nothing that a
-    test could damage.
+    """Returns the account for a server that refuses to run as root, if this process is root.
+
+    That is nobody, who owns nothing that a test could damage.
     """
     if os.geteuid() != 0:
         return None

@@ -1,5 +1,6 @@
-"""Servers as pytest fixtures: `pytest_plugins = ["durable_conformance.servers.fixtures"]` in the
-outermost conftest.py.
+"""Servers as pytest fixtures.
+
+Put `pytest_plugins = ["durable_conformance.servers.fixtures"]` in the outermost conftest.py.
 
 Where a server is missing, its tests fail and say what to install. They are skipped only when
 `DURABLE_TEST_ALLOW_MISSING` names the kind, as in `DURABLE_TEST_ALLOW_MISSING=redis,pgbouncer`.
@@ -36,8 +37,9 @@ _T = TypeVar("_T")
 
 @contextmanager
 def or_say_so(server: AbstractContextManager[_T]) -> Generator[_T]:
-    """Enters it, for fixtures of your own: a missing server fails the test, or skips it where that
-    was asked for.
+    """Enters a server, for fixtures of your own.
+
+    A missing server fails the test, or skips it where that was asked for.
     """
     try:
         entered = server.__enter__()
@@ -84,18 +86,14 @@ def shared_valkey() -> Iterator[servers.Address]:
 
 @pytest.fixture(scope="session")
 def shared_redis_cluster() -> Iterator[servers.Address]:
-    """A cluster of Redis servers, three masters and three replicas, that all tests of the run
-    share.
-    """
+    """A Redis cluster of three masters and three replicas, shared by all tests of the run."""
     with or_say_so(servers.shared("redis-cluster")) as address:
         yield address
 
 
 @pytest.fixture(scope="session")
 def shared_valkey_cluster() -> Iterator[servers.Address]:
-    """A cluster of Valkey servers, three masters and three replicas, that all tests of the run
-    share.
-    """
+    """A Valkey cluster of three masters and three replicas, shared by all tests of the run."""
     with or_say_so(servers.shared("valkey-cluster")) as address:
         yield address
 

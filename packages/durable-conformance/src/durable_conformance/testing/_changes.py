@@ -1,6 +1,4 @@
-"""Finds what a body changes outside its steps: variables of its closures, its modules and its
-objects.
-"""
+"""Finds what a body changes outside its steps, in its closures, modules and objects."""
 
 from __future__ import annotations
 
@@ -161,9 +159,7 @@ def _names(code: CodeType) -> set[str]:
 
 
 def _is_application(module: str | None) -> bool:
-    """Says whether the application wrote a module: what a library keeps for itself is no effect of
-    the body.
-    """
+    """Says whether a module is the application's: a library's own state is not an effect."""
     if module == "unittest.mock":  # a call that a mock has counted is an effect
         return True
     top = (module or "").partition(".")[0]

@@ -1,6 +1,4 @@
-"""Runs a workflow in a test to its end: answers what it waits for, and lets the time pass for which
-it sleeps.
-"""
+"""Runs a workflow to its end in a test: answers its waits, and advances time over its sleeps."""
 
 from __future__ import annotations
 
@@ -30,9 +28,7 @@ _VARIED_PASSES = 100
 
 
 class Messages:
-    """Among the answers: what arrives in the inbox, in order, when the workflow waits to receive
-    under the key.
-    """
+    """An answer for a receive: the values that arrive in the inbox, in order."""
 
     def __init__(self, *values: object) -> None:
         self.values = values

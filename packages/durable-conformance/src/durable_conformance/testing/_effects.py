@@ -39,8 +39,7 @@ class Branch:
 
 @dataclass(slots=True, eq=False)
 class Attempt:
-    """One call of an effect: in which pass, what it gave, and how many records there were when it
-    began and when it ended.
+    """One call of an effect: its pass, its result, and the record counts at start and end.
 
     `passed_over` is that number when the body, after the effect had failed, went on with another
     name instead.
@@ -58,9 +57,7 @@ class Attempt:
     passed_over: int | None = None
 
     def was_passed_over(self, records: int) -> bool:
-        """Says whether the body had gone on and recorded something after the failure, when there
-        were so many records.
-        """
+        """Says whether, at so many records, the body had recorded something after the failure."""
         return self.passed_over is not None and self.passed_over < records
 
 
@@ -123,9 +120,7 @@ class RealEffects(Effects):
         self._passes += 1
 
     def ask(self, key: str, branch: Branch) -> None:
-        """The body asks for a name: what failed before in its branch, and recorded nothing, is
-        passed over.
-        """
+        """Notes a call: what failed before in its branch, unrecorded, is passed over."""
         super().ask(key, branch)
         self._branches[key] = branch
         for attempt in (made[-1] for made in self.attempts.values()):
@@ -210,9 +205,7 @@ def _given(attempt: Attempt) -> object:
 
 
 class RepeatedEffects(Effects):
-    """Runs no effect after a crash: each call gives what it gave at the same point without the
-    crash.
-    """
+    """Runs no effect after a crash: each call gives what it gave without the crash."""
 
     def __init__(self, real: RealEffects, crashed_at: int, records: Sequence[str]) -> None:
         super().__init__()
@@ -260,9 +253,7 @@ class RepeatedEffects(Effects):
 
 
 def failure_not_kept(key: str) -> str:
-    """Says what is wrong with a failure that decides what the body does and that no record
-    keeps.
-    """
+    """Describes the fault of an unrecorded failure that decides what the body does."""
     return (
         f"the effect of step {key!r} failed, the body went on to something else, and on a later "
         f"pass the effect ran again: declare what it raises, step({key!r}, …, failures=(…,)), or "

@@ -21,8 +21,9 @@ FAKES: Final = (
 
 @contextmanager
 def fake_clock(body: Callable[..., object], number: int) -> Generator[None]:
-    """Shifts `time.time` and what the body's module knows of datetime, and seeds `random`; puts
-    everything back afterwards.
+    """Shifts `time.time` and the datetime of the body's module, and seeds `random`.
+
+    It puts everything back afterwards.
     """
     shift, seed = FAKES[number]
     state, clocks = random.getstate(), (time.time, time.time_ns)  # noqa: TID251 - what is faked
@@ -73,9 +74,7 @@ def _module(fakes: dict[object, object]) -> ModuleType:
 
 
 class _AsReal(type):
-    """Makes a fake class pass for the real one, which it is derived from: to `isinstance`, as an
-    annotation, and to pydantic.
-    """
+    """Makes a fake class pass for its real base: in `isinstance`, annotations and pydantic."""
 
     def __instancecheck__(cls, instance: object) -> bool:
         return isinstance(instance, cls.__mro__[1])

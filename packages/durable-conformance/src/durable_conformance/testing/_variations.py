@@ -1,6 +1,4 @@
-"""Other ways in which the world could have treated a workflow: late answers, early answers, and
-effects that end in reverse.
-"""
+"""Variations of a run: late answers, early answers, and effects that end in reverse."""
 
 from __future__ import annotations
 
@@ -53,9 +51,7 @@ class VariedEffects(KnownEffects):
         return self._late[key] if key in self._late else await super()._result(key, effect)
 
     def _overtaken_by(self, key: str) -> int:
-        """Returns how many effects are to end first: those that were recorded later, and had begun
-        by then.
-        """
+        """Returns how many effects end first: those recorded later that had begun by then."""
         ended = self._before.ended
         if key not in ended:
             return 0
