@@ -7,15 +7,15 @@ RENAMED = {
     "test_SCH_BURY_CANCELLED_bury_reinstates_nothing": (
         "test_SCH_BURY_CANCELLED_give_up_reinstates_nothing"
     ),
-    (
-        "test_SCH_BURY_KEEPS_it_is_set_aside_with_its_reason"
-    ): "test_SCH_BURY_KEEPS_it_is_given_up_with_its_reason",
+    "test_SCH_BURY_KEEPS_it_is_set_aside_with_its_reason": (
+        "test_SCH_BURY_KEEPS_it_is_given_up_with_its_reason"
+    ),
     "test_SCH_BURY_STALE_bury_with_a_stale_receipt_changes_nothing": (
         "test_SCH_BURY_STALE_give_up_with_a_stale_receipt_changes_nothing"
     ),
-    (
-        "test_SCH_NEXT_WAIT_nothing_ready_is_none_after_the_wait"
-    ): "test_SCH_NEXT_WAIT_nothing_due_is_none_after_the_wait",
+    "test_SCH_NEXT_WAIT_nothing_ready_is_none_after_the_wait": (
+        "test_SCH_NEXT_WAIT_nothing_due_is_none_after_the_wait"
+    ),
 }
 
 

@@ -1,0 +1,9 @@
+"""The path of `_runner.pytest_class` in the first release."""
+
+import sys
+
+from durable_conformance._runner import pytest_class
+from durable_core.deprecation import warn
+
+warn(__name__, "durable_conformance.Conformance")
+sys.modules[__name__] = pytest_class

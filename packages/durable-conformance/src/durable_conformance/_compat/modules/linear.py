@@ -1,0 +1,9 @@
+"""The path of `_models.linearizability` in the first release."""
+
+import sys
+
+from durable_conformance._models import linearizability
+from durable_core.deprecation import warn
+
+warn(__name__, "durable_conformance.explained")
+sys.modules[__name__] = linearizability
