@@ -19,6 +19,8 @@ from hypothesis.internal.constants_ast import Constants
 from sybil import Sybil
 from sybil.parsers.markdown import PythonCodeBlockParser, SkipParser
 
+ROOT = Path(__file__).parent
+
 # To look for garbage among all modules and tests, again and again, takes longer than many a test:
 # see `pytest_collection_finish`.
 gc.disable()
@@ -30,22 +32,20 @@ os.environ.setdefault("DURABLE_TEST_ALLOW_MISSING", "pgbouncer")
 # The OpenAI Agents SDK would send its spans to OpenAI.
 os.environ.setdefault("OPENAI_AGENTS_DISABLE_TRACING", "true")
 
-# Not collected with the rest; a path on the command line is run all the same.
-collect_ignore = [
-    "docs/how-to/example_store",  # for `.ci/wheels`
-    # To import the frameworks takes seconds, in each process that collects: `test_frameworks.py`
-    # there runs these in one.
+# For `.ci/wheels`. A path on the command line is run all the same.
+collect_ignore = ["docs/how-to/example_store"]
+
+# The agent frameworks take seconds to import. With `-n`, only the first process collects and runs
+# these.
+AGENTS = (
     "docs/how-to/agents.md",
     "packages/durable-ai/README.md",
     "packages/durable-ai/tests/frameworks",
-]
+)
 
 # Slow as a whole: to collect their tests, or to import what they test, takes longer than many
 # tests.
-SLOW = [
-    Path(__file__).parent / path
-    for path in ("conformance/settings", "examples/tests/test_agent.py")
-]
+SLOW = [ROOT / path for path in ("conformance/settings", "examples/tests/test_agent.py")]
 
 # Each process that runs cases of a store starts a server for them: so a few processes share them.
 # The largest shares begin.
@@ -96,8 +96,13 @@ pytest_collect_file = Sybil(
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """Leave out what is slow as a whole."""
-    return True if collection_path in SLOW and config.getoption("markexpr") == "not slow" else None
+    """Leave out what is slow as a whole, and the agent tests in all processes but the first."""
+    if collection_path in SLOW and config.getoption("markexpr") == "not slow":
+        return True
+    is_first = not hasattr(config, "workerinput") or config.workerinput["workerid"] == "gw0"
+    if not is_first and any(collection_path == ROOT / path for path in AGENTS):
+        return True
+    return None
 
 
 @pytest.hookimpl(wrapper=True)
@@ -142,13 +147,32 @@ def pytest_collection_finish() -> None:
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_make_scheduler(config: pytest.Config, log: object) -> object:
-    """Keep the blocks of one document in one process, as each builds on those before it, and what
-    collects other tests.
-    """
-    from xdist.scheduler import LoadScopeScheduling  # type: ignore[import-untyped] # pyright: ignore[reportMissingTypeStubs]
+    """Keep the blocks of one document in one process, and the agent tests in theirs."""
+    from xdist.scheduler import LoadScopeScheduling
 
-    class ByFile(LoadScopeScheduling):  # type: ignore[misc]
+    class ByFile(LoadScopeScheduling):
+        def _check_nodes_have_same_collection(self) -> bool:
+            """Compare all but the agent tests, and put the process that has those first."""
+            collected = self.registered_collections
+            self.registered_collections = {
+                node: [test for test in tests if not test.startswith(AGENTS)]
+                for node, tests in collected.items()
+            }
+            is_same = super()._check_nodes_have_same_collection()
+            nodes = sorted(collected, key=lambda node: len(collected[node]), reverse=True)
+            self.registered_collections = {node: collected[node] for node in nodes}
+            self.assigned_work = {node: self.assigned_work[node] for node in nodes}
+            return is_same
+
+        def _assign_work_unit(self, node: object) -> None:
+            """Hand out the agent tests first, and so to the first process."""
+            if "agents" in self.workqueue:
+                self.workqueue.move_to_end("agents", last=False)
+            super()._assign_work_unit(node)
+
         def _split_scope(self, nodeid: str) -> str:
+            if nodeid.startswith(AGENTS):
+                return "agents"
             file, _, test = nodeid.partition("::")
             if parts := PARTS.get(file):
                 return f"{file}, part {crc32(test.encode()) % parts}"
@@ -160,4 +184,4 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: object) -> object:
                 else nodeid
             )
 
-    return ByFile(config, log)  # pyright: ignore[reportArgumentType]
+    return ByFile(config, log)
