@@ -6,6 +6,7 @@ import asyncio
 from collections import deque
 from contextvars import Context, ContextVar, copy_context
 from typing import Protocol
+from weakref import ref
 
 from durable_core._engine.branches import Task, scope
 from durable_core._engine.introspection import context_of_callback, ready_callbacks, reference_count
@@ -50,7 +51,8 @@ class Quiet:
         self._loop = asyncio.get_running_loop()
         self._ready = ready_callbacks(self._loop)
         self._may_be_eager = self._loop.get_task_factory() is not None
-        self._last_foreign: asyncio.Handle | None = None
+        # Weak, or what its context refers to would count as shared. [RUN-SUSPEND-SHARED]
+        self._last_foreign: ref[asyncio.Handle] | None = None
 
     def now(self) -> bool:
         """Says whether nothing else of the pass will run once the calling task waits.
@@ -63,8 +65,10 @@ class Quiet:
         ready = self._ready
         if ready is None:
             return self.is_only_branch()
-        if not ready or ready[-1] is self._last_foreign:  # nothing was added since the last look
+        if not ready:
             return True
+        if self._last_foreign is not None and ready[-1] is self._last_foreign():
+            return True  # nothing was added since the last look
         if len(ready) > _FEW_CALLBACKS and self.is_only_branch():
             return True
         return self._has_no_callback(ready)
@@ -84,7 +88,7 @@ class Quiet:
                     return False
         except RuntimeError:  # a thread has added to it
             return False
-        self._last_foreign = handle
+        self._last_foreign = None if handle is None else ref(handle)
         return True
 
     def is_only_branch(self) -> bool:
