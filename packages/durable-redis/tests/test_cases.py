@@ -1,8 +1,6 @@
 # pyright: reportUnknownMemberType=false
 # redis-py leaves its **kwargs untyped.
-"""Cases of people who do this job, where they meet Redis; those that every store meets are in
-`conformance/scenarios`.
-"""
+"""Late answers, codecs, event loops and client settings on Redis, beyond the conformance suite."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
