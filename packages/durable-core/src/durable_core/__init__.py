@@ -114,9 +114,7 @@ __path__.append(os.path.join(os.path.dirname(__file__), "_compat", "modules"))
 
 
 def __getattr__(name: str) -> object:
-    """Loads the engine when it is asked for: a web handler that only starts workflows does without
-    it.
-    """
+    """Loads the engine on demand: a web handler that only starts workflows does without it."""
     if name in _DEPRECATED:
         return former_names(__name__, "durable_core._compat.names")(name)
     if name not in _ENGINE:

@@ -1,6 +1,8 @@
-"""Checks an answer against what the workflow waits for, before it is written.
+"""Checks an answer against what the workflow waits for, before it is written. [RUN-ANSWER-FIELDS]
 
-Clauses: [RUN-ANSWER] [RUN-ANSWER-FIELDS]
+[RUN-ANSWER] A value that nobody waits for is refused, and nothing changes. So is one of another
+    type than the body asks for, as far as the store shows what that is. An answer that may come
+    before the question needs `signal`.
 """
 
 from durable_core._plain_form import plain
@@ -10,7 +12,7 @@ from durable_core._values.wait_types import as_choice, split_type
 from durable_core.contract import Listed
 from durable_core.errors import NotAsked, NotEncodable, shortened
 
-_MOST_PROBLEMS = 5
+_MAX_PROBLEMS = 5
 
 
 def check_answer(listed: Listed | None, key: str, value: object) -> None:
@@ -27,15 +29,14 @@ def check_answer(listed: Listed | None, key: str, value: object) -> None:
             continue
         plain_types, shape = split_type(wait.type)
         given = _plain_answer(listed.workflow, key, value)
-        if not _has_type(given, plain_types):
-            raise NotAsked(
-                listed.workflow, key, listed.state, (key,), plain_types, shortened(value)
-            )
-        if shape is not None and (found := problems(shape, given)):
-            problem = "; ".join(map(str, found[:_MOST_PROBLEMS]))
-            raise NotAsked(
-                listed.workflow, key, listed.state, (key,), plain_types, shortened(value), problem
-            )
+        problem = ""
+        if _has_type(given, plain_types):
+            found = () if shape is None else problems(shape, given)
+            if not found:
+                continue
+            problem = "; ".join(map(str, found[:_MAX_PROBLEMS]))
+        shown = shortened(value)
+        raise NotAsked(listed.workflow, key, listed.state, (key,), plain_types, shown, problem)
 
 
 def _plain_answer(workflow: str, key: str, value: object) -> object:

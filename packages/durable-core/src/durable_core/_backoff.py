@@ -15,19 +15,27 @@ SOON = _SECOND
 
 @dataclass(frozen=True, slots=True)
 class Retry:
-    """When a failed attempt is tried again: after `first`, then after twice as long each time, up
-    to `most`.
+    """A retry policy with exponential backoff and jitter, for a step or for a `Worker`.
 
-    Each wait is shortened at random by up to half, so that what failed together is not tried again
-    together. If the exception has an attribute `retry_after`, the wait lasts at least that many
-    seconds, but never longer than `most`. An exception whose attribute `durable_final` is `True` is
-    not retried.
+    The delay starts at `first` and doubles up to `most`. Each delay is shortened at random by up to
+    half, so that what failed together is not retried together.
 
-    After `attempts` failures in a row a step has failed for good, and a worker gives the workflow
-    up. The worker begins its count again after a pass that recorded anything new.
+    An exception can steer this. With an attribute `retry_after`, the delay is at least that many
+    seconds, but never longer than `most`. With `durable_final = True` it is not retried.
 
-    Raises: `ValueError` for durations of zero or less, for `first` above `most`, and for fewer
-    attempts than one.
+    Args:
+        first: The delay after the first failure.
+        most: The longest delay.
+        attempts: After how many failures in a row the step or workflow fails permanently. A worker
+            starts its count over after a pass that recorded anything new.
+
+    Raises:
+        ValueError: A delay is zero or less, `first` is above `most`, or `attempts` is below 1.
+
+    Example:
+        ```python
+        await run.step("charge", charge, order, retry=Retry(first=timedelta(seconds=2), attempts=5))
+        ```
     """
 
     first: timedelta = _SECOND
@@ -42,16 +50,15 @@ class Retry:
         check_limit(self.attempts, "attempts")
 
     def again_in(self, failures: int, error: BaseException | None = None) -> timedelta | None:
-        """Returns when to try again after so many failures in a row, or `None`: not any more."""
+        """Returns the delay after so many failures in a row, or `None` if there is no retry."""
         if failures >= self.attempts or (error is not None and is_marked_final(error)):
             return None
         asked = 0 if error is None else _retry_after(error)
         if not asked:
             return self.delay(failures)
-        return max(
-            self.delay(failures),
-            timedelta(seconds=min(asked * random.uniform(1, 1.5), self.most.total_seconds())),
-        )
+        backoff = self.delay(failures)
+        requested = min(asked * random.uniform(1, 1.5), self.most.total_seconds())
+        return max(backoff, timedelta(seconds=requested))
 
     def delay(self, failures: int) -> timedelta:
         """Returns how long to wait after so many failures in a row."""
@@ -61,14 +68,10 @@ class Retry:
 
 
 def _retry_after(error: BaseException) -> float:
-    """Returns the longest wait in seconds that an exception asks for, or one in its group; 0 if
-    none does.
-    """
+    """Returns the longest `retry_after` of an exception or of those in its group; 0 without one."""
     asked = [getattr(one, "retry_after", None) for one in (error, *leaves(error))]
-    return max(
-        (seconds for seconds in asked if isinstance(seconds, int | float) and seconds > 0),
-        default=0,
-    )
+    valid = [seconds for seconds in asked if isinstance(seconds, int | float) and seconds > 0]
+    return max(valid, default=0)
 
 
 def while_function_is_missing(met_for: float) -> timedelta:
@@ -84,8 +87,9 @@ def while_function_is_missing(met_for: float) -> timedelta:
 
 
 def while_store_is_away(lease: timedelta) -> Retry:
-    """Returns how often to ask a store that does not answer: several times a lease, so that a short
-    outage costs no workflow.
+    """Returns the backoff for a store that is unavailable.
+
+    It asks several times per lease duration, so that a short outage costs no workflow its lease.
     """
     most = min(2 * _SECOND, lease / 6)
     return Retry(first=min(_SECOND / 10, most), most=most)

@@ -1,12 +1,11 @@
-"""What is said of a failure, to the log and to the store: the reason, the step, the line of code
-and the traceback.
-"""
+"""Describes a failure for the log and the store: its reason, step, line and traceback."""
 
 import logging
 import os
 import traceback
 from collections.abc import Iterator
 from datetime import timedelta
+from enum import Enum, auto
 from itertools import islice
 from types import FrameType, TracebackType
 from typing import TypeGuard
@@ -20,7 +19,7 @@ _MAX_TRACE = 16_000
 _MAX_LEAVES = 10
 _MAX_SHOWN = 10_000
 
-_OURS = tuple(
+_LIBRARY_PACKAGES = tuple(
     f"durable_{name}"
     for name in ("core", "sqlite", "postgres", "redis", "split", "flow", "ai", "conformance")
 )
@@ -32,10 +31,8 @@ _shown: set[tuple[object, ...]] = set()  # what the log has said once, and need 
 log: logging.Logger = logging.getLogger("durable_core")
 
 
-def _on_one_line(record: logging.LogRecord) -> bool:
-    """Escapes control characters: ids and messages come from outside, and must not look like lines
-    of the log.
-    """
+def _escape_arguments(record: logging.LogRecord) -> bool:
+    """Escapes control characters, so that an id or a message cannot pose as a line of the log."""
     if isinstance(record.args, tuple):
         record.args = tuple(
             repr(one)[1:-1] if isinstance(one, str) and not one.isprintable() else one
@@ -44,19 +41,18 @@ def _on_one_line(record: logging.LogRecord) -> bool:
     return True
 
 
-log.addFilter(_on_one_line)
+log.addFilter(_escape_arguments)
 
 
 def reason_of(error: BaseException) -> str:
-    """Puts an exception into words that every store can hold: at most 4 000 characters, whatever it
-    is.
+    """Returns an exception's type and message, as text that every store can hold.
 
-    Clauses: [RUN-WORK-RETRY]
+    It has at most 4 000 characters, whatever the exception does. [RUN-WORK-RETRY]
     """
     message = message_of(error)
     if isinstance(error, GiveUp):
         return message
-    return _cut(f"{type(error).__name__}: {message}" if message else type(error).__name__)
+    return _truncate(f"{type(error).__name__}: {message}" if message else type(error).__name__)
 
 
 def message_of(error: BaseException) -> str:
@@ -65,19 +61,17 @@ def message_of(error: BaseException) -> str:
         if isinstance(error, GiveUp):
             message = error.reason
         elif is_group(error):
-            message = (
-                f"{error.message}: "
-                f"{'; '.join(reason_of(leaf) for leaf in islice(leaves(error), _MAX_LEAVES))}"
-            )
+            reasons = map(reason_of, islice(leaves(error), _MAX_LEAVES))
+            message = f"{error.message}: {'; '.join(reasons)}"
         else:
             message = str(error)
-        return _cut(storable(message[: MAX_REASON + 1]))
+        return _truncate(storable(message[: MAX_REASON + 1]))
     except BaseException as broken:
         # what an exception's own methods raise is no reason to lose a workflow
         return f"<its message raises {type(broken).__name__}>"
 
 
-def _cut(text: str) -> str:
+def _truncate(text: str) -> str:
     return text if len(text) <= MAX_REASON else f"{text[: MAX_REASON - 3]}..."
 
 
@@ -91,19 +85,17 @@ def leaves(error: BaseException) -> Iterator[BaseException]:
 
 
 def is_group(error: BaseException) -> TypeGuard[BaseExceptionGroup[BaseException]]:
-    """Says whether the exception is a group."""
+    """Returns whether the exception is a group."""
     return isinstance(error, BaseExceptionGroup)
 
 
 def trace_of(error: BaseException) -> str:
-    """Returns the traceback as text, at most the last 16 000 characters, without the frames of this
-    library.
+    """Returns the last 16 000 characters of the traceback, without the frames of this library.
 
-    Its last line names the step that failed, if one did: `in step 'charge'`. Operators are shown
-    that.
+    Its last line names the step that failed, if one did: `in step 'charge'`. Operators see that.
     """
     try:
-        leave_out_our_frames(error)
+        _strip_library_frames(error)
         step = step_of(error)
         where = "" if step is None else f"in step '{step}'\n"
         return storable("".join(traceback.format_exception(error)) + where)[-_MAX_TRACE:]
@@ -117,60 +109,74 @@ def step_of(error: BaseException) -> str | None:
     return key if isinstance(key, str) else None
 
 
-def leave_out_our_frames(error: BaseException) -> None:
-    """Takes our frames out of the tracebacks of an exception and of all that led to it: they are
-    many, and say nothing.
-    """
+def _strip_library_frames(error: BaseException) -> None:
+    """Removes this library's frames from the tracebacks of an exception and all that led to it."""
     seen: set[int] = set()
-    left: list[BaseException | None] = [error]
-    while left:
-        if (one := left.pop()) is not None and id(one) not in seen:
-            seen.add(id(one))
-            one.__traceback__ = _without_ours(one.__traceback__)
-            left += (one.__cause__, one.__context__, *(one.exceptions if is_group(one) else ()))
+    pending: list[BaseException | None] = [error]
+    while pending:
+        current = pending.pop()
+        if current is None or id(current) in seen:
+            continue
+        seen.add(id(current))
+        current.__traceback__ = _without_library_frames(current.__traceback__)
+        pending += (current.__cause__, current.__context__)
+        if is_group(current):
+            pending += current.exceptions
 
 
-def _without_ours(trace: TracebackType | None) -> TracebackType | None:
-    entries, kept = list[TracebackType](), None
+def _without_library_frames(trace: TracebackType | None) -> TracebackType | None:
+    entries: list[TracebackType] = []
     while trace is not None:
         entries.append(trace)
         trace = trace.tb_next
+    kept = None
     for entry in reversed(entries):
-        if not _is_ours(entry.tb_frame):
-            entry.tb_next, kept = kept, entry
+        if not _is_library_frame(entry.tb_frame):
+            entry.tb_next = kept
+            kept = entry
     return kept
 
 
-def _is_ours(frame: FrameType) -> bool:
-    return str(frame.f_globals.get("__name__")).startswith(_OURS)
+def _is_library_frame(frame: FrameType) -> bool:
+    return str(frame.f_globals.get("__name__")).startswith(_LIBRARY_PACKAGES)
 
 
 def is_marked_final(error: BaseException) -> bool:
-    """Says whether a library marked the exception, or all in a group, as not worth a retry.
+    """Returns whether a library marked the exception, or all in a group, as not worth a retry.
 
     It keeps its type for the body.
     """
     return all(getattr(leaf, "durable_final", False) is True for leaf in leaves(error))
 
 
-def place_of(error: BaseException) -> str:
-    """Returns the innermost line of the application that the exception passed, such as
-    `shop.py:8`.
+def _location_of(error: BaseException) -> str:
+    """Returns the application's innermost line in the traceback, such as `shop.py:8`.
+
+    Without one, it is that of an installed package, or else that of the standard library.
     """
-    frame, line = min(
-        [*traceback.walk_tb(error.__traceback__)][::-1],
-        key=lambda one: _distance(one[0]),
-        default=(None, 0),
-    )
-    return "" if frame is None else f"{os.path.basename(frame.f_code.co_filename)}:{line}"
+    innermost_first = list(traceback.walk_tb(error.__traceback__))[::-1]
+    for origin in _Origin:
+        for frame, line in innermost_first:
+            if _origin_of(frame) is origin:
+                return f"{os.path.basename(frame.f_code.co_filename)}:{line}"
+    return ""
 
 
-def _distance(frame: FrameType) -> int:
-    """Returns 0 for a line of the application, 1 for one of an installed package, and 2 for one of
-    Python's own.
-    """
+class _Origin(Enum):
+    """Whose code a frame runs, most telling first."""
+
+    APPLICATION = auto()
+    PACKAGE = auto()
+    STANDARD_LIBRARY = auto()
+
+
+def _origin_of(frame: FrameType) -> _Origin:
     file = frame.f_code.co_filename
-    return 1 if "site-packages" in file or _is_ours(frame) else 2 if file.startswith(_PYTHON) else 0
+    if "site-packages" in file or _is_library_frame(frame):
+        return _Origin.PACKAGE
+    if file.startswith(_PYTHON):
+        return _Origin.STANDARD_LIBRARY
+    return _Origin.APPLICATION
 
 
 def log_failure(
@@ -182,34 +188,43 @@ def log_failure(
     messages: bool,
     step: str = "",
 ) -> None:
-    """Logs in one line that an attempt of a workflow failed, or that of a step with `retry`, which
-    `step` names.
+    """Logs a failed attempt of a workflow, or of the step with `retry` that `step` describes.
 
     A process logs the traceback only once for each type of exception and line of code. Otherwise a
     service that is down would fill the log with a thousand equal tracebacks.
     """
-    leaf = None if error is None else next(leaves(error))
-    what, after = f"{step} failed", "not tried again"
-    if not step:
-        key = None if error is None else step_of(error)
-        what = f"attempt {delivery.attempt} failed" + (f" in step {key!r}" if key else "")
-        after = f"not tried again until revive(store, {delivery.workflow!r})"
+    if step:
+        what = f"{step} failed"
+        next_try = "not tried again"
+    else:
+        what = f"attempt {delivery.attempt} failed"
+        if error is not None and (key := step_of(error)):
+            what += f" in step {key!r}"
+        next_try = f"not tried again until revive(store, {delivery.workflow!r})"
     if again_in is not None:
-        after = f"next try in {again_in.total_seconds():.1f} s"
-    line = "" if leaf is None else place_of(leaf)
-    trace = error if messages and _is_first(type(leaf), line) else None
-    said = reason if messages or leaf is None else type(leaf).__name__
-    extra = {"durable_workflow": delivery.workflow, "durable_attempt": delivery.attempt}
-    write = log.warning if step or again_in else log.error
-    write(
+        next_try = f"next try in {again_in.total_seconds():.1f} s"
+
+    location = ""
+    trace = None
+    if error is not None:
+        leaf = next(leaves(error))
+        location = _location_of(leaf)
+        if not messages:
+            reason = type(leaf).__name__
+        elif _is_first(type(leaf), location):
+            trace = error
+
+    level = logging.WARNING if step or again_in else logging.ERROR
+    log.log(
+        level,
         "%s: %s: %s%s; %s",
         delivery.workflow,
         what,
-        said,
-        line and f" ({line})",
-        after,
+        reason,
+        f" ({location})" if location else "",
+        next_try,
         exc_info=trace,
-        extra=extra,
+        extra={"durable_workflow": delivery.workflow, "durable_attempt": delivery.attempt},
     )
 
 
@@ -258,10 +273,11 @@ def log_timer(workflow: str, key: str) -> None:
         )
 
 
-def _is_first(*said: object) -> bool:
-    if said in _shown:
+def _is_first(*topic: object) -> bool:
+    """Returns whether this process logs about the topic for the first time, and remembers it."""
+    if topic in _shown:
         return False
     if len(_shown) == _MAX_SHOWN:
         _shown.clear()
-    _shown.add(said)
+    _shown.add(topic)
     return True

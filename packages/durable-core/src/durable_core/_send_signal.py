@@ -1,6 +1,14 @@
 """The client's half of a signal: see `durable_core.signalling` for how it is stored.
 
-Clauses: [RUN-SIGNAL]
+[RUN-SIGNAL] The value is kept until the workflow reads it, also across `Again` and while the
+    workflow has failed, and it answers one wait. It never starts a workflow. If the workflow
+    already waits, a value of a wrong type is refused; one that came earlier makes the attempt fail,
+    and a corrected signal counts. Without `once`, a signal for a key that has an answer in this
+    life changes nothing. With `once`, each id counts once, and signals for one key answer one life
+    each, in order.
+[RUN-EARLY] An early answer that was given by `arrive` belongs to its life: if `Again` discards it
+    unread, the log says so. When the body reads one that lies before records of earlier calls, a
+    worker records their keys under `life:asked:`.
 """
 
 from typing import cast
@@ -15,9 +23,7 @@ from durable_core.signalling import Signal, signals_in
 
 
 def waits_only_for(listed: Listed | None, key: str) -> bool:
-    """Says whether the workflow cannot go on, and so cannot begin again, without reading what is
-    recorded under the key.
-    """
+    """Returns whether the workflow can neither resume nor continue as new without this answer."""
     if listed is None or listed.state not in ("waiting", "sleeping"):
         return False
     return [(wait.kind, wait.key) for wait in listed.waiting] == [("value", key)]
@@ -43,10 +49,7 @@ async def keep_signal(
             # Repeats get the same id, and so do rivals that come at the same moment: the store then
             # keeps one of them.
             earlier = [signal.value for signal in signals_in(records) if signal.key == key]
-            number = next(
-                (number for number, other in enumerate(earlier) if is_same_value(other, stored)),
-                len(earlier),
-            )
+            number = _position_of(stored, earlier)
             message_id = _message_id(key, records.get(LIFE), number)
 
     message = Signal(key, value, once is not None).as_message()
@@ -56,6 +59,14 @@ async def keep_signal(
         raise NotAsked(workflow, key, refused.state) from None
     kept = entry.value["value"] if is_dict(entry.value) else entry.value
     return first_by_value(client, value, Recorded(earlier[0] if earlier else kept, False))
+
+
+def _position_of(value: object, earlier: list[object]) -> int:
+    """Returns where an equal value is among the earlier ones, or else the next position."""
+    for position, other in enumerate(earlier):
+        if is_same_value(other, value):
+            return position
+    return len(earlier)
 
 
 async def _deliver(

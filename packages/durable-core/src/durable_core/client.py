@@ -1,17 +1,39 @@
-"""What an application does with workflows from outside: start one, read its result, answer it, open
-a store.
+"""What an application does with workflows from outside: start, inspect, answer and manage them.
+
+[RUN-START] It is `arrive` under the key `input`, for which `run.input` waits; `first` is false when
+    the id was started with another one.
+[RUN-CANCEL] From then on no effect and no wait begins, and running calls finish. When no branch can
+    go on, one call raises `Cancelled`. It is the same call on every pass, even if its answer has
+    come since. What the body does then runs as usual. If the body lets the exception through, the
+    workflow ends as cancelled, and `result` says so. If the body returns, the workflow has
+    finished. A running pass checks for a cancellation at its next call, if it has not checked for a
+    twentieth of its liveness window. An `at_most_once` step whose outcome is unknown raises
+    `OutcomeUnknown` instead.
+[RUN-CANCEL-FAILED] A failed workflow is revived to be told, and so are its failed children. A body
+    that fails because a call has failed, or gave what it cannot parse, is told at that call. One
+    that fails otherwise before it is told ends as cancelled without cleanup, which is logged, and
+    its children are cancelled. While the body does not ask for all saved results, it first has five
+    attempts: another version may know more. Only a cleanup that fails leaves a failed workflow.
+[RUN-ANY-QUEUE] `result`, `told` and `revive` agree with `status`, whatever queue the caller's store
+    has. With a store that cannot revive in another queue, `revive` raises an error that names the
+    queue.
+[RUN-DELETE] A workflow that waits for the result of this one, because it started it, is told:
+    `StepFailed`, with the kind "Deleted". `durable.delete` alone tells nobody.
+[RUN-TOLD] Every entry after that number comes once, in order, no matter why the reader asks again.
+    It ends when the workflow has an outcome or has failed, and everything was read. A workflow that
+    is yet to be started is waited for. If it is deleted after the reader has seen it, or the reader
+    continues after a number, the reading ends within seconds.
 """
 
 import asyncio
 import time
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Callable, Iterable
 from contextlib import AbstractAsyncContextManager, suppress
 from datetime import timedelta
 from typing import TYPE_CHECKING, Protocol, cast, overload
 
 from durable_core import keys
 from durable_core._answers import check_answer
-from durable_core._engine.children import ending, parent_of
 from durable_core._failure_report import log
 from durable_core._send_signal import keep_signal, waits_only_for
 from durable_core._store_calls import revive_failed, send_to_engine, streams_of
@@ -32,6 +54,7 @@ from durable_core.contract import (
 )
 from durable_core.deprecation import accepts_former_name, current_store, former_names
 from durable_core.errors import Misconfigured, NotAsked, NotEncodable, ReservedKey, shortened
+from durable_core.history import RecordedFailure, parent_of, read_outcome
 from durable_core.parsing import Parser, check_parser, parsed
 from durable_core.sealing import Sealer
 from durable_core.signalling import is_signal
@@ -52,24 +75,35 @@ _STORES = {
 async def start(
     client: Client, workflow: str, value: object = None, /, *, ahead: timedelta = _ZERO
 ) -> Recorded:
-    """Starts a workflow with its input, in one call.
+    """Starts a workflow, which reads `value` with `run.input`.
 
-    `ahead` is a priority: the workflow gets the place in the queue that it would have if it had
-    been started that much earlier.
+    Starting the same id again with the same input changes nothing, so the call is safe to repeat.
 
-    [RUN-START] It is `arrive` under the key `input`, for which `run.input` waits; `first` is false
-        when the id was started with another one.
+    Args:
+        client: A store, or a client from `joined`.
+        workflow: The id. The part before the first `/` names the workflow function.
+        value: The input.
+        ahead: A priority: the workflow is queued as if it had been started that much earlier.
 
-    Raises: `NotEncodable`; `Misconfigured` if `client` is not a store.
+    Returns:
+        The stored input. Its `first` is false if the id was started with another input before.
+
+    Raises:
+        NotEncodable: The store's codec cannot carry the value.
+        Misconfigured: `client` is not a store.
+
+    Example:
+        ```python
+        await start(store, "order/42", {"item": "book"})
+        ```
     """
     if not hasattr(client, "arrive"):
         raise Misconfigured(
             f"start() was given {shortened(client)} for a store: write start(store, 'order/42', "
             "value)"
         )
-    recorded = first_by_value(
-        client, value, await current_store(client).arrive(workflow, keys.INPUT, value, ahead=ahead)
-    )
+    written = await current_store(client).arrive(workflow, keys.INPUT, value, ahead=ahead)
+    recorded = first_by_value(client, value, written)
     if not recorded.first:
         log.warning(
             "%s was started before with another input, and keeps it: take another id for another "
@@ -80,16 +114,29 @@ async def start(
 
 
 async def answer(client: Client, workflow: str, key: str, value: object, /) -> Recorded:
-    """Gives a workflow the value that it waits for under a key.
+    """Answers a `run.awaiting(key, ...)` for which the workflow is waiting now.
 
-    `first` is false when another one was there before.
+    Use `signal` for an answer that may come before the workflow asks.
 
-    [RUN-ANSWER] A value that nobody waits for is refused, and nothing changes. So is one of another
-        type than the body asks for, as far as the store shows what that is. An answer that may come
-        before the question needs `signal`.
+    Args:
+        client: A store, or a client from `joined`.
+        workflow: The id of the workflow.
+        key: The name of the wait.
+        value: The answer.
 
-    Raises: `NotAsked`, which says what the workflow waits for; `NotEncodable`; `Misconfigured`
-    where the store cannot know.
+    Returns:
+        The stored answer. Its `first` is false if another value was there before.
+
+    Raises:
+        NotAsked: The workflow does not wait under this key, or waits for another type. The error
+            says what it waits for. Nothing was changed.
+        NotEncodable: The store's codec cannot carry the value.
+        Misconfigured: The store cannot know what the workflow waits for.
+
+    Example:
+        ```python
+        await answer(store, "order/42", "approved", True)
+        ```
     """
     client = current_store(client)
     listed = await status(client, workflow) if isinstance(client, Catalog) else None
@@ -110,17 +157,8 @@ async def signal(
 ) -> Recorded:
     """Answers `run.awaiting(key, ...)`, now or whenever the workflow asks.
 
-    This is the call for webhooks.
-
-    [RUN-SIGNAL] The value is kept until the workflow reads it, also across `Again` and while the
-        workflow has failed, and it answers one wait. It never starts a workflow. If the workflow
-        already waits, a value of a wrong type is refused; one that came earlier makes the attempt
-        fail, and a corrected signal counts. Without `once`, a signal for a key that has an answer
-        in this life changes nothing. With `once`, each id counts once, and signals for one key
-        answer one life each, in order.
-    [RUN-EARLY] An early answer that was given by `arrive` belongs to its life: if `Again` discards
-        it unread, the log says so. When the body reads one that lies before records of earlier
-        calls, a worker records their keys under `life:asked:`.
+    This is the call for webhooks. The value is kept until the workflow reads it, also across
+    `Again` and while the workflow has failed. It answers one wait, and never starts a workflow.
 
     Args:
         client: A store, or a client from `joined`. That cannot read, so it checks no type and
@@ -141,7 +179,9 @@ async def signal(
         NotEncodable: The store's codec cannot carry the value.
 
     Example:
+        ```python
         await signal(store, "order/42", "paid", True, once=event_id)
+        ```
     """
     client = current_store(client)
     try:
@@ -154,21 +194,31 @@ async def signal(
     check_answer(listed, key, value)
     if once is None and waits_only_for(listed, key):
         with suppress(NotAsked):  # it has moved on since
-            return first_by_value(
-                client, value, await client.arrive(workflow, key, value, asked=True)
-            )
+            recorded = await client.arrive(workflow, key, value, asked=True)
+            return first_by_value(client, value, recorded)
     return await keep_signal(client, workflow, key, value, once)
 
 
 async def send(
     client: Client, workflow: str, message: object, /, *, once: str | None = None
 ) -> None:
-    """Sends a message to a workflow that has not ended.
+    """Adds a message to a workflow's inbox, which it reads with `run.receive`.
 
-    Repeated with the same `once` it is the same message. [RUN-ANSWER]
+    Args:
+        client: A store, or a client from `joined`.
+        workflow: The id of the workflow.
+        message: The message.
+        once: An idempotency key: calls with the same one deliver one message.
 
-    Raises: `NotAsked` for a workflow that is unknown, finished or failed; `NotEncodable`, also for
-    a dict with a key that marks a signal, such as "durable:signal".
+    Raises:
+        NotAsked: The workflow is unknown, has finished or has failed.
+        NotEncodable: The store's codec cannot carry the message, or it is a dict with a key that
+            marks a signal, such as "durable:signal".
+
+    Example:
+        ```python
+        await send(store, "chat/1", "Hello", once=message_id)
+        ```
     """
     if is_signal(message):
         raise NotEncodable(
@@ -182,21 +232,9 @@ async def send(
 async def cancel(client: Client, workflow: str, reason: str = "", /) -> None:
     """Asks a workflow to end.
 
-    It receives `Cancelled`, and may clean up first. This also works on a failed workflow.
-
-    [RUN-CANCEL] From then on no effect and no wait begins, and running calls finish. When no branch
-        can go on, one call raises `Cancelled`. It is the same call on every pass, even if its
-        answer has come since. What the body does then runs as usual. If the body lets the exception
-        through, the workflow ends as cancelled, and `result` says so. If the body returns, the
-        workflow has finished. A running pass checks for a cancellation at its next call, if it has
-        not checked for a twentieth of its liveness window. An `at_most_once` step whose outcome is
-        unknown raises `OutcomeUnknown` instead.
-    [RUN-CANCEL-FAILED] A failed workflow is revived to be told, and so are its failed children. A
-        body that fails because a call has failed, or gave what it cannot parse, is told at that
-        call. One that fails otherwise before it is told ends as cancelled without cleanup, which is
-        logged, and its children are cancelled. While the body does not ask for all saved results,
-        it first has five attempts: another version may know more. Only a cleanup that fails leaves
-        a failed workflow.
+    Running steps finish, and no new one begins. One call of the workflow then raises `Cancelled`,
+    so that it can clean up. If it lets the exception through, `result` returns a `Failed` whose
+    `cancelled` is true. This also works on a failed workflow.
 
     Args:
         client: A store, or a client from `joined`.
@@ -206,6 +244,11 @@ async def cancel(client: Client, workflow: str, reason: str = "", /) -> None:
     Raises:
         NotAsked: The workflow is unknown or has finished.
         Misconfigured: It has failed in another queue, and the store cannot revive it from this one.
+
+    Example:
+        ```python
+        await cancel(store, "order/42", "the customer withdrew")
+        ```
     """
     await current_store(client).arrive(workflow, keys.CANCEL, reason, asked=True)
     if isinstance(client, Reviver):
@@ -235,15 +278,32 @@ async def result(
     *,
     wait: timedelta = _ZERO,
 ) -> Finished[object] | Failed | None:
-    """Returns how the workflow ended, waiting for it at most `wait`; `None` when it has not: see
-    `status`.
+    """Returns how a workflow ended, and optionally waits for that.
 
-    Clauses: [DUR-RESULT]
+    If the workflow has already failed when the wait begins, the log says how to retry it.
 
-    If the workflow has already failed when the wait begins, the log says how to revive it: the
-    mistake may be fixed by now.
+    Args:
+        durable: The store.
+        workflow: The id of the workflow.
+        parse: The type of the result, or a function that parses it. By default the result is
+            returned in its stored form.
+        wait: How long to wait for the end, at most.
 
-    Raises: `NotParsed` when the parser refuses the outcome.
+    Returns:
+        `Finished` with the result, `Failed` if the workflow failed permanently or was cancelled, or
+        `None` if it has not ended or is unknown. `status` says more about that.
+
+    Raises:
+        NotParsed: `parse` refuses the result.
+
+    Example:
+        ```python
+        match await result(store, "order/42", Receipt, wait=timedelta(seconds=10)):
+            case Finished(receipt):
+                print(receipt)
+            case Failed(reason):
+                print("failed:", reason)
+        ```
     """
     keys.check_workflow(workflow)
     check_parser(parse)
@@ -251,9 +311,7 @@ async def result(
     until = monotonic() + keys.check_wait(wait).total_seconds()
     has_waited = False
     while True:
-        ended = await durable.result(workflow)
-        if ended is None and (found := await _failed_elsewhere(durable, workflow)) is not None:
-            ended = Failed(found.reason or "")
+        ended = await _read_result(durable, workflow)
         if isinstance(ended, Failed) and wait and not has_waited:
             log.warning(
                 "%s had failed before, and does not run again until revive(store, %r)",
@@ -261,27 +319,35 @@ async def result(
                 workflow,
             )
         if isinstance(ended, Finished):
-            ended = await _ending(durable, workflow, ended)
+            ended = await _interpret_outcome(durable, workflow, ended)
         if isinstance(ended, Finished):
             return Finished(parsed(workflow, keys.OUTCOME, parse, ended.value))
         left = until - monotonic()
         if ended is not None or left <= 0:
             return Sealer.of(durable).reveal(ended)
         has_waited = True
-        await durable.watch(
-            workflow,
-            timedelta(seconds=min(left, _RECHECK) if _is_bound_to_queue(durable) else left),
-        )
+        if _is_bound_to_queue(durable):
+            left = min(left, _RECHECK)
+        await durable.watch(workflow, timedelta(seconds=left))
 
 
-async def _ending(
+async def _read_result(durable: Durable[E], workflow: str) -> Finished[object] | Failed | None:
+    """Returns the store's result, or a failure in another queue. [DUR-RESULT] [RUN-ANY-QUEUE]"""
+    ended = await durable.result(workflow)
+    if ended is not None:
+        return ended
+    failed = await _find_failed_elsewhere(durable, workflow)
+    return None if failed is None else Failed(failed.reason or "")
+
+
+async def _interpret_outcome(
     durable: Durable[E], workflow: str, stored: Finished[object]
 ) -> Finished[object] | Failed:
     """Returns what a stored outcome means.
 
     In data format 1 a body could return what marks a cancellation today.
     """
-    ended = ending(stored.value)
+    ended = read_outcome(stored.value)
     if isinstance(ended, Failed):
         from durable_core._compat.histories import has_former_outcome
 
@@ -292,16 +358,27 @@ async def _ending(
 
 
 def monotonic_of(store: object) -> Callable[[], float]:
-    """Returns the store's own monotonic clock, which a test can move, or the system's where it has
-    none.
-    """
+    """Returns the store's monotonic clock, which a test can move, or else the system's."""
     clock: Callable[[], float] = getattr(store, "monotonic", time.monotonic)
     return clock
 
 
 async def status(store: Catalog, workflow: str, /) -> Listed | None:
-    """Says where a workflow stands: its `state`, what it waits for, who runs it, why it last
-    failed. `None` if there is none.
+    """Returns a workflow's state, what it waits for, who runs it, and why it last failed.
+
+    Args:
+        store: The store.
+        workflow: The id of the workflow.
+
+    Returns:
+        The workflow's row in the catalog, or `None` if it is unknown.
+
+    Example:
+        ```python
+        listed = await status(store, "order/42")
+        if listed is not None:
+            print(listed.state, listed.waiting)
+        ```
     """
     keys.check_workflow(workflow)
     found = await current_store(store).workflows(prefix=workflow, limit=1)
@@ -316,19 +393,24 @@ async def revive(durable: Durable[E], workflow: str, /) -> bool:
 
     It keeps its records, and resumes from there.
 
-    [RUN-ANY-QUEUE] `result`, `told` and `revive` agree with `status`, whatever queue the caller's
-        store has. With a store that cannot revive in another queue, `revive` raises an error that
-        names the queue.
+    Args:
+        durable: The store.
+        workflow: The id of the workflow.
 
     Returns:
         Whether the workflow had failed.
 
     Raises:
         Misconfigured: It has failed in another queue, and the store cannot revive it from this one.
+
+    Example:
+        ```python
+        await revive(store, "order/42")
+        ```
     """
     if await revive_failed(durable, workflow):
         return True
-    if (found := await _failed_elsewhere(durable, workflow)) is not None:
+    if (found := await _find_failed_elsewhere(durable, workflow)) is not None:
         queue = found.other_queue
         raise Misconfigured(
             f"workflow {workflow!r} has failed in the queue {queue!r}: use a store opened with "
@@ -338,25 +420,40 @@ async def revive(durable: Durable[E], workflow: str, /) -> bool:
 
 
 def _is_bound_to_queue(store: object) -> bool:
-    """Says whether only the store's catalog can show a failure in another queue."""
+    """Returns whether only the store's catalog can show a failure in another queue."""
     return not isinstance(store, Reviver) and isinstance(store, Catalog)
 
 
-async def _failed_elsewhere(store: object, workflow: str) -> Listed | None:
-    found = await status(cast("Catalog", store), workflow) if _is_bound_to_queue(store) else None
-    return found if found is not None and found.state == "failed" and found.other_queue else None
+async def _find_failed_elsewhere(store: object, workflow: str) -> Listed | None:
+    if not _is_bound_to_queue(store):
+        return None
+    found = await status(cast("Catalog", store), workflow)  # as `_is_bound_to_queue` checked
+    if found is not None and found.state == "failed" and found.other_queue:
+        return found
+    return None
 
 
 async def delete(durable: Durable[E], workflow: str, /) -> int:
-    """Stops a workflow at once and forgets it; returns how many records it had.
+    """Stops a workflow immediately and deletes its records. To let it clean up, use `cancel`.
 
-    Nothing is cleaned up.
+    A parent that waits for the workflow gets `StepFailed` with the kind "Deleted". The store's own
+    `delete` method notifies nobody.
 
-    [RUN-DELETE] A workflow that waits for the result of this one, because it started it, is told:
-        `StepFailed`, with the kind "Deleted". `durable.delete` alone tells nobody.
+    Args:
+        durable: The store.
+        workflow: The id of the workflow.
+
+    Returns:
+        How many records it had.
+
+    Example:
+        ```python
+        await delete(store, "order/42")
+        ```
     """
-    if (parent := parent_of(await durable.checkpointer.load(workflow))) is not None:
-        gone = {"kind": "Deleted", "message": f"somebody deleted {workflow!r}"}
+    parent = parent_of(await durable.checkpointer.load(workflow))
+    if parent is not None:
+        gone = RecordedFailure("Deleted", f"somebody deleted {workflow!r}").as_record()
         await send_to_engine(current_store(durable), parent, keys.ENDED + workflow, gone)
     return await durable.delete(workflow)
 
@@ -364,18 +461,26 @@ async def delete(durable: Durable[E], workflow: str, /) -> int:
 async def told(
     durable: Durable[E], workflow: str, /, *, after: int = 0
 ) -> AsyncGenerator[Published[object]]:
-    """Yields what the workflow tells, as it comes, until it has ended:
-    `async for entry in told(durable, "chat/1")`.
+    """Subscribes to what a workflow publishes with `tell`, until the workflow ends or is deleted.
 
-    `after` is the number of the last entry that the reader has: reading continues with the next
-    one.
+    A workflow that has not been started yet is waited for.
 
-    [RUN-TOLD] Every entry after that number comes once, in order, no matter why the reader asks
-        again. It ends when the workflow has an outcome or has failed, and everything was read. A
-        workflow that is yet to be started is waited for. If it is deleted after the reader has seen
-        it, or the reader continues after a number, the reading ends within seconds.
+    Args:
+        durable: The store.
+        workflow: The id of the workflow.
+        after: The number of the last entry that you have. Reading resumes with the next one.
 
-    Raises: `Misconfigured` for a store without streams.
+    Yields:
+        Each entry once, in order.
+
+    Raises:
+        Misconfigured: The store has no streams.
+
+    Example:
+        ```python
+        async for entry in told(store, "chat/1"):
+            print(entry.number, entry.value)
+        ```
     """
     store = streams_of(durable.checkpointer)
     was_seen = after > 0 or await _exists(durable, workflow)
@@ -383,16 +488,11 @@ async def told(
     try:
         while True:
             has_ended = ending.done()
-            reading = asyncio.ensure_future(
-                store.published(workflow, after=after, wait=_ZERO if has_ended else _MINUTE)
-            )
+            wait = _ZERO if has_ended else _MINUTE
+            reading = asyncio.ensure_future(store.published(workflow, after=after, wait=wait))
             try:
                 awaited = (reading,) if has_ended else (reading, ending)
-                while not (
-                    await asyncio.wait(
-                        awaited, timeout=_RECHECK, return_when=asyncio.FIRST_COMPLETED
-                    )
-                )[0]:
+                while not await _wait_for_any(awaited):
                     exists = await _exists(durable, workflow)  # no store announces a delete
                     if was_seen and not exists:
                         return
@@ -411,6 +511,12 @@ async def told(
         ending.cancel()
 
 
+async def _wait_for_any(tasks: Iterable[asyncio.Task[object]]) -> bool:
+    """Returns whether one of the tasks has ended before the next periodic check is due."""
+    done, _ = await asyncio.wait(tasks, timeout=_RECHECK, return_when=asyncio.FIRST_COMPLETED)
+    return bool(done)
+
+
 async def _exists(durable: Durable[E], workflow: str) -> bool:
     if isinstance(durable, Catalog):
         return await status(durable, workflow) is not None
@@ -418,13 +524,27 @@ async def _exists(durable: Durable[E], workflow: str) -> bool:
 
 
 def joined(durable: Durable[E], connection: object, /) -> Client:
-    """Returns a client that writes in your own open transaction: your rows and the start of their
-    workflow are one commit.
+    """Returns a client that writes in your open transaction.
 
-    `connection` is yours, to the database of the store. Make these calls the last ones before your
-    commit.
+    Your rows and the start of their workflow are then one commit. Make the client's calls the last
+    ones before that commit.
 
-    Raises: `Misconfigured` for a store that cannot, such as Redis.
+    Args:
+        durable: The store.
+        connection: Your connection to the database of the store.
+
+    Returns:
+        A client for `start`, `answer`, `signal`, `send` and `cancel`.
+
+    Raises:
+        Misconfigured: The store cannot join a transaction, as on Redis.
+
+    Example:
+        ```python
+        async with connection.transaction():
+            await connection.execute("INSERT INTO orders (id) VALUES (42)")
+            await start(joined(store, connection), "order/42")
+        ```
     """
     # it takes a connection of the store's own type
     join: Callable[[object], Client] | None = getattr(durable, "joined", None)
@@ -441,13 +561,24 @@ class Store(Durable, Catalog, Protocol):
 
 
 def open(url: str, /, **options: object) -> AbstractAsyncContextManager[Store]:
-    """Opens the installed store for a URL, such as `sqlite:///shop.db`, `postgresql://…` or
-    `redis://…`: use it in `async with`.
+    """Opens the store for a URL.
 
-    The options are the store's own, and `queue`, `lease` and `codec`.
+    Args:
+        url: For example `sqlite:///shop.db`, `postgresql://…` or `redis://…`.
+        **options: `queue`, `lease`, `codec`, and the store's own options.
 
-    Raises: `Misconfigured` when no installed distribution has such a store, naming the one to
-    install.
+    Returns:
+        A context manager that yields the store, and closes it afterwards.
+
+    Raises:
+        Misconfigured: No installed package has a store for the URL. The error names the one to
+            install.
+
+    Example:
+        ```python
+        async with open("sqlite:///shop.db") as store:
+            await start(store, "order/42")
+        ```
     """
     scheme, separator, _ = url.partition("://")
     if not separator or not scheme:
@@ -460,11 +591,10 @@ def open(url: str, /, **options: object) -> AbstractAsyncContextManager[Store]:
     scheme = scheme.lower()
     found = {point.value: point for point in entry_points(group=ENTRY_POINTS, name=scheme)}
     if not found:
-        what = (
-            f"install durable-{_STORES[scheme]}"
-            if scheme in _STORES
-            else f"the ones we know are {', '.join(_STORES)}"
-        )
+        if scheme in _STORES:
+            what = f"install durable-{_STORES[scheme]}"
+        else:
+            what = f"the ones we know are {', '.join(_STORES)}"
         raise Misconfigured(f"no store for {scheme}:// is installed: {what}")
     if len(found) > 1:
         raise Misconfigured(

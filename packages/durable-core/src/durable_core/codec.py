@@ -1,6 +1,4 @@
-"""How a value becomes what a store holds: `JsonCodec`, and `Coding`, through which every store uses
-a codec.
-"""
+"""How a value becomes what a store holds: `JsonCodec`, and `Coding`, which stores use."""
 
 import json
 from collections.abc import Callable, Iterator, Mapping
@@ -20,8 +18,9 @@ __all__ = ["Coding", "Decoded", "JsonCodec", "first_by_value", "is_same_value", 
 
 
 class JsonCodec:
-    """JSON text by the standard library: None, bool, int, float, str, list, and dict with str keys,
-    of exactly these types.
+    """Encodes values as JSON text, with the standard library.
+
+    It carries None, bool, int, float, str, list, and dict with str keys, of exactly these types.
 
     Dataclasses, named tuples, pydantic models, msgspec structs, enums, datetime, date, time,
     timedelta, Decimal and UUID are held in their plain form, and that is what comes back: the
@@ -49,12 +48,13 @@ class JsonCodec:
             # without the search for white space, which takes longer than a small value
             value, end = _scan(encoded, 0)
         except StopIteration:  # it begins with white space, or is not JSON
-            value, end = None, -1
-        if end == len(encoded):
-            return value
-        if end < 0 or encoded[end:].strip(" \t"):
-            return _decoder.decode(encoded)
-        return read_notes(value, encoded[end:])
+            pass
+        else:
+            if end == len(encoded):
+                return value
+            if not encoded[end:].strip(" \t"):
+                return read_notes(value, encoded[end:])
+        return _decoder.decode(encoded)
 
 
 class Coding(Generic[Encoded]):
@@ -89,9 +89,8 @@ class Coding(Generic[Encoded]):
         except NotEncodable as refused:
             raise NotEncodable(refused.reason, workflow, key) from refused.__cause__
         except Exception as refused:
-            raise NotEncodable(redacted(refused, value), workflow, key) from safe_cause(
-                refused, value
-            )
+            reason = redacted(refused, value)
+            raise NotEncodable(reason, workflow, key) from safe_cause(refused, value)
         is_typed = converted or not (self.is_json or is_plain(value))
         if is_typed and workflow is not None and key is not None:
             verify(workflow, key, value, decoded)
@@ -110,9 +109,8 @@ class Coding(Generic[Encoded]):
         try:
             return encoded, self.codec.decode(encoded)
         except Exception as refused:
-            raise NotEncodable(
-                f"its encoding cannot be decoded: {redacted(refused, value)}"
-            ) from safe_cause(refused, value)
+            reason = f"its encoding cannot be decoded: {redacted(refused, value)}"
+            raise NotEncodable(reason) from safe_cause(refused, value)
 
     def roundtrip(self, value: object) -> object:
         """Returns a value as it would come back from the store.
@@ -134,9 +132,8 @@ class Coding(Generic[Encoded]):
             # `keys.FORMAT`: a migration writes it as JSON, without knowing the codec
             if key == "life:format":
                 return 1
-            raise NotParsed(
-                workflow, key, shortened(encoded), f"{type(refused).__name__}: {refused}"
-            ) from refused
+            reason = f"{type(refused).__name__}: {refused}"
+            raise NotParsed(workflow, key, shortened(encoded), reason) from refused
 
     def decode_all(self, workflow: str, records: Mapping[str, Encoded]) -> dict[str, object]:
         """Returns the value under each key. Raises: `NotParsed`."""
@@ -144,13 +141,9 @@ class Coding(Generic[Encoded]):
             # this way is faster. If it fails, the one below says which record is wrong
             with suppress(Exception):
                 texts = cast("Mapping[str, str]", records).values()
-                return dict(
-                    zip(
-                        records,
-                        [read[0] for text in texts if (read := _scan(text, 0))[1] == len(text)],
-                        strict=True,
-                    )
-                )
+                # a text that does not end with its value is left out, so that `zip` raises
+                values = [read[0] for text in texts if (read := _scan(text, 0))[1] == len(text)]
+                return dict(zip(records, values, strict=True))
         return {key: self.decode(workflow, key, encoded) for key, encoded in records.items()}
 
     def recorded(self, workflow: str, key: str, value: object, other: Encoded | None) -> Recorded:
@@ -166,8 +159,7 @@ class Coding(Generic[Encoded]):
 
 
 def first_by_value(store: object, value: object, recorded: Recorded) -> Recorded:
-    """Returns a store's answer to a write, with `first` true whenever the store holds a value equal
-    to the written one.
+    """Returns what a write returned, with `first` true whenever the store holds an equal value.
 
     A store may compare only encodings, which differ for a dict in another order and for a codec
     with a random nonce. The engine and the client functions call this, so repeating a write is safe
@@ -202,7 +194,9 @@ class Decoded(Mapping[str, object], Generic[Encoded]):
         workflow: str,
         stored: Mapping[str, Encoded],
     ) -> None:
-        self._decode, self._workflow, self._stored = decode, workflow, stored
+        self._decode = decode
+        self._workflow = workflow
+        self._stored = stored
 
     def __repr__(self) -> str:
         return f"<{len(self)} records of {self._workflow!r}>"

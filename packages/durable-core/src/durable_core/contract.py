@@ -76,7 +76,8 @@ class Value:
         return hash(tuple(vars(self).values()))
 
     def __repr__(self) -> str:
-        return f"{type(self).__qualname__}({', '.join(f'{name}={value!r}' for name, value in vars(self).items())})"
+        fields = ", ".join(f"{name}={value!r}" for name, value in vars(self).items())
+        return f"{type(self).__qualname__}({fields})"
 
 
 class Pass(Value):
@@ -118,8 +119,9 @@ class Turn(Value):
 
 
 class Recorded(Value):
-    """What the store holds under a key after a write; `first` says that it equals the value of this
-    write.
+    """What the store holds under a key after a write.
+
+    `first` says that it equals the value of this write.
     """
 
     value: object
@@ -148,9 +150,7 @@ class Written(Value):
 
 
 class Torn(Value):
-    """Takes the place of a record when an effect failed after it had written and the store cannot
-    undo.
-    """
+    """Stands for the record of an effect that failed after writing what the store cannot undo."""
 
     reason: str
 
@@ -236,9 +236,7 @@ class Listed(Value):
 
 
 class Failure(Value):
-    """The last failure of a workflow: what went wrong, when, and the traceback, empty where there
-    is none.
-    """
+    """The last failure of a workflow: what went wrong, when, and the traceback or an empty text."""
 
     reason: str
     at: datetime
@@ -246,9 +244,7 @@ class Failure(Value):
 
 
 class Published(Value, Generic[T_co]):
-    """One entry of a workflow's stream: its number, when it was written, by which step of which
-    pass, and the value.
-    """
+    """One entry of a workflow's stream: its number, time, step, pass and value."""
 
     number: int
     at: datetime
@@ -336,8 +332,7 @@ class Checkpointer(Protocol[E_contra]):
     async def record(
         self, holder: Pass, key: str, value: object, /, *, took: timedelta | None = None
     ) -> Recorded:
-        """Records a value as the holder of the claim, and returns what the store holds under the
-        key.
+        """Records a value under a claim, and returns what the store holds under the key.
 
         `took` is how long the effect ran that gave the value.
 
@@ -372,8 +367,7 @@ class Checkpointer(Protocol[E_contra]):
         ...
 
     async def transact(self, holder: Pass, key: str, effect: E_contra, /) -> object:
-        """Applies an effect and records its result in one commit, and returns what the store holds
-        under the key.
+        """Applies an effect and records its result in one commit. Returns the stored record.
 
         [CKP-TRANSACT-ONCE] Across all passes and all crashes the effect MUST be applied exactly
             once.
@@ -498,8 +492,7 @@ class Checkpointer(Protocol[E_contra]):
         ...
 
     async def restart(self, holder: Pass, value: object, /, *, after: str | None = None) -> None:
-        """Begins the workflow again with another input, and gives the claim back: see
-        `Durable.restart`.
+        """Restarts the workflow with another input and releases the claim: see `Durable.restart`.
 
         [CKP-RESTART] It MUST do in one commit what DUR-RESTART says of the records and the claim.
             DUR-RESTART-FENCED and DUR-RESTART-ONCE hold for it.
@@ -534,9 +527,7 @@ class Checkpointer(Protocol[E_contra]):
         ...
 
     async def describe(self, /) -> Description:
-        """Says what the store is and what it promises, as it is configured now: see
-        DUR-DESCRIBE.
-        """
+        """Returns what the store is and promises, as it is configured: see DUR-DESCRIBE."""
         ...
 
 
@@ -650,15 +641,12 @@ class Scheduler(Protocol):
         ...
 
     async def describe(self, /) -> Description:
-        """Says what the store is and what it promises, as it is configured now: see
-        DUR-DESCRIBE.
-        """
+        """Returns what the store is and promises, as it is configured: see DUR-DESCRIBE."""
         ...
 
 
 class Client(Protocol):
-    """What a handler needs: it starts workflows, sends them values and messages, and deletes them,
-    each in one call.
+    """Starts workflows, sends them values and messages, and deletes them, each in one call.
 
     [DUR-JOINED] Where the store lives in the application's database, `joined(connection)` MUST give
         a `Client` bound to the application's open transaction: visible with its commit, without a
@@ -753,8 +741,9 @@ class Durable(Client, Protocol[E_contra]):
     async def begin(
         self, wait: timedelta, budget: timedelta, /, *, limit: int = 1, worker: str = ""
     ) -> Sequence[Turn]:
-        """Takes up to `limit` deliveries, claims their workflows and loads them, waiting at most
-        `wait` for the first.
+        """Takes up to `limit` deliveries, claims their workflows and loads them.
+
+        It waits at most `wait` for the first.
 
         `worker` names who takes them, for operators.
 
@@ -773,8 +762,7 @@ class Durable(Client, Protocol[E_contra]):
         ...
 
     async def renew(self, turn: Turn, /, *, waiting: Sequence[Wait] | None = None) -> Turn | None:
-        """Says that the turn is still being worked on, and with `waiting` what a part of it waits
-        for meanwhile.
+        """Sends a heartbeat for the turn, and with `waiting` what a part of it waits for.
 
         [DUR-KEEP] It MUST renew the claim, then the delivery. When the claim is lost it returns
             `None` and leaves the delivery alone.
@@ -913,8 +901,9 @@ class Catalog(Protocol):
         after: str | None = None,
         limit: int = 100,
     ) -> Sequence[Listed]:
-        """Returns a page of workflows, in the order that the store declares; the next page comes
-        `after` the last id of this one.
+        """Returns a page of workflows, in the order that the store declares.
+
+        The next page comes `after` the last id of this one.
 
         [CAT-LIST] It MUST read only, and show of each the first state that applies of: finished,
             failed, running, due, retrying (it waits to be tried again after a failure), sleeping,
@@ -946,8 +935,9 @@ class Catalog(Protocol):
         ...
 
     async def due(self, before: datetime, /, *, limit: int = 100) -> Sequence[Listed]:
-        """Returns the workflows that wait for a worker and were due at an instant or earlier, the
-        one due longest first.
+        """Returns the workflows that wait for a worker and were due at an instant or earlier.
+
+        The one that has been due longest comes first.
 
         [CAT-DUE] They MUST be those that `workflows` shows as due, in the order of `due`.
         """
@@ -978,8 +968,9 @@ class Catalog(Protocol):
         ...
 
     async def sweep(self, finished_before: datetime, /) -> int:
-        """Discards workflows that finished before an instant of the store's clock, and returns how
-        many.
+        """Deletes workflows that finished before an instant of the store's clock.
+
+        It returns how many.
 
         [CAT-SWEEP] It MUST work in batches and never take one that is claimed, due, sleeping,
             waiting or failed. A workflow that is not finished never expires.
@@ -992,8 +983,9 @@ class Reviver(Protocol):
     """A store or a joined client that reaches a failed workflow in any queue. Optional."""
 
     async def revive(self, workflow: str, /) -> bool:
-        """Makes a failed workflow due in its own queue, with attempt one, and returns whether it
-        had failed.
+        """Makes a failed workflow due in its own queue, with attempt one.
+
+        It returns whether the workflow had failed.
 
         [DUR-REVIVE] It MUST work from every queue, and change nothing for a workflow that has not
             failed. `result`, `watch` and `delete` of such a store MUST work from every queue as
@@ -1007,8 +999,9 @@ class Locator(Protocol):
     """For a catalog whose lists know only the wakeups of the caller's queue. Optional."""
 
     async def locate(self, workflow: str, /) -> Listed | None:
-        """Returns one workflow as its own queue shows it, with `other_queue` as in CAT-QUEUE;
-        `None` if there is none.
+        """Returns one workflow as its own queue shows it, or `None` if there is none.
+
+        `other_queue` is as in CAT-QUEUE.
         """
         ...
 

@@ -32,9 +32,7 @@ _NOT_THE_CALLER = frozenset(
 
 
 def warn(old: str, new: str) -> None:
-    """Issues the `DeprecationWarning` "`old` is deprecated: use `new`", at the nearest caller
-    outside the library.
-    """
+    """Warns "`old` is deprecated: use `new`", at the nearest caller outside the library."""
     frame: FrameType | None = sys._getframe()  # pyright: ignore[reportPrivateUsage]
     level = 1
     while (
@@ -89,9 +87,7 @@ def rename_argument(arguments: dict[str, object], old: str, new: str) -> None:
 
 
 def former_argument(old: str, new: str) -> Callable[[type[T]], type[T]]:
-    """Returns a decorator that lets a class accept a deprecated name for a keyword argument of its
-    constructor.
-    """
+    """Returns a class decorator that accepts a deprecated name for a keyword argument."""
 
     def decorate(kind: type[T]) -> type[T]:
         initialize = cast("Callable[..., None]", kind.__init__)
@@ -109,8 +105,7 @@ def former_argument(old: str, new: str) -> Callable[[type[T]], type[T]]:
 
 
 async def accepts_former_name(store: object, workflow: str, key: str) -> bool:
-    """Returns whether a client may answer under a reserved key, because the workflow began in data
-    format 1.
+    """Returns whether a workflow from data format 1 may be answered under a reserved key.
 
     Clauses: [RUN-OLD-KEYS]
 
@@ -125,9 +120,7 @@ async def accepts_former_name(store: object, workflow: str, key: str) -> bool:
 
 
 def current_store(store: T) -> T:
-    """Returns a store, a half of one or a joined client as it is; in an adapter if it has the first
-    release's contract.
-    """
+    """Returns a store, a half of one or a joined client, adapted to the current contract."""
     if hasattr(store, "make_due") or hasattr(store, "restart"):
         return store
     # a joined client
@@ -160,9 +153,7 @@ def current_state(state: State | None) -> State | None:
 
 
 class FormerSchedulerMethods:
-    """A base class that gives a scheduler the deprecated `make_ready`, `next_ready`, `bury` and
-    `buried`.
-    """
+    """Gives a scheduler the deprecated `make_ready`, `next_ready`, `bury` and `buried`."""
 
     __slots__ = ()
 

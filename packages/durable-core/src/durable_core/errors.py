@@ -1,14 +1,14 @@
 """What can go wrong, in two trees: what interrupts a pass, and what is wrong with the work.
 
-    BaseException                   asyncio.CancelledError
-        Cancelled                       Ended
-        Interruption
-            Fenced                  Exception
-            Contended                   DurableError
-            Suspended                       DuplicateStep  ReservedKey  NotEncodable  NotParsed
-                AwaitingValue               StepFailed  OutcomeUnknown  EffectTorn  GiveUp  Swallowed
-                AwaitingMessage             Misconfigured  SchemaMismatch  Unread  NotAsked
-                AwaitingTime                Nondeterministic
+    BaseException               Exception
+        Cancelled                   DurableError
+        Interruption                    DuplicateStep  ReservedKey  NotEncodable  NotParsed
+            Fenced                      StepFailed  OutcomeUnknown  EffectTorn  GiveUp
+            Contended                   Swallowed  Misconfigured  SchemaMismatch  Unread
+            Suspended                   NotAsked  Nondeterministic
+                AwaitingValue
+                AwaitingMessage asyncio.CancelledError
+                AwaitingTime        Ended
 
 `Ended` is imported from `durable_core.run`, because it alone needs asyncio.
 """
@@ -24,9 +24,7 @@ INSTEAD = "use text, a list, a dict with str keys, a dataclass or a pydantic mod
 
 
 def shortened(value: object, limit: int = 200) -> str:
-    """Renders a value for an error message, in at most so many characters, whatever its `repr`
-    does.
-    """
+    """Renders a value for a message in at most `limit` characters, whatever its `repr` does."""
     try:
         text = repr(value[:limit] if isinstance(value, str) else value)
     except Exception as broken:
@@ -36,9 +34,7 @@ def shortened(value: object, limit: int = 200) -> str:
 
 @dataclass_transform(eq_default=False)
 class _WithAttributes(BaseException):
-    """An exception that is made of its attributes, as a dataclass is, and whose message names
-    them.
-    """
+    """An exception that is a dataclass, and whose message names its attributes."""
 
     _text: ClassVar[str]
 
@@ -123,9 +119,11 @@ def suspension(workflow: str, wait: Wait) -> Suspended:
     """Returns what a wait raises when its pass suspends."""
     if wait.kind == "time" and wait.due is not None:
         return AwaitingTime(workflow, wait.key, wait.due)
-    return {"value": AwaitingValue, "message": AwaitingMessage}.get(wait.kind, Suspended)(
-        workflow, wait.key
-    )
+    if wait.kind == "value":
+        return AwaitingValue(workflow, wait.key)
+    if wait.kind == "message":
+        return AwaitingMessage(workflow, wait.key)
+    return Suspended(workflow, wait.key)
 
 
 class Cancelled(_AtKey):
@@ -285,12 +283,10 @@ class NotParsed(_AtKey, DurableError):
             f"{what} of workflow {self.workflow!r} holds {held} is not what the body expects: "
             f"{self.reason}"
         )
-        hint = (
-            "Has the function no `return`? "
-            if self.stored == "None" and self.key != "input"
-            else ""
-        )
-        return f"{said}. {hint}{self.advice}".rstrip() if hint or self.advice else said
+        advice = self.advice
+        if self.stored == "None" and self.key != "input":
+            advice = f"Has the function no `return`? {advice}"
+        return f"{said}. {advice}".rstrip() if advice else said
 
     def __repr__(self) -> str:
         return f"{type(self).__name__}({str(self)!r})"
@@ -331,8 +327,7 @@ class EffectTorn(_AtKey, DurableError):
 
 
 class Nondeterministic(_AtKey, DurableError):
-    """A pass cannot repeat what a timer of asyncio, or something else outside the run, decided in
-    an earlier one.
+    """A pass cannot repeat a decision that was made outside the run, as by a timer of asyncio.
 
     The pass ends before it begins anything on the other path. [RUN-ORDER-TIMER]
     """
@@ -359,9 +354,7 @@ class GiveUp(_WithAttributes, DurableError):
 
 
 class Misconfigured(DurableError):
-    """The library is used or set up in a way that cannot work; the message says what to write
-    instead.
-    """
+    """The library is used or set up in a way that cannot work. The message says what to do."""
 
 
 class SchemaMismatch(DurableError):
@@ -369,17 +362,15 @@ class SchemaMismatch(DurableError):
 
 
 SAME_EVERY_PASS: tuple[type[DurableError], ...] = (
-    *(
-        GiveUp,
-        StepFailed,
-        OutcomeUnknown,
-        EffectTorn,
-        DuplicateStep,
-        ReservedKey,
-        NotEncodable,
-        Misconfigured,
-        Swallowed,
-    ),
+    GiveUp,
+    StepFailed,
+    OutcomeUnknown,
+    EffectTorn,
+    DuplicateStep,
+    ReservedKey,
+    NotEncodable,
+    Misconfigured,
+    Swallowed,
 )
 """Errors that are never retried: every pass would raise them again, or the code is wrong.
 

@@ -1,4 +1,4 @@
-"""What a worker and its passes tell an observer: small events, and one callable that takes them."""
+"""The events that a worker and its passes emit, and the observer that receives them."""
 
 from collections.abc import Callable
 from datetime import timedelta
@@ -9,7 +9,7 @@ from durable_core.contract import Value
 
 
 class Event(Value):
-    """Something that an observer is told. Each kind is a frozen dataclass."""
+    """Something that an observer receives. Each kind is a frozen dataclass."""
 
 
 class OfPass(Event):
@@ -28,7 +28,7 @@ class OfStep(OfPass):
 class PassBegan(OfPass):
     """A pass is about to call the body.
 
-    `lapses` counts the passes just before it that ended without an answer: killed ones.
+    `lapses` counts the preceding passes that were never acknowledged, such as killed ones.
     """
 
     attempt: int
@@ -36,8 +36,10 @@ class PassBegan(OfPass):
 
 
 class PassEnded(OfPass):
-    """A pass ended; `ending` is one of completed, cancelled, began again, sleeping, waiting,
-    failed, lost, handed back.
+    """A pass ended.
+
+    `ending` is "completed", "cancelled", "began again", "sleeping", "waiting", "failed", "lost" or
+    "handed back".
     """
 
     ending: str
@@ -50,7 +52,7 @@ class ClaimLost(OfPass):
 class StepBegan(OfStep):
     """The effect of a step is about to run.
 
-    This is told in the step's own task, whose context the effect sees.
+    It is emitted in the step's own task, whose context the effect sees.
     """
 
 
@@ -109,7 +111,7 @@ Observer: TypeAlias = Callable[[Event], object]
 
 
 def notify(observer: Observer | None, event: Event) -> None:
-    """Tells the observer; one that raises is logged and never breaks a pass."""
+    """Emits an event. An observer that raises is logged and never breaks a pass."""
     if observer is None:
         return
     try:

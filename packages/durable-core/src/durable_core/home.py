@@ -15,7 +15,8 @@ class Home:
     """
 
     def __init__(self, what: str, *, moves: bool = False) -> None:
-        self._what, self._moves = what, moves
+        self._what = what
+        self._moves = moves
         self._process = 0
         self._loop: asyncio.AbstractEventLoop | None = None
 
@@ -37,14 +38,13 @@ class Home:
                 f"{self._what} belongs to the event loop that opened it and cannot be used in "
                 "another one, in another thread or in a fork: open another one there"
             )
-        self._loop, self._process = loop, process
+        self._loop = loop
+        self._process = process
         return loop
 
 
 class Opened:
-    """`async with store:` prepares the store and closes it afterwards, also when it could not be
-    prepared.
-    """
+    """`async with store:` prepares the store, and closes it even if that fails."""
 
     async def prepare(self) -> None:
         """Opens it, and creates or verifies what it needs."""

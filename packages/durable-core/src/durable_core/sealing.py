@@ -84,9 +84,7 @@ class Sealer:
 
     @property
     def looks_like_json(self) -> bool:
-        """Whether `JsonCodec` would read this codec's output without an error, but as another
-        value.
-        """
+        """Whether `JsonCodec` would accept this codec's output, and read another value."""
         try:
             return self._sample is not None and JsonCodec().decode(self._sample.decode()) != _SAMPLE
         except Exception:
@@ -94,9 +92,7 @@ class Sealer:
 
     @cached_property
     def _sample(self) -> bytes | None:
-        """The encoding of a known text, or `None` if there is no custom codec that produces text or
-        bytes.
-        """
+        """The encoding of a known text; `None` unless a custom codec makes text or bytes of it."""
         encoded = None if self._coding is None else self._coding.codec.encode(_SAMPLE)
         if isinstance(encoded, str):
             return encoded.encode()
@@ -113,12 +109,12 @@ class Sealer:
             # In a wrapper, so that the encoding of a record can never be revealed as if it were a
             # reason.
             encoded = self._coding.codec.encode({"sealed": text})
-            # or it raises
-            form, data = (
-                ("t", encoded.encode())
-                if isinstance(encoded, str)
-                else ("b", cast("bytes", encoded))
-            )
+            if isinstance(encoded, str):
+                form = "t"
+                data = encoded.encode()
+            else:
+                form = "b"
+                data = cast("bytes", encoded)  # or the next line raises
             return f"{label}<encoded:{form}:{base64.urlsafe_b64encode(data).decode()}>"
         except Exception as error:
             return f"{label}<dropped:{type(error).__name__}-in-the-codec>"
@@ -152,8 +148,9 @@ class Sealer:
                 return text
 
     def reveal(self, report: Report) -> Report:
-        """Returns a `Listed`, `Failure` or `Failed`, or a list of them, with its texts revealed,
-        and anything else as it is.
+        """Reveals the texts of a `Listed`, `Failure` or `Failed`, or of a list of them.
+
+        Anything else is returned as it is.
         """
         if self._coding is None:
             return report
@@ -161,24 +158,19 @@ class Sealer:
         if isinstance(report, (list, tuple)):
             revealed = [self.reveal(one) for one in cast("Sequence[object]", report)]
         elif isinstance(report, Listed):
-            waits = tuple(
-                replace(wait, type=self.reveal_text(wait.type)) for wait in report.waiting
-            )
-            revealed = replace(
-                report, reason=report.reason and self.reveal_text(report.reason), waiting=waits
-            )
+            waits = [replace(wait, type=self.reveal_text(wait.type)) for wait in report.waiting]
+            reason = report.reason and self.reveal_text(report.reason)
+            revealed = replace(report, reason=reason, waiting=tuple(waits))
         elif isinstance(report, Failure):
-            revealed = replace(
-                report, reason=self.reveal_text(report.reason), trace=self.reveal_text(report.trace)
-            )
+            trace = self.reveal_text(report.trace)
+            revealed = replace(report, reason=self.reveal_text(report.reason), trace=trace)
         elif isinstance(report, Failed):
             revealed = replace(report, reason=self.reveal_text(report.reason))
         return cast("Report", revealed)  # `replace` keeps the class
 
 
 def reveals(store: type[S]) -> type[S]:
-    """Decorates the class of a store, so that its own `result` and its catalog return sealed texts
-    revealed.
+    """Decorates a store class, so that its `result` and its catalog reveal sealed texts.
 
     This is optional: `durable_core.status`, `durable_core.result` and the console reveal the texts
     of any store.
@@ -198,7 +190,7 @@ def _revealing(method: Callable[..., Awaitable[Report]]) -> Callable[..., Awaita
 
 
 def is_sealed(text: str) -> bool:
-    """Says whether a text is sealed."""
+    """Returns whether a text is sealed."""
     return _SEALED.fullmatch(text) is not None
 
 

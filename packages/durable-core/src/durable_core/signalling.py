@@ -65,22 +65,18 @@ class Signal(Value):
 def carrier(
     kept: Sequence[Signal], spent: Sequence[Signal] = (), life: object = None
 ) -> dict[str, object]:
-    """Returns an entry that holds some signals, and withdraws others once the life that writes it
-    has ended.
-    """
+    """Returns an entry that holds `kept`, and withdraws `spent` once `life` has ended."""
     messages = [{**signal.as_message(), "origin": signal.origin} for signal in kept]
     return {_CARRIER: messages, "spent": [signal.origin for signal in spent], "life": life}
 
 
 def is_signal(message: object) -> bool:
-    """Says whether a value of the inbox is a signal or a carrier, and so no message for
-    `receive`.
-    """
+    """Returns whether an inbox value is a signal or a carrier, which `receive` skips."""
     return is_dict(message) and (_SIGNAL in message or _CARRIER in message)
 
 
 def holds_signals(records: History, entry: str) -> bool:
-    """Says whether an entry of the inbox is a signal or a carrier."""
+    """Returns whether an entry of the inbox is a signal or a carrier."""
     try:
         return is_signal(records[entry])
     except NotParsed:  # whoever reads it as a message gets this error
@@ -95,17 +91,15 @@ def signals_at(records: History, entry: str) -> list[Signal]:
     for message in carried if is_list(carried) else (stored,):
         if is_dict(message) and isinstance(key := message.get(_SIGNAL), str):
             origin = str(message.get("origin", entry))
-            signals.append(
-                Signal(key, message.get("value"), bool(message.get("has_id")), origin, entry)
-            )
+            has_id = bool(message.get("has_id"))
+            signals.append(Signal(key, message.get("value"), has_id, origin, entry))
     return signals
 
 
 def signals_in(records: History) -> list[Signal]:
     """Returns the signals of the current life, oldest first, read or not."""
-    entries = sorted(
-        key for key in records if key.startswith(INBOX) and holds_signals(records, key)
-    )
+    inbox = (key for key in records if key.startswith(INBOX))
+    entries = sorted(key for key in inbox if holds_signals(records, key))
     life = records[LIFE] if entries and LIFE in records else None
     signals: dict[str, Signal] = {}
     for entry in entries:
@@ -119,9 +113,7 @@ def signals_in(records: History) -> list[Signal]:
 
 
 def unread_signals(records: History, read: Container[str]) -> list[Signal]:
-    """Returns the signals that are still to be delivered, given the keys whose answers the workflow
-    has read.
-    """
+    """Returns the undelivered signals. `read` has the keys whose answers the workflow has read."""
     signals = signals_in(records)
     positions = {key: position for position, key in enumerate(records)} if signals else {}
     delivered: dict[str, int] = {}  # by key: the number of the signal that became the answer
@@ -136,9 +128,8 @@ def unread_signals(records: History, read: Container[str]) -> list[Signal]:
             return signal.has_id and number > delivered[signal.key]
         if signal.has_id or signal.key not in read:
             return True
-        lost_to_timeout = (
-            UNTIL + signal.key in records and positions[signal.entry] < positions[signal.key]
-        )
-        return lost_to_timeout
+        # it is still unread if it lost to the wait's timeout
+        has_timeout = UNTIL + signal.key in records
+        return has_timeout and positions[signal.entry] < positions[signal.key]
 
     return [signal for number, signal in enumerate(signals) if is_unread(number, signal)]
