@@ -166,6 +166,12 @@ class Defaults(pydantic.BaseModel, use_enum_values=True):
     count: int = None
 
 
+@dataclass
+class Node:
+    children: list[typing.Self]
+    sibling: typing.Self | None = None
+
+
 Tree = TypeAliasType("Tree", "dict[str, Tree] | date")
 Pair = TypeAliasType("Pair", tuple[T, T], type_params=(T,))
 
@@ -204,6 +210,10 @@ ORDINARY = [
     (Corner.ORIGIN, Corner),
     (Hidden(None), Hidden),
     (Defaults(), Defaults),
+    (Node([Node([])], Node([])), Node),
+    (["text"], list[typing.LiteralString]),
+    (timedelta.max, timedelta),
+    ({"age": timedelta(days=200_000, microseconds=1)}, dict[str, timedelta]),
 ]
 
 
@@ -505,6 +515,7 @@ class Row(TypedDict):
             Row,
             {"due": date.min, "extra": {"on": "0001-01-01"}},
         ),
+        ("generic", Box(date.min), Box, Box("0001-01-01")),
         ("field", Page[Any](items=[Decimal(1)]), Page[Any], Page[Any](items=["1"])),
     ],
 )

@@ -6,6 +6,7 @@
 import dataclasses
 import math
 import re
+from contextlib import suppress
 from datetime import date, datetime, time, timedelta
 from enum import Enum
 from types import CoroutineType
@@ -129,7 +130,7 @@ def _form(value: object) -> object:
     if isinstance(value, date):
         return value.isoformat()
     if isinstance(value, timedelta):
-        return value.total_seconds()
+        return _seconds(value)
     if is_model(kind) or is_struct(kind):
         return dump(value)
     if dataclasses.is_dataclass(kind):
@@ -145,6 +146,14 @@ def _form(value: object) -> object:
     )
     hint = "is an `await` missing?" if kind is CoroutineType else INSTEAD
     raise NotEncodable(f"is of type {name}, which has no form in JSON: {hint}")
+
+
+def _seconds(duration: timedelta) -> object:
+    seconds = duration.total_seconds()
+    with suppress(OverflowError):  # `timedelta.max` is rounded up
+        if timedelta(seconds=seconds) == duration:
+            return seconds
+    return with_note(seconds, {"microseconds": duration // timedelta.resolution})
 
 
 @cached_by_class

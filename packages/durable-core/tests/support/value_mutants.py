@@ -61,6 +61,24 @@ def _(_real, *_arguments):
 
 
 @breaks(
+    "RUN-VALUE-ANY",
+    "durable_core._values.conversions:remember",
+    "a Decimal in an input becomes text in silence",
+)
+def _(_real, *_arguments):
+    return None
+
+
+@breaks(
+    "RUN-VALUE-AMBIGUOUS",
+    "durable_core._values.ambiguity:warn_of_subclass",
+    "the fields of a subclass are dropped in silence",
+)
+def _(_real, *_arguments):
+    return None
+
+
+@breaks(
     "RUN-ANSWER-FIELDS",
     "durable_core._values.shape_checks:problems",
     "fields and formats are not checked",

@@ -12,6 +12,7 @@
 | `readers`, `models`, `aliases` | build a value of a declared type from its plain form |
 | `comparison`, `verification` | check at the write that a value will come back as it was given |
 | `results` | the same check for the result of a step, whose type is declared |
+| `conversions`, `ambiguity` | warn at the read of what the writer could not check |
 | `effects` | finds the type that an effect returns |
 | `shapes`, `wait_types`, `shape_checks` | describe the type of a wait, and check an answer by it |
 | `redaction` | keeps values out of error messages |

@@ -10,7 +10,7 @@ from collections.abc import Collection, Mapping
 from contextlib import suppress
 from datetime import datetime, time, timezone
 from enum import Enum
-from typing import NamedTuple, TypeVar, cast
+from typing import TYPE_CHECKING, NamedTuple, TypeVar, cast
 
 from durable_core._plain_form import is_dict, is_list, is_plain, plain
 from durable_core._values.classes import (
@@ -18,6 +18,7 @@ from durable_core._values.classes import (
     annotation_of,
     fields_of,
     is_mapping,
+    is_model,
     is_sequence,
     is_set,
     part_annotations,
@@ -25,6 +26,9 @@ from durable_core._values.classes import (
 from durable_core._values.hints import class_of, members_of
 from durable_core._values.zones import zone_name
 from durable_core.errors import NotEncodable
+
+if TYPE_CHECKING:
+    from pydantic import BaseModel
 
 log = logging.getLogger("durable_core")
 _ABSENT = object()
@@ -51,13 +55,17 @@ class Changed(Exception):
 
 
 class Comparison:
-    """Compares one value of a `declared` type, and collects what comes back in a plainer form."""
+    """Compares one value of a `declared` type, and collects what comes back in a plainer form.
 
-    def __init__(self, declared: object) -> None:
-        self._declared = declared
+    A class that stands for its own type has no type arguments: its reader may still name them.
+    """
+
+    def __init__(self, declared: object, *, has_type_arguments: bool = True) -> None:
+        self._declared, self._has_type_arguments = declared, has_type_arguments
         self.untyped: list[tuple[Place, object]] = []  # parts for which no type is declared
         self.generic: list[tuple[Place, object]] = []  # parts whose type is a type variable
         self.zoneless: list[Place] = []
+        self.all_set: list[Place] = []  # models that have lost which fields were unset
         self.has_iterator = False  # then encoding the value has used it up
 
     def check(self, given: object, read: object, place: Place) -> None:
@@ -95,6 +103,8 @@ class Comparison:
                         field.name,
                         type(read),
                     )
+            if _has_lost_unset_fields(given, read):
+                self.all_set.append(place)
             if extra := getattr(given, "__pydantic_extra__", None):
                 self._compare(
                     extra,
@@ -175,7 +185,7 @@ class Comparison:
         ]
         declared = {_origin(class_of(member)) for member in members} - {object}
         is_declared = not declared.isdisjoint(type(given).__mro__)
-        if any(isinstance(member, TypeVar) for member in members):
+        if not self._has_type_arguments and any(isinstance(one, TypeVar) for one in members):
             self.generic.append((place, given))
         elif isinstance(given, (datetime, time)) and isinstance(read, (datetime, time)):
             self._compare_moments(given, read, place)
@@ -262,6 +272,14 @@ def _has_rules(moment: datetime | time) -> bool:
     """Returns whether its zone is more than a fixed offset."""
     zone = moment.tzinfo
     return zone is not None and not isinstance(zone, timezone) and zone.utcoffset(None) is None
+
+
+def _has_lost_unset_fields(given: object, read: object) -> bool:
+    if not is_model(type(given)):
+        return False
+    names = {field.name for field in fields_of(type(given)) or ()}
+    unset = names - cast("BaseModel", given).model_fields_set
+    return not unset.isdisjoint(cast("BaseModel", read).model_fields_set)
 
 
 def _is_equal(given: object, read: object) -> bool:

@@ -7,7 +7,7 @@ import typing
 from collections.abc import Mapping
 from contextlib import suppress
 from types import FunctionType, NoneType, SimpleNamespace, UnionType
-from typing import Annotated, NewType, TypeVar, cast, get_args, get_origin
+from typing import Annotated, LiteralString, NewType, Self, TypeVar, cast, get_args, get_origin
 
 ANY: object = typing.Any  # noqa: TID251 what a user's annotation may say
 _QUALIFIERS = frozenset({"Required", "NotRequired", "ReadOnly", "Final"})
@@ -155,9 +155,13 @@ def type_arguments(annotation: object) -> Mapping[object, object]:
 
 
 def substitute(annotation: object, arguments: Mapping[object, object]) -> object:
-    """Returns an annotation with type variables replaced."""
-    if isinstance(annotation, TypeVar):
+    """Returns an annotation with type variables replaced, and `Self` if that is among them."""
+    if isinstance(annotation, TypeVar) or annotation is Self:
         return arguments.get(annotation, annotation)
+    if Self in arguments and _mentions_self(annotation):
+        parts = tuple(substitute(part, arguments) for part in get_args(annotation))
+        origin = typing.Union if is_union(annotation) else get_origin(annotation)
+        return cast("Mapping[object, object]", origin)[parts if len(parts) > 1 else parts[0]]
     variables = (
         getattr(annotation, "__parameters__", ())
         if arguments and get_origin(annotation) is not None
@@ -169,6 +173,10 @@ def substitute(annotation: object, arguments: Mapping[object, object]) -> object
     return cast("Mapping[object, object]", annotation)[
         tuple(arguments.get(one, one) for one in variables)
     ]
+
+
+def _mentions_self(annotation: object) -> bool:
+    return annotation is Self or any(map(_mentions_self, get_args(annotation)))
 
 
 def is_alias(annotation: object) -> bool:
@@ -196,6 +204,8 @@ def unwrap(annotation: object, metadata: list[object] | None = None) -> object:
             local = {getattr(alias, "__name__", ""): alias, **_type_parameters(alias)}
             value = evaluate(getattr(alias, "__value__", None), _namespace_of(alias), local)
             annotation = substitute(value, type_arguments(annotation))
+        elif annotation is LiteralString:
+            return str
         else:
             return NoneType if annotation is None else annotation
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, cast, get_args
 
 from durable_core._plain_form import is_same_value, plain
 from durable_core._values.aliases import needs_renaming, renamed
+from durable_core._values.ambiguity import warn_of_subclass
 from durable_core._values.classes import (
     fields_of,
     is_mapping,
@@ -34,14 +35,16 @@ def read_model(model: type[object], stored: object) -> object:
     """Returns the pydantic model for a stored value."""
     as_input = renamed([model], stored) if needs_renaming(model) else stored
     # A strict model takes text for a date only when it comes as JSON.
-    return _restore(
-        cast("type[BaseModel]", model).model_validate_json(json.dumps(as_input)), stored
-    )
+    read = cast("type[BaseModel]", model).model_validate_json(json.dumps(as_input))
+    warn_of_subclass(type(read), stored)
+    return restore(read, stored)
 
 
 def read_struct(struct: object, stored: object) -> object:
     """Returns the msgspec struct for a stored value."""
-    return _restore(sys.modules["msgspec"].convert(without_notes(stored), type=struct), stored)
+    read: object = sys.modules["msgspec"].convert(without_notes(stored), type=struct)
+    warn_of_subclass(type(read), stored)
+    return restore(read, stored)
 
 
 def masked_field(model: type[object], outer: tuple[object, ...] = ()) -> str:
@@ -58,7 +61,7 @@ def masked_field(model: type[object], outer: tuple[object, ...] = ()) -> str:
     return ""
 
 
-def _restore(read: object, stored: object) -> object:
+def restore(read: object, stored: object) -> object:
     """Returns what was just built, with the zones and unset fields that its record notes."""
     if not isinstance(stored, Noted):
         return read
@@ -69,7 +72,7 @@ def _restore(read: object, stored: object) -> object:
     elif is_mapping(read) and hasattr(read, "__setitem__") and isinstance(stored, NotedDict):
         mapping = cast("MutableMapping[object, object]", read)
         for key, place in list(dict_places(mapping, stored)):
-            mapping[key] = _restore(mapping[key], stored[str(place)])
+            mapping[key] = restore(mapping[key], stored[str(place)])
     elif (is_sequence(read) or is_set(read)) and isinstance(stored, NotedList):
         return _restore_items(read, stored)
     return read
@@ -78,7 +81,7 @@ def _restore(read: object, stored: object) -> object:
 def _restore_fields(read: object, stored: Noted) -> None:
     kind = type(read)
     if is_root_model(kind):
-        return set_field(read, "root", _restore(vars(read)["root"], stored))
+        return set_field(read, "root", restore(vars(read)["root"], stored))
     parts: Mapping[object, object] = {}
     if isinstance(stored, (NotedDict, NotedList)):
         parts = dict[object, object](
@@ -86,7 +89,7 @@ def _restore_fields(read: object, stored: Noted) -> None:
         )
     for field in fields_of(kind) or ():
         if isinstance(part := parts.get(field.key), Noted) and hasattr(read, field.name):
-            set_field(read, field.name, _restore(getattr(read, field.name), part))
+            set_field(read, field.name, restore(getattr(read, field.name), part))
     if is_model(kind) and (unset := note_of(stored).get("unset")):
         _restore_unset(cast("BaseModel", read), unset, parts)
 
@@ -125,7 +128,7 @@ def _restore_items(read: Collection[object], stored: NotedList) -> object:
     if is_set(read):
         by_text = {_text_of(part): part for part in stored}
         parts = [by_text.get(_text_of(plain(item))) for item in read]
-    items = list(map(_restore, read, parts))
+    items = list(map(restore, read, parts))
     make = cast("Callable[..., object]", type(read))
     return make(*items) if is_named_tuple(type(read)) else make(items)
 

@@ -40,6 +40,7 @@ class Note(TypedDict, total=False):
 
     zone: str
     unset: list[str]
+    microseconds: int  # of a timedelta that is too long for a float to hold them
     refusal: Refusal
 
 
@@ -113,6 +114,11 @@ def without_notes(value: object) -> object:
     if isinstance(value, NotedList):
         return [without_notes(part) for part in value]
     return without_own_note(value)
+
+
+def notes_in(value: Noted) -> Iterator[Note]:
+    """Returns the notes of a value and of all its parts."""
+    return (note for _, note in _collect(value, ()))
 
 
 def write_notes(value: Noted) -> str:

@@ -15,8 +15,10 @@ from types import GenericAlias, NoneType, UnionType
 from typing import (
     TYPE_CHECKING,
     Literal,
+    LiteralString,
     NamedTuple,
     NewType,
+    Self,
     TypeAlias,
     TypeVar,
     cast,
@@ -27,9 +29,10 @@ from typing import (
 from durable_core._plain_form import came_up_in, is_dict, is_list, is_same_value, plain
 from durable_core._values import classes, hints
 from durable_core._values.aliases import input_paths
+from durable_core._values.ambiguity import shared_choices, warn_of_shared_choice, warn_of_subclass
 from durable_core._values.hints import ANY, name_of
-from durable_core._values.models import masked_field, read_model, read_struct
-from durable_core._values.notes import type_of, without_notes
+from durable_core._values.models import masked_field, read_model, read_struct, restore
+from durable_core._values.notes import Noted, note_of, type_of, without_notes
 from durable_core._values.redaction import Mismatch, explain
 from durable_core._values.zones import is_zone_class, restore_zone, zone_named
 from durable_core.contract import Value
@@ -74,6 +77,7 @@ def is_type(parse: object) -> bool:
     """Returns whether a parser is a type, and not a function."""
     return (
         parse is None
+        or parse is LiteralString
         or isinstance(parse, (type, GenericAlias, NewType))
         or get_origin(parse) is not None
         or hints.is_alias(parse)
@@ -100,11 +104,27 @@ def form_of(parse: object) -> Form:
     if iscoroutinefunction(parse):
         raise Misconfigured(f"{parse!r} is async, and a parser is a plain function")
     # Not cached: a body may make a new one on each pass.
-    return Form(parse if isinstance(parse, OrNone) else partial(_call_without_notes, parse))
+    return Form(parse if isinstance(parse, OrNone) else partial(_read_with_function, parse))
 
 
-def _call_without_notes(function: Reader, stored: object) -> object:
-    return function(without_notes(stored))
+def keeps_notes(parse: object) -> bool:
+    """Returns whether a parser restores zones and unset fields.
+
+    A function of the application's does not: it may have chosen another zone, or set a field.
+    """
+    if isinstance(parse, OrNone):
+        return keeps_notes(parse.parse)
+    if is_type(parse) or parse is moment:
+        return True
+    owner = getattr(parse, "__self__", None)
+    is_of_model = isinstance(owner, type) and classes.is_model(owner)
+    return is_of_model and getattr(parse, "__qualname__", "") == "BaseModel.model_validate"
+
+
+def _read_with_function(function: Reader, stored: object) -> object:
+    """Reads with a parser that is a function. It gets plain types, without notes."""
+    read = function(without_notes(stored))
+    return restore(read, stored) if isinstance(stored, Noted) and keeps_notes(function) else read
 
 
 def _form_of_type(annotation: object) -> Form:
@@ -204,10 +224,10 @@ def _of_class(kind: type[object], annotation: object) -> Form:
         return Form(partial(_in_order, lambda parts: make(*parts), readers), list)
     if dataclasses.is_dataclass(kind):
         names = [field.name for field in dataclasses.fields(kind) if field.init]
-        return _of_fields(_constructor(kind, names), field_types(annotation, names))
+        return _of_fields(kind, _constructor(kind, names), field_types(annotation, names))
     if classes.is_typed_dict(kind):
         fields = field_types(annotation, hints.written_annotations(kind))
-        return _of_fields(dict, fields, without_notes)  # it is a dict, and loses nothing
+        return _of_fields(kind, dict, fields, without_notes)  # it is a dict, and loses nothing
     if issubclass(kind, Enum):
         types = {type(cast("object", one.value)) for one in kind}
         return Form(partial(_member, kind), types.pop() if len(types) == 1 else kind)
@@ -226,6 +246,7 @@ def field_types(annotation: object, names: Iterable[str]) -> dict[str, object]:
     Raises: `Misconfigured`.
     """
     kind, arguments = hints.class_of(annotation), hints.type_arguments(annotation)
+    arguments = {Self: annotation, **arguments}
     try:
         return {
             name: hints.substitute(hints.field_annotation(kind, name), arguments) for name in names
@@ -271,6 +292,7 @@ def _constructor(
 
 
 def _of_fields(
+    kind: type[object],
     make: Callable[[dict[str, object]], object],
     fields: Mapping[str, object],
     rest: Reader | None = None,
@@ -291,6 +313,8 @@ def _of_fields(
         except Exception as refused:
             came_up_in(name, refused)
             raise
+        if len(parts) < len(items):
+            warn_of_subclass(kind, stored)
         return make(parts)
 
     return Form(read, dict, fields)
@@ -308,7 +332,14 @@ def _of_union(members: Sequence[object]) -> Reader:
                 f'such as `kind: Literal["{name_of(one)}"] = "{name_of(one)}"`'
             )
     has_choice = sum(form.stored is not NoneType for form in forms) > 1
-    return partial(_member_of_union, forms, has_choice)
+    read = partial(_member_of_union, forms, has_choice)
+    warnings = shared_choices(members) if has_choice else {}
+
+    def read_and_warn(stored: object) -> object:
+        warn_of_shared_choice(warnings, stored)
+        return read(stored)
+
+    return read_and_warn if warnings else read
 
 
 def _member_of_union(members: Sequence[Form], has_choice: bool, stored: object) -> object:
@@ -443,6 +474,8 @@ def _number(stored: object) -> float:
 
 
 def _duration(stored: object) -> timedelta:
+    if (microseconds := note_of(stored).get("microseconds")) is not None:
+        return timedelta(microseconds=microseconds)
     return timedelta(seconds=_number(stored))
 
 

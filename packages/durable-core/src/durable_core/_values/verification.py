@@ -5,17 +5,19 @@ back from its record, and compared with the original.
 """
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from datetime import datetime, time
 from functools import lru_cache
 
-from durable_core._plain_form import is_dict, is_list, plain
+from durable_core._plain_form import is_dict, is_list, is_plain, plain
 from durable_core._values.classes import SCALARS, fields_of, is_model
 from durable_core._values.comparison import Changed, Comparison, Place, log
+from durable_core._values.conversions import MOST_PARTS, Conversion, not_undone, remember
 from durable_core._values.hints import name_of
 from durable_core._values.models import masked_field, read_model
-from durable_core._values.readers import form_of
+from durable_core._values.notes import Noted, notes_in, type_of
+from durable_core._values.readers import form_of, keeps_notes
 from durable_core._values.redaction import explain
 from durable_core.errors import Misconfigured, NotEncodable
 
@@ -31,11 +33,14 @@ def verify(workflow: str, key: str, value: object, stored: object) -> None:
 
     Raises: `NotEncodable`.
     """
+    verification = _Verification(workflow, key)
     try:
-        _Verification(workflow, key).verify(value, stored, Place(None, "the value"))
+        verification.verify(value, stored, Place(None, "the value"))
     except NotEncodable as refused:
         vars(refused)["durable_by_own_class"] = True
         raise
+    if verification.conversions:
+        remember(workflow, key, verification.conversions)
 
 
 def is_by_own_class(refused: NotEncodable) -> bool:
@@ -46,8 +51,11 @@ def is_by_own_class(refused: NotEncodable) -> bool:
 class _Verification:
     def __init__(self, workflow: str, key: str) -> None:
         self._workflow, self._key = workflow, key
+        self.conversions: list[Conversion] = []
 
     def verify(self, value: object, stored: object, place: Place) -> None:
+        if len(self.conversions) < MOST_PARTS and type_of(stored) in SCALARS and value != stored:
+            self.conversions.append(Conversion(place, type(value), hash(stored)))
         if is_dict(value) and is_dict(stored):
             self._verify_parts(
                 ((name, part, stored.get(name)) for name, part in value.items()), place
@@ -100,7 +108,7 @@ class _Verification:
         self._refuse_unreadable(reason)
 
     def _compare(self, value: object, read: object, place: Place) -> None:
-        comparison = Comparison(type(value))
+        comparison = Comparison(type(value), has_type_arguments=False)
         try:
             comparison.check(value, read, place)
         except Changed as changed:
@@ -128,15 +136,14 @@ class _Verification:
 
 def warn_of_losses(workflow: str, key: str, comparison: Comparison) -> None:
     """Logs what comes back in a plainer form than it was given. [RUN-VALUE-ANY]"""
-    if comparison.untyped:
-        place, part = comparison.untyped[0]
-        names = ", ".join(sorted({name_of(type(one)) for _, one in comparison.untyped}))
+    _warn_of_untyped(workflow, key, [(place, type(part)) for place, part in comparison.untyped])
+    if comparison.all_set:
         message = (
-            f"{place} is of type {name_of(type(part))}, which is not declared there, so it comes "
-            f"back as plain JSON. To keep {names}, declare the type in place of Any or object, "
-            "for instance as a field of a dataclass or a TypedDict"
+            f"{comparison.all_set[0]} comes back with its unset fields marked as set, which "
+            "changes what exclude_unset leaves out. They are kept by JsonCodec and by codecs that "
+            "wrap it"
         )
-        _warn_once(workflow, key, "untyped", message)
+        _warn_once(workflow, key, "unset", message)
     if comparison.zoneless:
         message = (
             f"{comparison.zoneless[0]} comes back with a fixed offset in place of its time zone. "
@@ -146,9 +153,43 @@ def warn_of_losses(workflow: str, key: str, comparison: Comparison) -> None:
         _warn_once(workflow, key, "zone", message)
 
 
+def warn_of_conversions(workflow: str, key: str, read: object) -> None:
+    """Logs what this process has written with a type, and has read without. [RUN-VALUE-ANY]"""
+    parts = [(part.place, part.kind) for part in not_undone(workflow, key, read)]
+    _warn_of_untyped(workflow, key, parts)
+
+
+def warn_of_dropped_notes(
+    workflow: str, key: str, parse: object, read: object, stored: Noted
+) -> None:
+    """Logs that a function has built objects without their notes. [RUN-VALUE-NOTES]"""
+    if keeps_notes(parse) or is_plain(read):
+        return
+    if any("zone" in note or "unset" in note for note in notes_in(stored)):
+        message = (
+            "its parser is a function, which gets a fixed offset in place of a time zone, and a "
+            "value for every unset field of a model. To keep them, write the type as the parser"
+        )
+        _warn_once(workflow, key, "function", message)
+
+
+def _warn_of_untyped(workflow: str, key: str, parts: Sequence[tuple[Place, type[object]]]) -> None:
+    if not parts:
+        return
+    place, kind = parts[0]
+    names = ", ".join(sorted({name_of(one) for _, one in parts}))
+    message = (
+        f"{place} is of type {name_of(kind)}, which is not declared there, so it comes back as "
+        f"plain JSON. To keep {names}, declare the type in place of Any or object, for instance "
+        "as a field of a dataclass or a TypedDict"
+    )
+    _warn_once(workflow, key, "untyped", message)
+
+
 def _warn_once(workflow: str, key: str, topic: str, message: str) -> None:
-    """Logs once for each kind of workflow and call: `invoice/2` repeats `invoice/1`, and `row 2`
-    repeats `row 1`.
+    """Logs once for each kind of workflow and call.
+
+    `invoice/2` repeats `invoice/1`, and `row 2` repeats `row 1`.
     """
     warnings = _warnings_of(re.sub(r"\d+", "", workflow.partition("/")[0]), re.sub(r"\d+", "", key))
     if topic not in warnings:

@@ -1,0 +1,64 @@
+"""Remembers which dates, Decimals and the like this process has written in their plain form.
+
+Clauses: [RUN-VALUE-ANY]
+
+The writer of a bare dict knows its values but not the type that is declared for it, and the reader
+knows only that type. Where one process does both, it can tell that a part has lost its type. The
+record says nothing about it: a note would lengthen every record that holds a date.
+"""
+
+from collections.abc import Sequence
+from typing import NamedTuple, cast
+
+from durable_core._values.classes import SCALARS, is_mapping, is_sequence
+from durable_core._values.comparison import Place
+
+_INBOX = "inbox:"  # as in `keys`, which a codec does not depend on
+_MOST_RECORDS = 1024
+MOST_PARTS = 32
+
+
+class Conversion(NamedTuple):
+    """A part of a value that was written as text or as a number."""
+
+    place: Place
+    kind: type[object]
+    fingerprint: int  # the hash of its plain form: no value is kept in memory
+
+
+unread: dict[tuple[str, str], Sequence[Conversion]] = {}
+"""The conversions in each record that has not been read yet, by workflow and key."""
+
+
+def remember(workflow: str, key: str, conversions: Sequence[Conversion]) -> None:
+    """Keeps the conversions in a record until it is read."""
+    if len(unread) >= _MOST_RECORDS:  # other processes read what this one writes
+        unread.clear()
+    unread[_record(workflow, key)] = conversions
+
+
+def not_undone(workflow: str, key: str, read: object) -> list[Conversion]:
+    """Returns the conversions whose plain form a reader has given back, and forgets the record."""
+    conversions = unread.pop(_record(workflow, key), ())
+    return [
+        conversion
+        for conversion in conversions
+        if type(part := _part_at(read, conversion.place)) in SCALARS
+        and hash(part) == conversion.fingerprint
+    ]
+
+
+def _record(workflow: str, key: str) -> tuple[str, str]:
+    """Returns what names a record. A message gets its number only when the store has it."""
+    return workflow, _INBOX if key.startswith(_INBOX) else key
+
+
+def _part_at(value: object, place: Place) -> object:
+    if place.outer is None:
+        return value
+    outer = _part_at(value, place.outer)
+    if is_mapping(outer):
+        return outer.get(place.name)
+    if is_sequence(outer) and isinstance(place.name, int) and place.name < len(outer):
+        return cast("Sequence[object]", outer)[place.name]
+    return None
