@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from datetime import UTC, date, datetime
 from decimal import Decimal
 from enum import Enum
-from typing import Any, Literal, TypedDict
+from typing import Any, Generic, Literal, TypedDict, TypeVar
 from zoneinfo import ZoneInfo
 
 import msgspec
@@ -18,6 +18,7 @@ from durable_core._values import ambiguity, verification
 from durable_core.parsing import moment, optional, parsed
 
 NINE = datetime(2027, 3, 24, 9, tzinfo=ZoneInfo("Europe/Berlin"))
+T = TypeVar("T")
 ENTRY_POINTS = ["input", "answer", "signal", "message", "child", "again", "result"]
 
 
@@ -96,6 +97,29 @@ class Payment:
 @dataclass
 class Refund(Payment):
     reason: str
+
+
+@dataclass
+class Box(Generic[T]):
+    content: T
+
+
+@pytest.mark.parametrize(
+    ("value", "declared", "untyped", "place"),
+    [
+        ({"paid": Payment(1)}, dict[str, Payment], dict, "the value['paid'] is of type Payment"),
+        (Box(date.min), Box[date], Box, "Box.content is of type date"),
+    ],
+)
+async def test_a_class_or_a_type_argument_that_is_not_declared_is_warned_of(
+    value, declared, untyped, place, caplog
+):
+    """RUN-VALUE-ANY"""
+    assert await through("input", value, declared) == value
+    assert not caplog.records
+    await through("input", value, untyped)
+    (warning,) = caplog.messages
+    assert place in warning
 
 
 class User(pydantic.BaseModel):

@@ -12,18 +12,26 @@ from typing import NamedTuple, cast
 
 from durable_core._values.classes import SCALARS, is_mapping, is_sequence
 from durable_core._values.comparison import Place
+from durable_core._values.notes import type_of
 
 _INBOX = "inbox:"  # as in `keys`, which a codec does not depend on
 _MOST_RECORDS = 1024
 MOST_PARTS = 32
+_ABSENT = object()
 
 
 class Conversion(NamedTuple):
-    """A part of a value that was written as text or as a number."""
+    """A part of a value that was written in its plain form."""
 
     place: Place
     kind: type[object]
-    fingerprint: int  # the hash of its plain form: no value is kept in memory
+    fingerprint: object
+
+
+def fingerprint_of(part: object) -> object:
+    """Returns what tells one plain part from another, without keeping the value in memory."""
+    kind = type_of(part)
+    return hash(part) if kind in SCALARS else kind
 
 
 unread: dict[tuple[str, str], Sequence[Conversion]] = {}
@@ -43,8 +51,7 @@ def not_undone(workflow: str, key: str, read: object) -> list[Conversion]:
     return [
         conversion
         for conversion in conversions
-        if type(part := _part_at(read, conversion.place)) in SCALARS
-        and hash(part) == conversion.fingerprint
+        if fingerprint_of(_part_at(read, conversion.place)) == conversion.fingerprint
     ]
 
 
@@ -57,8 +64,10 @@ def _part_at(value: object, place: Place) -> object:
     if place.outer is None:
         return value
     outer = _part_at(value, place.outer)
+    if place.owner is not None:
+        return getattr(outer, str(place.name), _ABSENT)
     if is_mapping(outer):
-        return outer.get(place.name)
+        return outer.get(place.name, _ABSENT)
     if is_sequence(outer) and isinstance(place.name, int) and place.name < len(outer):
         return cast("Sequence[object]", outer)[place.name]
-    return None
+    return _ABSENT

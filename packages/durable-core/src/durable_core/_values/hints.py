@@ -161,7 +161,9 @@ def substitute(annotation: object, arguments: Mapping[object, object]) -> object
     if Self in arguments and _mentions_self(annotation):
         parts = tuple(substitute(part, arguments) for part in get_args(annotation))
         origin = typing.Union if is_union(annotation) else get_origin(annotation)
-        return cast("Mapping[object, object]", origin)[parts if len(parts) > 1 else parts[0]]
+        return cast("Mapping[object, object]", origin)[
+            next(iter(parts)) if len(parts) == 1 else parts
+        ]
     variables = (
         getattr(annotation, "__parameters__", ())
         if arguments and get_origin(annotation) is not None

@@ -245,8 +245,8 @@ def field_types(annotation: object, names: Iterable[str]) -> dict[str, object]:
 
     Raises: `Misconfigured`.
     """
-    kind, arguments = hints.class_of(annotation), hints.type_arguments(annotation)
-    arguments = {Self: annotation, **arguments}
+    kind = hints.class_of(annotation)
+    arguments: dict[object, object] = {Self: annotation, **hints.type_arguments(annotation)}
     try:
         return {
             name: hints.substitute(hints.field_annotation(kind, name), arguments) for name in names
@@ -333,7 +333,7 @@ def _of_union(members: Sequence[object]) -> Reader:
             )
     has_choice = sum(form.stored is not NoneType for form in forms) > 1
     read = partial(_member_of_union, forms, has_choice)
-    warnings = shared_choices(members) if has_choice else {}
+    warnings = shared_choices(members)
 
     def read_and_warn(stored: object) -> object:
         warn_of_shared_choice(warnings, stored)

@@ -13,7 +13,13 @@ from functools import lru_cache
 from durable_core._plain_form import is_dict, is_list, is_plain, plain
 from durable_core._values.classes import SCALARS, fields_of, is_model
 from durable_core._values.comparison import Changed, Comparison, Place, log
-from durable_core._values.conversions import MOST_PARTS, Conversion, not_undone, remember
+from durable_core._values.conversions import (
+    MOST_PARTS,
+    Conversion,
+    fingerprint_of,
+    not_undone,
+    remember,
+)
 from durable_core._values.hints import name_of
 from durable_core._values.models import masked_field, read_model
 from durable_core._values.notes import Noted, notes_in, type_of
@@ -54,8 +60,8 @@ class _Verification:
         self.conversions: list[Conversion] = []
 
     def verify(self, value: object, stored: object, place: Place) -> None:
-        if len(self.conversions) < MOST_PARTS and type_of(stored) in SCALARS and value != stored:
-            self.conversions.append(Conversion(place, type(value), hash(stored)))
+        if len(self.conversions) < MOST_PARTS and _is_converted(value, stored, place):
+            self.conversions.append(Conversion(place, type(value), fingerprint_of(stored)))
         if is_dict(value) and is_dict(stored):
             self._verify_parts(
                 ((name, part, stored.get(name)) for name, part in value.items()), place
@@ -132,6 +138,16 @@ class _Verification:
             "unreadable",
             f"it can be read only without its type: {reason}",
         )
+
+
+def _is_converted(value: object, stored: object, place: Place) -> bool:
+    """Returns whether a part is stored as something else, and needs a declared type to come back.
+
+    An instance that is the whole value does not count: to read it as a dict is a common choice.
+    """
+    if type_of(stored) in SCALARS:
+        return value != stored
+    return place.outer is not None and fields_of(type(value)) is not None and is_dict(stored)
 
 
 def warn_of_losses(workflow: str, key: str, comparison: Comparison) -> None:
