@@ -7,13 +7,27 @@ import math
 from collections.abc import Awaitable, Callable
 from datetime import datetime, timedelta
 from functools import partial
+from typing import Protocol
 
 from durable_core._backoff import while_store_is_away
-from durable_core._worker.drain import StepGate
 from durable_core.contract import Checkpointer, Pass, T
 from durable_core.errors import DurableError, Fenced, Misconfigured, SchemaMismatch
 
 _TICK = timedelta(microseconds=1)  # a store refuses a duration that was rounded to zero
+
+
+class Gate(Protocol):
+    """Lets a worker that shuts down stop a pass between two steps. [RUN-WORK-BOUNDARY]"""
+
+    def admits(self, within: timedelta | None) -> bool:
+        """Returns whether a step that declares to take `within` may begin now."""
+        ...
+
+    async def stop(self) -> None:
+        """Holds a step that was not admitted, until the pass is cancelled."""
+
+    def note(self, began: float) -> None:
+        """Notes that a step has returned. `began` is its start, by `time.monotonic`."""
 
 
 class Claim:
@@ -47,7 +61,7 @@ class Claim:
         self._promised = self._end  # when the step that began last has had the whole budget
         self._asking = asyncio.Lock()
         # of the worker that holds the claim, which may be shutting down
-        self.gate: StepGate | None = None
+        self.gate: Gate | None = None
 
     @property
     def spent(self) -> bool:

@@ -1,0 +1,61 @@
+"""Two contract types for import-linter, which `pyproject.toml` registers.
+
+Its own `acyclic_siblings` treats a subpackage as one module, and so refuses `_engine.passes ->
+run -> _engine.steps`, which is no cycle. Its wildcards cannot match a leading underscore.
+"""
+
+from graphlib import CycleError, TopologicalSorter
+from typing import cast
+
+from grimp import ImportGraph
+from importlinter import Contract, ContractCheck, fields, output
+from importlinter.application.contract_utils import AlertLevel, remove_ignored_imports
+from importlinter.domain.imports import ImportExpression
+
+
+class _ListsViolations(Contract):
+    def render_broken_contract(self, check: ContractCheck) -> None:
+        for violation in check.metadata["violations"]:
+            output.print_error(violation)
+
+
+class NoCycles(_ListsViolations):
+    """No module imports itself through others, not even in a function or for a type checker."""
+
+    ignore_imports = fields.ListField(subfield=fields.ImportExpressionField())
+
+    def check(self, graph: ImportGraph, verbose: bool) -> ContractCheck:
+        # on an instance, a field is its parsed value
+        ignored = cast("list[ImportExpression]", self.ignore_imports)
+        remove_ignored_imports(graph, ignored, AlertLevel.ERROR)
+        imports = {
+            module: graph.find_modules_directly_imported_by(module) for module in graph.modules
+        }
+        try:
+            TopologicalSorter(imports).prepare()
+        except CycleError as error:
+            _, cycle = error.args  # each module is imported by the next
+            return _verdict([" -> ".join(reversed(cycle))])
+        return _verdict([])
+
+
+class NoPrivateImports(_ListsViolations):
+    """No distribution imports a module of another that has an underscore in front."""
+
+    def check(self, graph: ImportGraph, verbose: bool) -> ContractCheck:
+        violations = [
+            f"{importer} -> {module}"
+            for module in sorted(graph.modules)
+            if "._" in module
+            for importer in sorted(graph.find_modules_that_directly_import(module))
+            if _distribution_of(importer) != _distribution_of(module)
+        ]
+        return _verdict(violations)
+
+
+def _distribution_of(module: str) -> str:
+    return module.partition(".")[0]
+
+
+def _verdict(violations: list[str]) -> ContractCheck:
+    return ContractCheck(kept=not violations, metadata={"violations": violations})
