@@ -21,6 +21,8 @@ def marked(**marks) -> Exception:
 
 @pytest.mark.parametrize("retry", [None, Retry()])
 async def test_an_exception_that_is_marked_final_is_not_retried(retry) -> None:
+    """RUN-RETRY-FINAL"""
+
     async def refuse() -> None:
         raise ExceptionGroup("all", [marked(durable_final=True)])
 
@@ -41,6 +43,7 @@ def test_a_group_waits_as_long_as_any_of_its_exceptions_asks() -> None:
 
 
 async def test_rejected_results_count_as_failures_and_not_as_progress() -> None:
+    """RUN-REJECT"""
     asked = []
 
     async def ask() -> None:
@@ -61,6 +64,7 @@ async def test_rejected_results_count_as_failures_and_not_as_progress() -> None:
 
 
 async def test_a_result_that_the_body_has_acted_on_is_not_rejected() -> None:
+    """RUN-REJECT"""
     passes = []
 
     async def nothing() -> None:

@@ -31,6 +31,7 @@ from durable_core import (
     NotEncodable,
     StepFailed,
     Worker,
+    answer,
     result,
     revive,
     start,
@@ -497,6 +498,19 @@ async def test_a_result_that_its_class_cannot_read_is_kept_with_a_warning(value,
     await Worker(store).settle(body)
     assert isinstance(await result(store, workflow), Finished)
     assert caplog.text.count("it can be read only without its type") == 1
+
+
+async def test_an_answer_that_its_model_cannot_write_is_refused_by_name():
+    """RUN-VALUE"""
+    store, upload = MemoryDurable(), pydantic.create_model("Upload", data=(bytes, ...))
+
+    async def body(run):
+        await run.awaiting("file", upload)
+
+    await start(store, "w")
+    await Worker(store).settle(body)
+    with pytest.raises(NotEncodable, match="'file' of workflow 'w' cannot be stored"):
+        await answer(store, "w", "file", upload(data=b"\xff"))
 
 
 class Row(TypedDict):

@@ -7,6 +7,7 @@
 
 from durable_core._plain_form import plain
 from durable_core._values.notes import without_notes
+from durable_core._values.redaction import redacted, safe_cause
 from durable_core._values.shape_checks import problems
 from durable_core._values.wait_types import as_choice, split_type
 from durable_core.contract import Listed
@@ -44,6 +45,10 @@ def _plain_answer(workflow: str, key: str, value: object) -> object:
         return without_notes(plain(value))
     except NotEncodable as refused:
         raise NotEncodable(refused.reason, workflow, key) from None
+    except Exception as refused:  # of a model's serializer
+        reason, cause = redacted(refused, value), safe_cause(refused, value)
+    # outside the handler: the error that was caught may quote the value
+    raise NotEncodable(reason, workflow, key) from cause
 
 
 def _has_type(given: object, wanted: str) -> bool:

@@ -1,4 +1,8 @@
-"""Every waiting time of the engine: how long until what failed is tried again."""
+"""Every waiting time of the engine: how long until what failed is tried again.
+
+[RUN-RETRY-FINAL] An exception whose attribute `durable_final` is `True` is not retried, by a step
+    or by a worker. Nor is a group that has only such exceptions.
+"""
 
 import random
 from dataclasses import dataclass

@@ -1,4 +1,4 @@
-"""The wrong engines for the clauses about typed values."""
+"""The wrong engines for the clauses about typed values and unusable results."""
 
 from replacing import Mutants
 
@@ -101,3 +101,21 @@ def _(_real, error, _stored):
 )
 def _(_real, _store, _value, recorded):
     return recorded
+
+
+@breaks(
+    "RUN-RETRY-FINAL",
+    "durable_core._failure_report:is_marked_final",
+    "a refused request is sent again",
+)
+def _(_real, _error):
+    return False
+
+
+@breaks(
+    "RUN-REJECT",
+    "durable_core._engine.rejections:Rejections.record",
+    "a malformed result is replayed on every attempt",
+)
+async def _(_real, _rejections):
+    return None

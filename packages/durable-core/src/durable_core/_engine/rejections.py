@@ -1,4 +1,9 @@
-"""Recorded results that a library found unusable, such as a malformed answer of a model."""
+"""Recorded results that a library found unusable, such as a malformed answer of a model.
+
+[RUN-REJECT] A result that is added to `run.rejections` is rejected for later passes if this pass
+    fails before the body makes another call. A worker counts rejected results as failures in a row,
+    although each is a new record.
+"""
 
 from __future__ import annotations
 
