@@ -99,9 +99,8 @@ class Container:
         if self._made is not None:
             return self._made.get_wrapped_container().start()
         # Imported here: it takes a second, and is needed by few.
-        make: Callable[[str], _TestsContainer] = importlib.import_module(
-            "testcontainers.core.container"
-        ).DockerContainer
+        containers = importlib.import_module("testcontainers.core.container")
+        make: Callable[[str], _TestsContainer] = containers.DockerContainer
         made = make(self._image)
         made.with_kwargs(network_mode="host")
         made.with_command(self._command)

@@ -173,9 +173,8 @@ class PgWire:
         last = f"c=biws,r={asked['r']}"
         signed = f"{first},{challenge},{last}".encode()
         signature = hmac.digest(hashlib.sha256(client).digest(), signed, "sha256")
-        proof = base64.b64encode(
-            bytes(mine ^ theirs for mine, theirs in zip(client, signature, strict=True))
-        ).decode()
+        masked = bytes(mine ^ theirs for mine, theirs in zip(client, signature, strict=True))
+        proof = base64.b64encode(masked).decode()
         self._send(b"p", f"{last},p={proof}".encode())
         self._sasl(_SASL_FINAL)
 
