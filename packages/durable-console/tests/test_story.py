@@ -5,9 +5,10 @@ from datetime import timedelta
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
-from durable_console import look, tables
-from durable_console.axis import Axis
-from durable_console.story import Story, story
+from durable_console._service import queries
+from durable_console._service.timeline import Story, story
+from durable_console.cli import tables
+from durable_console.web.axis import Axis
 from durable_core import Retry, Run, Worker, cancel, start, status
 from little_shop import Body, done
 
@@ -175,7 +176,7 @@ async def test_children_and_a_cancellation_are_told_on_both_sides() -> None:
         ("child", "page/1", None)
     ]
     assert (await told(store, "page/1")).parent == "book/1"
-    assert [one.workflow for one in await look.stuck(store, limit=1)] == ["page/1"]
+    assert [one.workflow for one in await queries.stuck(store, limit=1)] == ["page/1"]
     now, waiting = await store.scheduler.now(), await store.workflows(state="waiting")
     assert [tables.doing(one, now) for one in waiting] == ["for the end of page", "for read"]
     shown = tables.workflow(waiting[0], await told(store, "book/1"), None, now, values=False)
@@ -190,7 +191,9 @@ async def test_children_and_a_cancellation_are_told_on_both_sides() -> None:
         row.has_failed for row in (await told(store, "book/1")).rows if row.kind == "child"
     ] == [True]
     listed = await store.workflows(prefix="page/")
-    assert await look.results(store, listed) == {"page/1": look.Result("cancelled", "no time")}
+    assert await queries.results(store, listed) == {
+        "page/1": queries.Result("cancelled", "no time")
+    }
     assert tables.workflow(listed[0], page_told, None, now, values=False).startswith(
         "page/1 cancelled no time\n"
     )

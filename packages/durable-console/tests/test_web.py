@@ -13,7 +13,8 @@ from starlette.types import ASGIApp
 from asking import ask
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
-from durable_console import console, look
+from durable_console import console
+from durable_console._service import queries
 from durable_core import Finished, Retry, Run, Worker, cancel, status, tell
 from durable_core.contract import State
 from durable_core.parsing import Parser
@@ -128,7 +129,7 @@ async def test_an_answer_that_is_waited_for_is_seen_behind_hundreds_that_sleep(
         await run.sleep("day", timedelta(days=1))
 
     await Worker(store).settle({"nap": nap})
-    asking = await look.asking(store, await store.counts())
+    asking = await queries.asking(store, await store.counts())
     assert [one.workflow for one in asking.workflows] == ["contract/lena", "refund/8841"]
     assert str(asking) == "at least 2 workflows wait for an answer"
 
@@ -150,7 +151,7 @@ async def test_nobody_is_told_that_none_waits_where_not_all_were_looked_at(
     page = re.sub("<[^>]*>", "", (await ask(site, "/overview")).text)
     assert "Nothing needs you" not in page
     assert "some workflows may wait for an answer: durable list --asking says which" in page
-    every = await look.asking(store, await store.counts(), "nap/", all_of_them=True)
+    every = await queries.asking(store, await store.counts(), "nap/", all_of_them=True)
     assert (str(every), every.workflows[0].workflow) == (
         "1 workflow waits for an answer",
         "nap/249",
@@ -177,15 +178,17 @@ async def test_one_branch_may_ask_while_another_works_and_is_tried_again(
 
     async def until(state: State, *asked: str) -> None:
         async with asyncio.timeout(60):
-            while (
+            while (  # noqa: ASYNC110
                 (one := await status(store, "both/1")) is None
                 or one.state != state
                 or not one.waiting
-            ):  # noqa: ASYNC110 # nothing tells
+            ):  # nothing tells
                 await asyncio.sleep(0.01)
         page = (await ask(site, "/workflow?id=both/1")).text
         assert re.findall(r'name="key" value="(\w+)"', page) == list(asked)
-        found = [one.workflow for one in (await look.asking(store, await store.counts())).workflows]
+        found = [
+            one.workflow for one in (await queries.asking(store, await store.counts())).workflows
+        ]
         assert ("both/1" in found) is bool(asked)
 
     await store.arrive("both/1", "input", None)

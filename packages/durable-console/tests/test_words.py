@@ -2,7 +2,7 @@ from datetime import UTC, datetime, timedelta, timezone
 
 import pytest
 
-from durable_console import words
+from durable_console._service import formatting
 
 NOW = datetime(2026, 12, 17, 13, 30, tzinfo=UTC)
 
@@ -21,30 +21,30 @@ NOW = datetime(2026, 12, 17, 13, 30, tzinfo=UTC)
     ],
 )
 def test_a_length_has_two_units_at_most_and_none_is_full(seconds: float, said: str) -> None:
-    assert words.length(timedelta(seconds=seconds)) == said
+    assert formatting.length(timedelta(seconds=seconds)) == said
 
 
 @pytest.mark.parametrize(
     ("seconds", "said"), [(95, "95 s"), (4_800, "80 min"), (129_600, "36 h"), (259_200, "3 d")]
 )
 def test_a_distance_has_one_unit(seconds: float, said: str) -> None:
-    assert words.distance(timedelta(seconds=seconds)) == said
+    assert formatting.distance(timedelta(seconds=seconds)) == said
 
 
 @pytest.mark.parametrize(
     "text", ["\x1b[2J", "\u202eexe", "\u200b", "\x9b0m", "\ue000\U000e0041"[1:]]
 )
 def test_what_cannot_be_seen_is_spelled_out(text: str) -> None:
-    spelled = words.spelled(text)
+    spelled = formatting.spelled(text)
     assert spelled.isprintable()
     assert spelled.startswith("<")
 
 
 def test_a_moment_in_the_past_can_be_written_in_many_ways() -> None:
-    assert words.moment_of("30d", NOW) == NOW - timedelta(days=30)
-    assert words.moment_of("1.5 h", NOW) == NOW - timedelta(minutes=90)
-    assert words.moment_of("2026-12-01T00:00+00:00", NOW) == datetime(2026, 12, 1, tzinfo=UTC)
-    at = words.moment_of("14:00", NOW)
+    assert formatting.moment_of("30d", NOW) == NOW - timedelta(days=30)
+    assert formatting.moment_of("1.5 h", NOW) == NOW - timedelta(minutes=90)
+    assert formatting.moment_of("2026-12-01T00:00+00:00", NOW) == datetime(2026, 12, 1, tzinfo=UTC)
+    at = formatting.moment_of("14:00", NOW)
     assert at.astimezone().hour == 14
     assert timedelta(0) <= NOW - at < timedelta(days=1)
 
@@ -52,7 +52,7 @@ def test_a_moment_in_the_past_can_be_written_in_many_ways() -> None:
 @pytest.mark.parametrize("text", ["", "25:00", "soon", "-3d", "2026-13-01"])
 def test_what_is_no_time_is_refused_with_examples(text: str) -> None:
     with pytest.raises(ValueError, match="write 14:00, 30d, 2h"):
-        words.moment_of(text, NOW)
+        formatting.moment_of(text, NOW)
 
 
 @pytest.mark.parametrize(
@@ -70,14 +70,14 @@ def test_what_is_no_time_is_refused_with_examples(text: str) -> None:
 def test_failures_that_differ_in_numbers_and_ids_have_one_pattern(
     reason: str, pattern: str
 ) -> None:
-    assert words.pattern(reason) == pattern
+    assert formatting.pattern(reason) == pattern
 
 
 def test_a_moment_is_shown_in_the_zone_of_whoever_reads_it() -> None:
     """Midnight is there another one, and with it what today is."""
     now = datetime(2026, 3, 2, 22, 30, tzinfo=UTC)
     later = now + timedelta(hours=1)
-    assert [words.at(later, now), words.at(later, now, timezone(timedelta(hours=1)))] == [
+    assert [formatting.at(later, now), formatting.at(later, now, timezone(timedelta(hours=1)))] == [
         "23:30",
         "Tue 00:30",
     ]

@@ -1,13 +1,15 @@
-"""See and steer the workflows of a durable store: `console(store)` for an application, and the
-`durable` command.
-"""
+"""Inspect and manage workflows: `console(store)` for an application, and the `durable` CLI."""
 
+import os
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from durable_console.web import console
 
 __all__ = ["console"]
+
+# the module paths of version 0.1, such as `words`
+__path__.append(os.path.join(os.path.dirname(__file__), "_compat"))
 
 
 def __getattr__(name: str) -> object:

@@ -10,7 +10,8 @@ from datetime import UTC, datetime, timedelta
 from statistics import median
 from typing import Literal, TypeAlias
 
-from durable_console import look, words
+from durable_console._service import formatting, queries
+from durable_core import Store
 from durable_core.contract import State, Word, WorkerSeen
 
 Verdict: TypeAlias = Literal["good", "note", "bad", "unknown"]
@@ -37,7 +38,7 @@ class Finding:
     said: str
 
 
-async def examined(store: look.Store) -> list[Finding]:
+async def examined(store: Store) -> list[Finding]:
     """Looks at a store as it is configured now.
 
     The store is open, so its schema fits and its isolation and eviction settings are safe.
@@ -60,12 +61,12 @@ async def examined(store: look.Store) -> list[Finding]:
     if described.product != "SQLite":  # no other server can take over a file
         elsewhere = "this matters only where another server may take over"
         found.append(_kept(described.survives_failover, "a failover", elsewhere, lost="note"))
-    if (asking := await look.asking(store, counts)).workflows or not asking.are_all:
+    if (asking := await queries.asking(store, counts)).workflows or not asking.are_all:
         found.append(Finding("note", f"{asking}: `durable list --asking` shows which"))
     return found
 
 
-async def _answers(store: look.Store) -> list[Finding]:
+async def _answers(store: Store) -> list[Finding]:
     """Looks how quickly the store answers, and how far its clock is from this machine's."""
     times: list[float] = []
     skews: list[timedelta] = []
@@ -82,25 +83,25 @@ async def _answers(store: look.Store) -> list[Finding]:
         ),
         Finding(
             "bad" if is_apart else "good",
-            f"its clock is {words.length(min(skews))} from this machine's" + _APART * is_apart,
+            f"its clock is {formatting.length(min(skews))} from this machine's" + _APART * is_apart,
         ),
     ]
 
 
 async def _worked(
-    store: look.Store, workers: Sequence[WorkerSeen], counts: Mapping[State, int]
+    store: Store, workers: Sequence[WorkerSeen], counts: Mapping[State, int]
 ) -> Finding:
     """Looks whether anybody takes what is due."""
-    now, late = await store.scheduler.now(), await look.late(store, limit=1)
-    heard = f"{words.count(len(workers), 'worker')} heard of in the last five minutes"
-    due = words.count(counts["due"], "workflow is", "workflows are")
+    now, late = await store.scheduler.now(), await queries.late(store, limit=1)
+    heard = f"{formatting.count(len(workers), 'worker')} heard of in the last five minutes"
+    due = formatting.count(counts["due"], "workflow is", "workflows are")
     if late:
-        waits = f"{late[0].workflow} should have run {words.relative(late[0].due or now, now)}"
+        waits = f"{late[0].workflow} should have run {formatting.relative(late[0].due or now, now)}"
         return Finding("bad", f"{waits}, and {due} due; {heard}")
     if counts["due"] and not workers:
         return Finding("bad", f"{due} due, and no worker runs; {heard}")
     if retrying := counts["retrying"]:
-        again = words.count(retrying, "workflow is", "workflows are")
+        again = formatting.count(retrying, "workflow is", "workflows are")
         return Finding(
             "note",
             f"nothing is late; {again} tried again: `durable list --stuck` says why; {heard}",
@@ -110,10 +111,10 @@ async def _worked(
 
 def _versions(workers: Sequence[WorkerSeen], now: datetime) -> list[Finding]:
     """Looks whether all workers run the same program, where their names say which: `web-1@2.4`."""
-    names = [one.worker for one in workers if one.holds or now - one.at < look.SILENT]
+    names = [one.worker for one in workers if one.holds or now - one.at < queries.SILENT]
     found = Counter(name.rpartition("@")[2] for name in names if "@" in name)
     said = ", ".join(
-        f"{words.count(number, 'worker')} of version {version}"
+        f"{formatting.count(number, 'worker')} of version {version}"
         for version, number in sorted(found.items())
     )
     return (

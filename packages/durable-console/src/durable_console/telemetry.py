@@ -23,8 +23,8 @@ from opentelemetry.sdk.trace import Tracer
 from opentelemetry.sdk.trace.id_generator import RandomIdGenerator
 from opentelemetry.sdk.trace.sampling import Decision
 
-from durable_console import look
-from durable_core import status
+from durable_console._service import queries
+from durable_core import Store, status
 from durable_core.events import (
     ClaimLost,
     Event,
@@ -108,7 +108,7 @@ class Telemetry:
 
     def __init__(
         self,
-        store: look.Store,
+        store: Store,
         *,
         tracer_provider: trace.TracerProvider | None = None,
         meter_provider: metrics.MeterProvider | None = None,
@@ -188,7 +188,7 @@ class Telemetry:
             "durable.attempt": event.attempt,
         }
         span = self._tracer.start_span(
-            f"{look.body_of(event.workflow)} pass", inside, attributes=about
+            f"{queries.body_of(event.workflow)} pass", inside, attributes=about
         )
         token = context.attach(trace.set_span_in_context(span))
         self._passes[event.workflow, event.token] = _Pass(span, token)
@@ -236,7 +236,7 @@ class Telemetry:
         flags = trace.TraceFlags.SAMPLED
         if isinstance(self._tracer, Tracer):
             said = self._tracer.sampler.should_sample(
-                Context(), link_to(workflow).trace_id, look.body_of(workflow)
+                Context(), link_to(workflow).trace_id, queries.body_of(workflow)
             )
             flags = (
                 trace.TraceFlags.SAMPLED
@@ -271,7 +271,7 @@ class Telemetry:
             return
         self._ids.given = link_to(workflow)
         span = self._tracer.start_span(
-            look.body_of(workflow), Context(), start_time=_nanoseconds(one.first)
+            queries.body_of(workflow), Context(), start_time=_nanoseconds(one.first)
         )
         self._ids.given = None
         span.set_attribute("durable.workflow", workflow)
@@ -295,7 +295,7 @@ class Telemetry:
         )
         about = {"durable.workflow": event.workflow, "durable.ending": "lapsed"}
         span = self._tracer.start_span(
-            f"{look.body_of(event.workflow)} pass",
+            f"{queries.body_of(event.workflow)} pass",
             inside,
             attributes=about,
             start_time=min(last, ended),
@@ -354,7 +354,7 @@ class Telemetry:
 
 
 def _of(workflow: str, **more: str) -> Mapping[str, str]:
-    return {"durable.body": look.body_of(workflow), **more}
+    return {"durable.body": queries.body_of(workflow), **more}
 
 
 def _nanoseconds(moment: datetime) -> int:

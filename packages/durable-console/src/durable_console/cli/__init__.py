@@ -6,26 +6,27 @@ import os
 
 import click
 
-from durable_console import look, replaying, seeing, steering
-from durable_console.command import Trouble, takes_store, use
+from durable_console.cli import read, replay, write
+from durable_console.cli.options import Trouble, takes_store, use
+from durable_core import Store
 
 _COMMANDS: list[click.Command] = [
-    seeing.list_,
-    seeing.show,
-    seeing.watch,
-    seeing.stats,
-    seeing.doctor,
-    seeing.schema,
-    replaying.replay,
-    steering.answer,
-    steering.send,
-    steering.wake,
-    steering.cancel_,
-    steering.delete,
-    steering.revive,
-    steering.supply,
-    steering.fork_,
-    steering.sweep,
+    read.list_,
+    read.show,
+    read.watch,
+    read.stats,
+    read.doctor,
+    read.schema,
+    replay.replay,
+    write.answer,
+    write.send,
+    write.wake,
+    write.cancel_,
+    write.delete,
+    write.revive,
+    write.supply,
+    write.fork_,
+    write.sweep,
 ]
 
 
@@ -71,8 +72,8 @@ def console_(
 
     `durable console sqlite:///shop.db`"""
 
-    async def serve(store: look.Store) -> None:
-        from durable_console.serve import serve
+    async def serve(store: Store) -> None:
+        from durable_console.cli.serve import serve
 
         await serve(store, address or url or "", host=host, port=port, may_write=write, opens=opens)
 

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from durable_console import look
-from durable_console.encoded import check_codec
-from durable_core import keys
+from durable_console._service.encoded import check_codec
+from durable_core import Store, keys
 from durable_core.contract import Listed
 
 
-async def run_again(store: look.Store, one: Listed) -> None:
+async def run_again(store: Store, one: Listed) -> None:
     """Lets a failed or retrying workflow run now.
 
     A step with `retry=` has recorded when its next attempt is due, and would wait for that. So it

@@ -11,7 +11,7 @@ from datetime import datetime, timedelta
 from itertools import pairwise, takewhile
 from typing import Literal, TypeAlias
 
-from durable_console.signals import signals_as_answers
+from durable_console._service.signals import signals_as_answers
 from durable_core import keys
 from durable_core.contract import Failure, Listed, Wait, Written
 

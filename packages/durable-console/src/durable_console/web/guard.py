@@ -13,7 +13,7 @@ from starlette.requests import Request
 from starlette.responses import PlainTextResponse, RedirectResponse, Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from durable_console import words
+from durable_console._service import formatting
 
 LOCAL = frozenset({"127.0.0.1", "localhost", "[::1]"})
 HEADERS: Mapping[str, str] = {
@@ -52,7 +52,7 @@ class Guard:
         name = re.sub(r":\d+$", "", host)
         if self._hosts and name not in self._hosts:
             return _said(
-                f"This console does not answer to the name {words.shortened(name, 80)!r}. See "
+                f"This console does not answer to the name {formatting.shortened(name, 80)!r}. See "
                 "`hosts`.",
                 421,
             )

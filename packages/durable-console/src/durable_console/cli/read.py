@@ -11,15 +11,17 @@ from datetime import datetime, timedelta
 
 import click
 
-from durable_console import look, tables, words
-from durable_console.command import Trouble, known, print_json, with_store
-from durable_console.encoded import read_history
+from durable_console._service import formatting, queries
+from durable_console._service.encoded import read_history
+from durable_console.cli import tables
+from durable_console.cli.options import Trouble, known, print_json, with_store
+from durable_core import Store
 from durable_core.contract import State, Streams
 
 
 @click.command("list")
 @click.argument("prefix", default="")
-@click.option("--state", type=click.Choice(words.STATES), help="Only those in this state.")
+@click.option("--state", type=click.Choice(formatting.STATES), help="Only those in this state.")
 @click.option(
     "--stuck",
     is_flag=True,
@@ -43,7 +45,7 @@ from durable_core.contract import State, Streams
 @click.option("--json", "as_json", is_flag=True, help="One JSON object a line.")
 @with_store
 async def list_(
-    store: look.Store,
+    store: Store,
     prefix: str,
     state: State | None,
     stuck: bool,
@@ -58,43 +60,43 @@ async def list_(
     """List workflows, the last change first.
 
     With PREFIX, those whose id begins with it."""
-    now, after = await store.scheduler.now(), await look.moment(store, text)
+    now, after = await store.scheduler.now(), await queries.moment(store, text)
     if group:
-        failures = await look.failed(store, prefix=prefix, reason=reason, states=look.FAILING)
-        return _print_groups(look.groups(failures, after), now, as_json=as_json)
+        failures = await queries.failed(store, prefix=prefix, reason=reason, states=queries.FAILING)
+        return _print_groups(queries.groups(failures, after), now, as_json=as_json)
     said = ""
     if failed or after or reason:
-        every = await look.failed(store, prefix=prefix, since=after, reason=reason)
+        every = await queries.failed(store, prefix=prefix, since=after, reason=reason)
         found = every[:limit]
         if len(every) > limit:
             said = (
-                f"and {words.grouped(len(every) - limit)} more: --group puts together what failed "
+                f"and {formatting.grouped(len(every) - limit)} more: --group puts together what failed "
                 "for one reason"
             )
     elif stuck:
         async with asyncio.TaskGroup() as both:  # each may read much of what is there
             counting = both.create_task(store.counts())
-            found = await look.stuck(store, prefix=prefix, limit=limit)
+            found = await queries.stuck(store, prefix=prefix, limit=limit)
         counts = counting.result()
-        said = f"in all {', '.join(f'{words.grouped(counts[one])} {one}' for one in look.STUCK)}"
+        said = f"in all {', '.join(f'{formatting.grouped(counts[one])} {one}' for one in queries.STUCK)}"
     elif asking:
-        asked = await look.asking(store, await store.counts(), prefix, all_of_them=True)
+        asked = await queries.asking(store, await store.counts(), prefix, all_of_them=True)
         found = list(asked.workflows[:limit])
         said = f"{asked}"
     elif state is None and not prefix:
-        found = await look.latest(store, limit=limit)
+        found = await queries.latest(store, limit=limit)
     else:
         found = list(await store.workflows(prefix=prefix, state=state, limit=limit))
     if as_json:
         for one in found:
             print_json(asdict(one))
         return
-    click.echo(tables.workflows(found, await look.results(store, found), now))
+    click.echo(tables.workflows(found, await queries.results(store, found), now))
     if said:
         click.echo(said)
 
 
-def _print_groups(found: Sequence[look.Group], now: datetime, *, as_json: bool) -> None:
+def _print_groups(found: Sequence[queries.Group], now: datetime, *, as_json: bool) -> None:
     if not as_json:
         click.echo(tables.groups(found, now))
     for group in found if as_json else ():
@@ -109,11 +111,11 @@ def _print_groups(found: Sequence[look.Group], now: datetime, *, as_json: bool) 
 @click.option("--values", is_flag=True, help="Also what each step gave.")
 @click.option("--json", "as_json", is_flag=True, help="All records, as one JSON object.")
 @with_store
-async def show(store: look.Store, workflow: str, values: bool, as_json: bool) -> None:
+async def show(store: Store, workflow: str, values: bool, as_json: bool) -> None:
     """Show one workflow.
 
     Its steps, what it waits for, and why it failed."""
-    from durable_console.story import story
+    from durable_console._service.timeline import story
 
     one = await known(store, workflow)
     history, failure = await read_history(store, workflow), await store.failure(workflow)
@@ -132,7 +134,7 @@ async def show(store: look.Store, workflow: str, values: bool, as_json: bool) ->
 @click.command()
 @click.argument("workflow", required=False)
 @with_store
-async def watch(store: look.Store, workflow: str | None) -> None:
+async def watch(store: Store, workflow: str | None) -> None:
     """Follow a workflow until it ends.
 
     Without WORKFLOW, follow the figures of all until Ctrl+C. The exit code is 1 when the workflow
@@ -168,7 +170,7 @@ async def watch(store: look.Store, workflow: str | None) -> None:
 @click.command()
 @click.option("--json", "as_json", is_flag=True, help="One JSON object.")
 @with_store
-async def stats(store: look.Store, as_json: bool) -> None:
+async def stats(store: Store, as_json: bool) -> None:
     """Count workflows and workers.
 
     How many are in each state, how many end a minute, and who works."""
@@ -183,7 +185,7 @@ async def stats(store: look.Store, as_json: bool) -> None:
     print_json({"counts": dict(await store.counts()), "ended": minutes, "workers": workers})
 
 
-async def _figures(store: look.Store) -> str:
+async def _figures(store: Store) -> str:
     now = await store.scheduler.now()
     return tables.stats(
         await store.counts(),
@@ -196,7 +198,7 @@ async def _figures(store: look.Store) -> str:
 @click.command()
 @click.option("--json", "as_json", is_flag=True, help="One JSON object a line.")
 @with_store
-async def doctor(store: look.Store, as_json: bool) -> None:
+async def doctor(store: Store, as_json: bool) -> None:
     """Check how the store is set up.
 
     Whether it keeps what it acknowledges, how fast it answers, and whether anybody works. The exit

@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime, timedelta, tzinfo
 
-from durable_console import encoded, words
+from durable_console._service import encoded, formatting
 from durable_core import NotParsed, Retry, result, status
 from durable_core import Store as Store
 from durable_core.contract import Failed, Listed, State, Wait, Written
@@ -69,7 +69,7 @@ class Asking:
 
     def number(self, one: str = "waits", many: str = "wait") -> str:
         """Returns how many they are, with a noun or a verb."""
-        return "at least " * (not self.are_all) + words.count(len(self.workflows), one, many)
+        return "at least " * (not self.are_all) + formatting.count(len(self.workflows), one, many)
 
 
 def body_of(workflow: str) -> str:
@@ -81,7 +81,7 @@ async def moment(store: Store, text: str | None, zone: tzinfo | None = None) -> 
     """Returns the moment that somebody typed, by the store's clock; `None` where nothing was
     typed.
     """
-    return words.moment_of(text, await store.scheduler.now(), zone) if text else None
+    return formatting.moment_of(text, await store.scheduler.now(), zone) if text else None
 
 
 async def answer_of(store: Store, workflow: str, key: str, text: str) -> object:
@@ -89,7 +89,7 @@ async def answer_of(store: Store, workflow: str, key: str, text: str) -> object:
     otherwise.
     """
     one = await status(store, workflow)
-    return words.value_of(
+    return formatting.value_of(
         text, next((wait.type for wait in one.waiting if wait.key == key), "") if one else ""
     )
 
@@ -149,7 +149,7 @@ def groups(failures: Sequence[Listed], since: datetime | None = None) -> list[Gr
     by_reason: defaultdict[tuple[str, str], list[Listed]] = defaultdict(list)
     before = set[tuple[str, str]]()
     for one in failures:
-        names = body_of(one.workflow), words.pattern(one.reason or "")
+        names = body_of(one.workflow), formatting.pattern(one.reason or "")
         if since is None or (one.failed_at is not None and one.failed_at >= since):
             by_reason[names].append(one)
         if since is not None and (
@@ -265,9 +265,9 @@ def check_queue(*chosen: Listed | None) -> None:
     """
     for one in chosen:
         if one is not None and one.other_queue and one.state != "finished":
-            queue = words.spelled(one.other_queue)
+            queue = formatting.spelled(one.other_queue)
             raise ValueError(
-                f"{words.spelled(one.workflow)} is in the queue {queue}: start the command with "
+                f"{formatting.spelled(one.workflow)} is in the queue {queue}: start the command with "
                 f"--queue {queue}"
             )
 
@@ -314,7 +314,9 @@ async def results(store: Store, workflows: Sequence[Listed]) -> dict[str, Result
         elif ended is not None and ended.value is not None:
             given[workflow] = Result(
                 "finished",
-                words.shortened(words.as_text(ended.value).replace("\n", " "), _MOST_SHOWN),
+                formatting.shortened(
+                    formatting.as_text(ended.value).replace("\n", " "), _MOST_SHOWN
+                ),
             )
 
     given: dict[str, Result] = {}

@@ -9,15 +9,15 @@ from urllib.parse import urlsplit
 import click
 import uvicorn
 
-from durable_console import look
-from durable_console.guard import LOCAL
 from durable_console.web import console
+from durable_console.web.guard import LOCAL
+from durable_core import Store
 
 _LOCAL = ("127.0.0.1", "localhost", "::1")
 
 
 async def serve(
-    store: look.Store, url: str, *, host: str, port: int, may_write: bool, opens: bool
+    store: Store, url: str, *, host: str, port: int, may_write: bool, opens: bool
 ) -> None:
     """Serves until Ctrl+C. Raises: `OSError` where the port is taken."""
     is_local = host in _LOCAL

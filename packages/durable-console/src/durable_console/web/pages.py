@@ -18,10 +18,10 @@ from typing import cast
 from jinja2 import Environment, PackageLoader, StrictUndefined
 from markupsafe import Markup, escape
 
-from durable_console import look, words
-from durable_console.answer_form import option_value
-from durable_console.axis import Axis
-from durable_console.story import Row, Story
+from durable_console._service import formatting, queries
+from durable_console._service.timeline import Row, Story
+from durable_console.web.answer_form import option_value
+from durable_console.web.axis import Axis
 from durable_core.answer_types import answer_type
 from durable_core.contract import Listed, Minute, Published
 
@@ -36,7 +36,7 @@ _NONE = timedelta(0)
 
 def visible(text: object) -> Markup:
     """Returns text for a page in which characters that cannot be seen are spelled out."""
-    spelled = words.INVISIBLE.sub(
+    spelled = formatting.INVISIBLE.sub(
         lambda found: f'<span class="invisible">{ord(found[0]):04X}</span>', str(escape(str(text)))
     )
     return Markup(spelled)
@@ -44,7 +44,7 @@ def visible(text: object) -> Markup:
 
 def plain(text: object) -> str:
     """Returns text for a title or an attribute, without what cannot be seen."""
-    return words.shortened(words.INVISIBLE.sub(" ", str(text)), 200)
+    return formatting.shortened(formatting.INVISIBLE.sub(" ", str(text)), 200)
 
 
 def environment() -> Environment:
@@ -59,22 +59,22 @@ def environment() -> Environment:
     filters: dict[str, object] = {
         "visible": visible,
         "plain": plain,
-        "cut": words.cut,
-        "choices": words.choices,
+        "cut": formatting.cut,
+        "choices": formatting.choices,
         "answer_type": answer_type,
         "option_value": option_value,
-        "short": words.shortened,
-        "text": partial(words.as_text, lines=True),
-        "count": words.count,
-        "grouped": words.grouped,
-        "relative": words.relative,
-        "at": words.at,
-        "exact": words.exact,
-        "distance": words.distance,
-        "length_of": words.length,
-        "tick": words.tick,
-        "headline": words.headline,
-        "awaited": look.awaited,
+        "short": formatting.shortened,
+        "text": partial(formatting.as_text, lines=True),
+        "count": formatting.count,
+        "grouped": formatting.grouped,
+        "relative": formatting.relative,
+        "at": formatting.at,
+        "exact": formatting.exact,
+        "distance": formatting.distance,
+        "length_of": formatting.length,
+        "tick": formatting.tick,
+        "headline": formatting.headline,
+        "awaited": queries.awaited,
     }
     # it takes any function, and is typed by those it has
     cast("dict[str, object]", found.filters).update(filters)
@@ -182,7 +182,7 @@ def told(entries: Iterable[Published[object]]) -> list[tuple[str, str, datetime]
     found: list[tuple[str, str, datetime]] = []
     for (step, _), group in groupby(entries, key=lambda entry: (entry.step, entry.token)):
         said = list(group)
-        texts = [words.as_text(entry.value) for entry in said]
+        texts = [formatting.as_text(entry.value) for entry in said]
         text = ("" if any(text != text.strip() for text in texts) else "\n").join(texts)
         found.append((step, "\n".join(text[-_MOST_TOLD:].splitlines()[-12:]), said[-1].at))
     return found[-5:]
@@ -193,15 +193,15 @@ def facts(one: Listed, told: Story) -> list[tuple[str, str]]:
     ended = told.outcome.at if told.outcome else one.failed_at if one.state == "failed" else None
     steps = [row for row in told.rows if row.kind == "step"]
     return [
-        *([("Took", words.length(ended - one.first))] if ended and one.first else []),
+        *([("Took", formatting.length(ended - one.first))] if ended and one.first else []),
         *(
-            [("In its steps", words.length(sum((row.took or _NONE for row in steps), _NONE)))]
+            [("In its steps", formatting.length(sum((row.took or _NONE for row in steps), _NONE)))]
             if steps
             else []
         ),
         # one that wrote nothing is not seen
-        *([("Passes", words.grouped(len(told.passes)))] if told.passes else []),
-        *([("Steps", words.grouped(len(steps)))] if steps else []),
+        *([("Passes", formatting.grouped(len(told.passes)))] if told.passes else []),
+        *([("Steps", formatting.grouped(len(steps)))] if steps else []),
     ]
 
 

@@ -19,12 +19,13 @@ from starlette.responses import RedirectResponse, Response
 from starlette.routing import Route
 from starlette.types import ASGIApp
 
-from durable_console import encoded, look, pages, words
-from durable_console.acts import Acts
-from durable_console.axis import Axis
-from durable_console.guard import HEADERS, LOCAL, Guard
-from durable_console.story import story
-from durable_core import status
+from durable_console._service import encoded, formatting, queries
+from durable_console._service.timeline import story
+from durable_console.web import pages
+from durable_console.web.axis import Axis
+from durable_console.web.forms import Acts
+from durable_console.web.guard import HEADERS, LOCAL, Guard
+from durable_core import Store, status
 from durable_core.contract import Listed, Published, State, Streams
 from durable_core.errors import DurableError, NotParsed
 
@@ -41,14 +42,14 @@ _KEPT = 60.0  # seconds for which those answers are cached
 class Site:
     """The views. `name` and `product` say which store they show."""
 
-    def __init__(self, store: look.Store, name: str, product: str, *, may_write: bool) -> None:
+    def __init__(self, store: Store, name: str, product: str, *, may_write: bool) -> None:
         store = encoded.revealing(store)
         self._store, self._acts = store, Acts(store)
         self._known: dict[str, object] = {
             "store": name,
             "product": product,
             "may_write": may_write,
-            "states": words.STATES,
+            "states": formatting.STATES,
         }
         self._may_write = may_write
         self._templates = pages.environment()
@@ -126,14 +127,14 @@ class Site:
             "overview",
             counts,
             hour=pages.hour(await store.ended(began), began),
-            late=await look.late(store, limit=_PAGE),
-            asking=await look.asking(store, counts),
+            late=await queries.late(store, limit=_PAGE),
+            asking=await queries.asking(store, counts),
             few=_FEW,
             retrying=await store.workflows(state="retrying", limit=_FEW),
             workers=sorted(
                 await store.workers(), key=lambda one: (one.holds > 0, one.at), reverse=True
             ),
-            silent=now - look.SILENT,
+            silent=now - queries.SILENT,
         )
 
     async def _list(self, request: Request) -> Response:
@@ -142,13 +143,13 @@ class Site:
         """
         asked = request.query_params
         prefix, after, text = asked.get("prefix", ""), asked.get("after"), asked.get("before", "")
-        state, before = _state(asked.get("state", "")), await look.moment(self._store, text, UTC)
+        state, before = _state(asked.get("state", "")), await queries.moment(self._store, text, UTC)
         if before is not None and (state or prefix):
             raise ValueError(
                 "Look for a time, or for a state and an id: the store cannot look for both at once"
             )
         if state is None and not prefix:
-            found = await look.latest(
+            found = await queries.latest(
                 self._store, before=None if before is None else (before, after or ""), limit=_PAGE
             )
         else:
@@ -168,7 +169,7 @@ class Site:
             request,
             "list",
             found=found,
-            results=await look.results(self._store, found),
+            results=await queries.results(self._store, found),
             state=state,
             prefix=prefix,
             before=text if not after else "",
@@ -199,10 +200,10 @@ class Site:
             left_out=left_out,
             asked=asked,
             types=types,
-            questions={row.name: look.asked(history, row.name) for row in asked},
+            questions={row.name: queries.asked(history, row.name) for row in asked},
             usual={
                 row.name: await self._answers(
-                    look.body_of(workflow), row.name, types.get(row.name, "")
+                    queries.body_of(workflow), row.name, types.get(row.name, "")
                 )
                 for row in asked
             },
@@ -239,7 +240,7 @@ class Site:
         until, known = self._usual.get((body, key), (0.0, []))
         if time.monotonic() < until:
             return known
-        choices = words.choices(wanted)
+        choices = formatting.choices(wanted)
         answers = Counter(dict.fromkeys(choices, 0))
         for other in await self._store.workflows(
             prefix=f"{body}/", state="finished", limit=_OTHERS
@@ -261,8 +262,11 @@ class Site:
     async def _failed(self, request: Request) -> Response:
         """What failed, by reason; also only since some time, or with some text in the reason."""
         text, reason = request.query_params.get("since", ""), request.query_params.get("reason", "")
-        since = await look.moment(self._store, text, UTC)
-        groups, jobs = await look.broken(self._store, since, reason), list(self._acts.jobs.values())
+        since = await queries.moment(self._store, text, UTC)
+        groups, jobs = (
+            await queries.broken(self._store, since, reason),
+            list(self._acts.jobs.values()),
+        )
         return await self._page(
             request, "failed", groups=groups, jobs=jobs, since=since, text=text, reason=reason
         )
@@ -283,7 +287,7 @@ class Site:
 
 
 def _state(name: str) -> State | None:
-    found: State | None = next((state for state in words.STATES if state == name), None)
+    found: State | None = next((state for state in formatting.STATES if state == name), None)
     if name and found is None:
         raise ValueError(f"there is no state {name!r}")
     return found
@@ -297,7 +301,7 @@ def _always(answer: Response) -> Callable[[Request], Response]:
 
 
 def console(
-    store: look.Store,
+    store: Store,
     *,
     name: str = "durable",
     product: str = "",

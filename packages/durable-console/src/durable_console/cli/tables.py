@@ -14,13 +14,13 @@ from datetime import datetime, timedelta
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
-from durable_console import look, words
+from durable_console._service import formatting, queries
 from durable_core import keys
 from durable_core.contract import Failure, Listed, Minute, Published, State, WorkerSeen, Written
 
 if TYPE_CHECKING:
+    from durable_console._service.timeline import Row, Story
     from durable_console.doctor import Finding
-    from durable_console.story import Row, Story
 
 _LONGEST = 60  # characters of a column that others follow
 _RECORDS = {
@@ -45,7 +45,7 @@ def table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
     """
     cells = [
         list(head),
-        *([words.spelled(cell).replace("\n", " ") for cell in row] for row in rows),
+        *([formatting.spelled(cell).replace("\n", " ") for cell in row] for row in rows),
     ]
     widths = [min(_LONGEST, max(map(len, column))) for column in zip(*cells, strict=True)]
     lines = (
@@ -60,7 +60,7 @@ def table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
     )
 
 
-def workflows(found: Sequence[Listed], results: Mapping[str, look.Result], now: datetime) -> str:
+def workflows(found: Sequence[Listed], results: Mapping[str, queries.Result], now: datetime) -> str:
     """Returns one line per workflow: its state, its id, when it last changed, and its activity,
     result or error.
     """
@@ -68,7 +68,7 @@ def workflows(found: Sequence[Listed], results: Mapping[str, look.Result], now: 
         return "none"
     rows = list[tuple[str, ...]]()
     for one in found:
-        ended = results.get(one.workflow) or look.Result(one.state, doing(one, now))
+        ended = results.get(one.workflow) or queries.Result(one.state, doing(one, now))
         rows.append((ended.state, one.workflow, _ago(one.moved or one.last, now), ended.said))
     return table(("STATE", "WORKFLOW", "CHANGED", ""), rows)
 
@@ -82,14 +82,14 @@ def doing(one: Listed, now: datetime, children: Mapping[str, str] = MappingProxy
         return (
             f"in the queue {one.other_queue}: {doing(replace(one, other_queue=''), now, children)}"
         )
-    due = "" if one.due is None else words.relative(one.due, now)
+    due = "" if one.due is None else formatting.relative(one.due, now)
     match one.state:
         case "failed":
-            return words.headline(one.reason or "")
+            return formatting.headline(one.reason or "")
         case "retrying":
             # a step with `retry` counts its own attempts
             again = "again" if one.attempt == 1 else f"attempt {one.attempt}"
-            return f"{again} {due}, after {words.headline(one.reason or 'a failure')}"
+            return f"{again} {due}, after {formatting.headline(one.reason or 'a failure')}"
         case "running":
             return f"on {one.worker or 'a worker without a name'}"
         case "due":
@@ -97,7 +97,7 @@ def doing(one: Listed, now: datetime, children: Mapping[str, str] = MappingProxy
         case "finished":
             return ""
         case "sleeping" | "waiting":
-            wait = look.awaited(one)
+            wait = queries.awaited(one)
             awaited = "" if wait is None else "a message" if wait.kind == "message" else wait.key
             if wait is not None and wait.kind == "child":
                 others = sum(other.kind == "child" for other in one.waiting) - 1
@@ -105,7 +105,7 @@ def doing(one: Listed, now: datetime, children: Mapping[str, str] = MappingProxy
                     f"the end of {children.get(wait.key, wait.key)}"
                     + f" and {others} more" * bool(others)
                 )
-            until = "" if one.due is None else f"until {words.at(one.due, now, None)}"
+            until = "" if one.due is None else f"until {formatting.at(one.due, now, None)}"
             return ", ".join(part for part in (f"for {awaited}" * bool(awaited), until) if part)
 
 
@@ -123,14 +123,15 @@ def workflow(
     state, does = (
         ("cancelled", reason)
         if told.was_cancelled
-        else (one.state, words.spelled(doing(one, now, told.children)))
+        else (one.state, formatting.spelled(doing(one, now, told.children)))
     )
     lines = [
-        " ".join((words.spelled(one.workflow), state, does.removeprefix(f"{state} "))).rstrip()
+        " ".join((formatting.spelled(one.workflow), state, does.removeprefix(f"{state} "))).rstrip()
     ]
     if told.cancelled is not None and not told.was_cancelled:
         lines.append(
-            f"asked to end {words.relative(told.cancelled.at, now)}" + f": {reason}" * bool(reason)
+            f"asked to end {formatting.relative(told.cancelled.at, now)}"
+            + f": {reason}" * bool(reason)
         )
     if told.input is not None:
         lines.append(f"input   {_value(told.input)}")
@@ -148,31 +149,36 @@ def workflow(
         if row.kind == "answer" and row.ended is None:
             lines += ["", *_question(one.workflow, row.name, history)]
     if failure is not None and one.state != "finished":
-        where = f" in step '{words.spelled(told.failed_step)}'" if told.failed_step else ""
+        where = f" in step '{formatting.spelled(told.failed_step)}'" if told.failed_step else ""
         lines += [
             "",
-            f"failed {words.relative(failure.at, now)}{where}: {words.spelled(failure.reason)}",
+            f"failed {formatting.relative(failure.at, now)}{where}: {formatting.spelled(failure.reason)}",
         ]
-        lines += [words.spelled(line) for line in failure.trace.splitlines()]
+        lines += [formatting.spelled(line) for line in failure.trace.splitlines()]
     return "\n".join(lines)
 
 
 def _question(workflow: str, key: str, history: Mapping[str, Written]) -> list[str]:
     """Returns what is asked, as a whole, and how to answer: an answer cannot be taken back."""
-    kind, tool, given = look.asked(history, key)
+    kind, tool, given = queries.asked(history, key)
     value = "true`, or false, or '\"why not\"'" if kind == "approval" else "VALUE`"
-    answer = f"answer with `durable answer {words.spelled(shlex.join((workflow, key)))} {value}"
+    answer = (
+        f"answer with `durable answer {formatting.spelled(shlex.join((workflow, key)))} {value}"
+    )
     if not kind:
         return [answer]
     asked = f"may the agent call {tool} with" if kind == "approval" else f"{tool} asks"
-    return [words.spelled(f"{asked} {words.as_text(given)}").replace("\n", "\n  "), answer]
+    return [
+        formatting.spelled(f"{asked} {formatting.as_text(given)}").replace("\n", "\n  "),
+        answer,
+    ]
 
 
 def _row(row: Row, now: datetime, *, values: bool) -> tuple[str, ...]:
-    took = "waits" if row.ended is None else "" if row.took is None else words.length(row.took)
+    took = "waits" if row.ended is None else "" if row.took is None else formatting.length(row.took)
     # the store does not know which step runs until it has a result
     if row.kind == "work" and row.began is not None:
-        took = f"{words.length(now - row.began)} so far"
+        took = f"{formatting.length(now - row.began)} so far"
     worker = row.written.worker if row.written else ""
     return (row.name, took, _ago(row.ended or row.due, now), worker, _came_of(row, values=values))
 
@@ -182,30 +188,32 @@ def _came_of(row: Row, *, values: bool) -> str:
     said = (
         ""
         if row.written is None or not (values or row.has_failed)
-        else words.shortened(words.as_text(row.written.value), 200)
+        else formatting.shortened(formatting.as_text(row.written.value), 200)
     )
     if not row.has_failed:
-        tries = f"after {words.count(len(row.attempts), 'failed attempt')}" * bool(row.attempts)
+        tries = f"after {formatting.count(len(row.attempts), 'failed attempt')}" * bool(
+            row.attempts
+        )
         return " ".join(part for part in (row.child, tries, said) if part)
-    said = said or (words.headline(row.attempts[-1].reason) if row.attempts else "")
+    said = said or (formatting.headline(row.attempts[-1].reason) if row.attempts else "")
     return (
         "failed"
-        + f" after {words.count(len(row.attempts), 'attempt')}" * bool(row.attempts)
+        + f" after {formatting.count(len(row.attempts), 'attempt')}" * bool(row.attempts)
         + f": {said}" * bool(said)
     )
 
 
 def _ago(moment: datetime | None, now: datetime) -> str:
-    return "" if moment is None else words.relative(moment, now)
+    return "" if moment is None else formatting.relative(moment, now)
 
 
 def _value(written: Written) -> str:
-    return words.spelled(words.shortened(words.as_text(written.value), 400))
+    return formatting.spelled(formatting.shortened(formatting.as_text(written.value), 400))
 
 
 def record(key: str, written: Written) -> str:
     """Returns one record as a line of a log, or nothing for one that only the engine needs."""
-    took = "" if written.took is None else f" in {words.length(written.took)}"
+    took = "" if written.took is None else f" in {formatting.length(written.took)}"
     said, value = key, _value(written)
     if keys.is_reserved(key):
         prefix, _, name = key.partition(":")
@@ -217,28 +225,28 @@ def record(key: str, written: Written) -> str:
                 number, _, name = name.partition(":")
                 said, value = (
                     f"{name}: attempt {number} failed",
-                    words.spelled(f"{kind}: {message}" if message else kind),
+                    formatting.spelled(f"{kind}: {message}" if message else kind),
                 )
             case {keys.CANCELLED: str(reason)}:
-                said, value = "cancelled", words.spelled(reason)
+                said, value = "cancelled", formatting.spelled(reason)
             case _:
                 pass
-    return f"{written.at.astimezone():%H:%M:%S}  {words.spelled(said)}{took}  {value}"
+    return f"{written.at.astimezone():%H:%M:%S}  {formatting.spelled(said)}{took}  {value}"
 
 
 def told(entry: Published[object]) -> str:
     """Returns something that a step published while it ran, as a line of a log."""
-    said = words.spelled(words.shortened(words.as_text(entry.value), 400))
-    return f"{entry.at.astimezone():%H:%M:%S}  {words.spelled(entry.step)}: {said}"
+    said = formatting.spelled(formatting.shortened(formatting.as_text(entry.value), 400))
+    return f"{entry.at.astimezone():%H:%M:%S}  {formatting.spelled(entry.step)}: {said}"
 
 
-def groups(found: Sequence[look.Group], now: datetime) -> str:
+def groups(found: Sequence[queries.Group], now: datetime) -> str:
     """Returns failures by reason."""
     if not found:
         return "no failed workflow matches"
     rows = [
         (
-            words.grouped(len(group.workflows)),
+            formatting.grouped(len(group.workflows)),
             group.body,
             "new" if group.is_new else "",
             _ago(group.workflows[-1].failed_at, now),
@@ -257,11 +265,14 @@ def stats(
     now: datetime,
 ) -> str:
     """Returns the figures of a store."""
-    lines = [f"{words.grouped(counts.get(state, 0)):>10}  {state}" for state in words.STATES]
+    lines = [
+        f"{formatting.grouped(counts.get(state, 0)):>10}  {state}" for state in formatting.STATES
+    ]
     lines += ["", _rate("last hour", 60, ended, now), _rate("last 5 minutes", 5, ended, now), ""]
     living_first = sorted(workers, key=lambda one: (one.holds > 0, one.at), reverse=True)
     rows = [
-        (one.worker, words.grouped(one.holds), words.relative(one.at, now)) for one in living_first
+        (one.worker, formatting.grouped(one.holds), formatting.relative(one.at, now))
+        for one in living_first
     ]
     said = (
         table(("WORKER", "WORKS ON", "HEARD OF"), rows)
@@ -276,8 +287,8 @@ def _rate(name: str, minutes: int, ended: Sequence[Minute], now: datetime) -> st
     within = [one for one in ended if one.at > now - timedelta(minutes=minutes)]
     finished, failed = sum(one.finished for one in within), sum(one.failed for one in within)
     return (
-        f"{name}: {finished / minutes:.1f} finished a minute, {words.grouped(finished)} in all; "
-        f"{words.grouped(failed)} failed"
+        f"{name}: {finished / minutes:.1f} finished a minute, {formatting.grouped(finished)} in all; "
+        f"{formatting.grouped(failed)} failed"
     )
 
 

@@ -4,8 +4,8 @@ import json
 
 from starlette.datastructures import FormData
 
-from durable_console import look, words
-from durable_core import status
+from durable_console._service import formatting
+from durable_core import Store, status
 from durable_core.answer_types import AnswerField, answer_type
 
 # before the name of a field, which may be "key" or "workflow" like the form's own inputs
@@ -23,7 +23,7 @@ def option_value(choice: object) -> str:
 
 
 async def answer_from_fields(
-    store: look.Store, workflow: str, key: str, form: FormData
+    store: Store, workflow: str, key: str, form: FormData
 ) -> dict[str, object]:
     """Returns the answer that a form holds.
 
@@ -55,6 +55,6 @@ def _value_of(field: AnswerField, text: str) -> object:
     if field.is_text:
         return text
     try:
-        return words.value_of(text)
+        return formatting.value_of(text)
     except ValueError as refused:
         raise ValueError(f"{field.name!r} has to be {field.description}, and {refused}") from None

@@ -16,9 +16,10 @@ from typing import Concatenate, ParamSpec, TypeGuard, TypeVar, cast
 
 import click
 
-from durable_console import application, encoded, look, words
+from durable_console._service import encoded, formatting
+from durable_console.cli import application
+from durable_core import Store, status
 from durable_core import open as open_store
-from durable_core import status
 from durable_core.contract import Listed
 from durable_core.errors import DurableError, NotParsed
 
@@ -34,7 +35,7 @@ class Trouble(click.ClickException):
 
     def show(self, file: object = None) -> None:
         """Prints the sentence."""
-        click.echo(f"durable: {words.spelled(self.message)}", err=True)
+        click.echo(f"durable: {formatting.spelled(self.message)}", err=True)
 
 
 def takes_store(command: F) -> F:
@@ -68,7 +69,7 @@ def _keep_app(context: click.Context, _: click.Parameter, name: str | None) -> N
 
 
 def with_store(
-    command: Callable[Concatenate[look.Store, P], Awaitable[None]],
+    command: Callable[Concatenate[Store, P], Awaitable[None]],
 ) -> Callable[..., None]:
     """Makes a command of a function that takes an open store."""
 
@@ -90,7 +91,7 @@ def use(
     url: str | None,
     queue: str | None,
     options: Sequence[str],
-    command: Callable[[look.Store], Awaitable[None]],
+    command: Callable[[Store], Awaitable[None]],
 ) -> None:
     """Opens a store for a function, and turns errors into one sentence and an exit code."""
     app: str | None = click.get_current_context().meta.get(_APP)
@@ -124,7 +125,7 @@ def _options(queue: str | None, own: Sequence[str]) -> dict[str, object]:
     for option in own:
         name, _, text = option.partition("=")
         try:
-            found[name] = words.value_of(text)
+            found[name] = formatting.value_of(text)
         except ValueError:
             found[name] = text
     return found
@@ -134,7 +135,7 @@ async def _opened(
     url: str | None,
     app: str | None,
     options: Mapping[str, object],
-    command: Callable[[look.Store], Awaitable[None]],
+    command: Callable[[Store], Awaitable[None]],
 ) -> None:
     async with await _store(url, app, options) as store:
         if not _lists(store):
@@ -170,7 +171,7 @@ async def _store(
     return nullcontext(loaded)
 
 
-def _at(url: str | None, options: Mapping[str, object]) -> AbstractAsyncContextManager[look.Store]:
+def _at(url: str | None, options: Mapping[str, object]) -> AbstractAsyncContextManager[Store]:
     """Returns the store at a URL. By default, a command creates no file and no schema."""
     if not url:
         raise Trouble("which store? Name it with --store sqlite:///shop.db, or set DURABLE_URL")
@@ -178,11 +179,11 @@ def _at(url: str | None, options: Mapping[str, object]) -> AbstractAsyncContextM
     return open_store(url, **{**defaults, **options})
 
 
-def _lists(store: object) -> TypeGuard[look.Store]:
+def _lists(store: object) -> TypeGuard[Store]:
     return hasattr(store, "counts")
 
 
-async def known(store: look.Store, workflow: str) -> Listed:
+async def known(store: Store, workflow: str) -> Listed:
     """Returns one workflow. Raises: `Trouble` where there is none of that id."""
     if (one := await status(store, workflow)) is not None:
         return one
@@ -200,4 +201,4 @@ def print_json(value: Mapping[str, object]) -> None:
 def _plain(value: object) -> object:
     if isinstance(value, datetime):
         return value.isoformat()
-    return value.total_seconds() if isinstance(value, timedelta) else words.as_text(value)
+    return value.total_seconds() if isinstance(value, timedelta) else formatting.as_text(value)

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from durable_console.story import Story
+from durable_console._service.timeline import Story
 
 _NONE = timedelta(0)
 _SHORTEST = timedelta(milliseconds=500)  # a shorter pause is not worth a fold

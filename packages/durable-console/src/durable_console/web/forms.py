@@ -11,11 +11,11 @@ from urllib.parse import quote
 
 from starlette.datastructures import FormData
 
-from durable_console import look, words
-from durable_console.answer_form import answer_from_fields, has_fields
-from durable_console.encoded import check_codec
-from durable_console.reviving import run_again
-from durable_core import Listed, answer, cancel, delete, status
+from durable_console._service import formatting, queries
+from durable_console._service.encoded import check_codec
+from durable_console._service.operations import run_again
+from durable_console.web.answer_form import answer_from_fields, has_fields
+from durable_core import Listed, Store, answer, cancel, delete, status
 from durable_flow.fork import fork
 
 
@@ -34,7 +34,7 @@ class Acts:
     Long work runs in the background, and `jobs` shows its progress.
     """
 
-    def __init__(self, store: look.Store) -> None:
+    def __init__(self, store: Store) -> None:
         self._store = store
         self._tasks: set[asyncio.Task[None]] = set()
         self.jobs: dict[tuple[str, str], Job] = {}
@@ -58,19 +58,19 @@ class Acts:
             value = (
                 reason
                 if is_said
-                else await look.answer_of(self._store, workflow, key, _text(form, "value"))
+                else await queries.answer_of(self._store, workflow, key, _text(form, "value"))
             )
         recorded = await answer(self._store, workflow, key, value)
         if not recorded.first:
             raise ValueError(
                 f"{key!r} was answered before, with "
-                f"{words.shortened(words.as_text(recorded.value), 200)}"
+                f"{formatting.shortened(formatting.as_text(recorded.value), 200)}"
             )
         return page_of(workflow)
 
     async def _own(self, form: FormData) -> str:
         """Returns the workflow of a form, unless it belongs to another queue."""
-        look.check_queue(await status(self._store, workflow := _text(form, "workflow")))
+        queries.check_queue(await status(self._store, workflow := _text(form, "workflow")))
         return workflow
 
     async def _fork(self, form: FormData) -> str:
@@ -86,13 +86,13 @@ class Acts:
 
     async def _revive_group(self, form: FormData) -> str:
         name = _text(form, "body"), _text(form, "reason")
-        since = await look.moment(self._store, str(form.get("since", "")), UTC)
-        groups = await look.broken(self._store, since, str(form.get("text", "")))
+        since = await queries.moment(self._store, str(form.get("since", "")), UTC)
+        groups = await queries.broken(self._store, since, str(form.get("text", "")))
         chosen = [group for group in groups if (group.body, group.reason) == name]
         if chosen and name not in self.jobs:
             own = [one for one in chosen[0].workflows if not one.other_queue]
             if not own:
-                look.check_queue(*chosen[0].workflows)
+                queries.check_queue(*chosen[0].workflows)
             await check_codec(self._store, own[0].workflow)  # the job could not show a refusal
             job = self.jobs[name] = Job(chosen[0].reason, len(own))
             task = asyncio.create_task(self._revive_all(job, name, own))

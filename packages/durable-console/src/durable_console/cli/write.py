@@ -7,11 +7,11 @@ import sys
 
 import click
 
-from durable_console import look, words
-from durable_console.command import Trouble, known, with_store
-from durable_console.encoded import check_codec
-from durable_console.reviving import run_again
-from durable_core import NotParsed, cancel, keys
+from durable_console._service import formatting, queries
+from durable_console._service.encoded import check_codec
+from durable_console._service.operations import run_again
+from durable_console.cli.options import Trouble, known, with_store
+from durable_core import NotParsed, Store, cancel, keys
 from durable_core import answer as give_answer
 from durable_core import delete as forget
 from durable_flow.fork import fork
@@ -41,7 +41,7 @@ def _ask(question: str) -> None:
 @click.argument("value")
 @_TEXT
 @with_store
-async def answer(store: look.Store, workflow: str, key: str, value: str, is_text: bool) -> None:
+async def answer(store: Store, workflow: str, key: str, value: str, is_text: bool) -> None:
     """Answer a workflow that waits.
 
     WORKFLOW gets the VALUE under KEY: true, 12 or '"text"'."""
@@ -50,11 +50,11 @@ async def answer(store: look.Store, workflow: str, key: str, value: str, is_text
         store,
         workflow,
         key,
-        value if is_text else await look.answer_of(store, workflow, key, value),
+        value if is_text else await queries.answer_of(store, workflow, key, value),
     )
     if not recorded.first:
         raise Trouble(
-            f"{workflow} had an answer to {key!r} already: {words.as_text(recorded.value)}"
+            f"{workflow} had an answer to {key!r} already: {formatting.as_text(recorded.value)}"
         )
     click.echo("answered")
 
@@ -67,13 +67,11 @@ async def answer(store: look.Store, workflow: str, key: str, value: str, is_text
 )
 @_TEXT
 @with_store
-async def send(
-    store: look.Store, workflow: str, message: str, once: str | None, is_text: bool
-) -> None:
+async def send(store: Store, workflow: str, message: str, once: str | None, is_text: bool) -> None:
     """Send a workflow a message."""
     await check_codec(store, workflow)
     await store.deliver(
-        workflow, message if is_text else words.value_of(message), once=once, asked=True
+        workflow, message if is_text else formatting.value_of(message), once=once, asked=True
     )
     click.echo("sent")
 
@@ -81,12 +79,12 @@ async def send(
 @click.command()
 @click.argument("workflow")
 @with_store
-async def wake(store: look.Store, workflow: str) -> None:
+async def wake(store: Store, workflow: str) -> None:
     """Let a workflow look now whether it can go on.
 
     A sleep that is not over stays."""
     one = await known(store, workflow)
-    look.check_queue(one)
+    queries.check_queue(one)
     if one.state in ("finished", "failed"):
         raise Trouble(
             f"{workflow} has {'finished' if one.state == 'finished' else 'failed: use revive'}"
@@ -95,7 +93,7 @@ async def wake(store: look.Store, workflow: str) -> None:
     click.echo("it runs as soon as a worker is free")
 
 
-async def _was_told(store: look.Store, workflow: str) -> bool:
+async def _was_told(store: Store, workflow: str) -> bool:
     try:
         return keys.CANCELLED in await store.checkpointer.load(workflow)
     except NotParsed:  # a damaged record must not block a cancellation
@@ -107,7 +105,7 @@ async def _was_told(store: look.Store, workflow: str) -> bool:
 @click.option("--reason", default="", help="What its body and others are told.")
 @_YES
 @with_store
-async def cancel_(store: look.Store, workflow: str, reason: str, yes: bool) -> None:
+async def cancel_(store: Store, workflow: str, reason: str, yes: bool) -> None:
     """Ask a workflow to end.
 
     Its body is told, cleans up after itself, and ends. So do the workflows that it has started.
@@ -116,8 +114,8 @@ async def cancel_(store: look.Store, workflow: str, reason: str, yes: bool) -> N
     await check_codec(store, workflow)
     one = await known(store, workflow)
     if not yes:
-        _ask(f"Cancel {words.spelled(workflow)}? It will clean up and end.")
-    was_told = one.state in look.FAILING and await _was_told(store, workflow)
+        _ask(f"Cancel {formatting.spelled(workflow)}? It will clean up and end.")
+    was_told = one.state in queries.FAILING and await _was_told(store, workflow)
     await cancel(store, workflow, reason)
     if one.state == "finished":  # `cancel` takes a repeat
         raise Trouble(f"{workflow} has ended already")
@@ -142,16 +140,18 @@ async def cancel_(store: look.Store, workflow: str, reason: str, yes: bool) -> N
 @click.argument("workflow")
 @_YES
 @with_store
-async def delete(store: look.Store, workflow: str, yes: bool) -> None:
+async def delete(store: Store, workflow: str, yes: bool) -> None:
     """Stop a workflow, and forget it.
 
     It does not clean up after itself. This cannot be undone."""
     await check_codec(store, workflow)
     one = await known(store, workflow)
-    look.check_queue(one)
+    queries.check_queue(one)
     if not yes:
-        _ask(f"Forget {words.spelled(workflow)} and its {words.count(one.records, 'record')}?")
-    click.echo(f"forgot {words.count(await forget(store, workflow), 'record')}")
+        _ask(
+            f"Forget {formatting.spelled(workflow)} and its {formatting.count(one.records, 'record')}?"
+        )
+    click.echo(f"forgot {formatting.count(await forget(store, workflow), 'record')}")
 
 
 @click.command()
@@ -164,7 +164,7 @@ async def delete(store: look.Store, workflow: str, yes: bool) -> None:
 @_YES
 @with_store
 async def revive(
-    store: look.Store, workflow: str | None, reason: str, text: str | None, prefix: str, yes: bool
+    store: Store, workflow: str | None, reason: str, text: str | None, prefix: str, yes: bool
 ) -> None:
     """Run workflows now that have failed, or wait for their next attempt.
 
@@ -173,23 +173,23 @@ async def revive(
     """
     if workflow is not None:
         failures = [await known(store, workflow)]
-        look.check_queue(*failures)
-        if failures[0].state not in look.FAILING:
+        queries.check_queue(*failures)
+        if failures[0].state not in queries.FAILING:
             raise Trouble(f"{workflow} has not failed")
     elif reason or text or prefix:
-        since = await look.moment(store, text)
-        failures = await look.failed(
-            store, prefix=prefix, since=since, reason=reason, states=look.FAILING
+        since = await queries.moment(store, text)
+        failures = await queries.failed(
+            store, prefix=prefix, since=since, reason=reason, states=queries.FAILING
         )
     else:
         raise click.UsageError("name a workflow, or select with --reason, --since or --prefix")
     chosen = [one for one in failures if not one.other_queue]
     if not chosen:
-        look.check_queue(*failures)
+        queries.check_queue(*failures)
         click.echo("no failed workflow matches")
         return
     if workflow is None and not yes:
-        _ask(f"Run {words.count(len(chosen), 'workflow')} again?")
+        _ask(f"Run {formatting.count(len(chosen), 'workflow')} again?")
     done = 0
     try:
         with click.progressbar(length=len(chosen), label="running again", file=sys.stderr) as bar:
@@ -201,8 +201,8 @@ async def revive(
                 if errors := [error for error in ended if error is not None]:
                     raise errors[0]
     finally:  # also when it is interrupted: the same command then goes on with the rest
-        click.echo(f"{words.count(done, 'workflow runs', 'workflows run')} again")
-    look.check_queue(*failures)
+        click.echo(f"{formatting.count(done, 'workflow runs', 'workflows run')} again")
+    queries.check_queue(*failures)
 
 
 @click.command()
@@ -211,7 +211,7 @@ async def revive(
 @click.argument("value")
 @_TEXT
 @with_store
-async def supply(store: look.Store, workflow: str, step: str, value: str, is_text: bool) -> None:
+async def supply(store: Store, workflow: str, step: str, value: str, is_text: bool) -> None:
     """Write down the result of a step whose outcome is unknown.
 
     For OutcomeUnknown, once you have found out that the STEP was done. WORKFLOW then goes on from
@@ -219,7 +219,7 @@ async def supply(store: look.Store, workflow: str, step: str, value: str, is_tex
     """
     await check_codec(store, workflow)
     one, records = await known(store, workflow), await store.checkpointer.load(workflow)
-    look.check_queue(one)
+    queries.check_queue(one)
     if (
         one.state != "failed"
         or keys.START + step not in records
@@ -230,7 +230,9 @@ async def supply(store: look.Store, workflow: str, step: str, value: str, is_tex
             f"supply is only for a step that failed with OutcomeUnknown, and {step!r} of "
             f"{workflow} did not"
         )
-    await store.checkpointer.supply(workflow, step, value if is_text else words.value_of(value))
+    await store.checkpointer.supply(
+        workflow, step, value if is_text else formatting.value_of(value)
+    )
     await store.scheduler.make_due(workflow, revive=True)
     click.echo("written down; the workflow runs again")
 
@@ -240,14 +242,14 @@ async def supply(store: look.Store, workflow: str, step: str, value: str, is_tex
 @click.argument("new")
 @click.option("--before", required=True, metavar="STEP", help="The step that runs again.")
 @with_store
-async def fork_(store: look.Store, workflow: str, new: str, before: str) -> None:
+async def fork_(store: Store, workflow: str, new: str, before: str) -> None:
     """Run again from a step, under a new id.
 
     NEW begins with what WORKFLOW had recorded before the step. WORKFLOW stays as it is."""
     await check_codec(store, workflow)
-    look.check_queue(await known(store, workflow))
+    queries.check_queue(await known(store, workflow))
     await fork(store, workflow, new, before=before)
-    click.echo(f"{words.spelled(new)} goes on from {words.spelled(before)}")
+    click.echo(f"{formatting.spelled(new)} goes on from {formatting.spelled(before)}")
 
 
 @click.command()
@@ -259,18 +261,20 @@ async def fork_(store: look.Store, workflow: str, new: str, before: str) -> None
 )
 @_YES
 @with_store
-async def sweep(store: look.Store, older: str, yes: bool) -> None:
+async def sweep(store: Store, older: str, yes: bool) -> None:
     """Forget what finished some time ago.
 
     What failed, runs or waits is left alone."""
-    before = words.moment_of(older, await store.scheduler.now())
+    before = formatting.moment_of(older, await store.scheduler.now())
     if not yes:
-        _ask(f"Forget every workflow that finished before {words.exact(before)}?")
+        _ask(f"Forget every workflow that finished before {formatting.exact(before)}?")
     sweeping, finished = (
         asyncio.create_task(store.sweep(before)),
         (await store.counts())["finished"],
     )
     while not (await asyncio.wait((sweeping,), timeout=_REPORTED))[0]:
         done = finished - (await store.counts())["finished"]
-        click.echo(f"\r{words.grouped(max(0, done))} so far; Ctrl+C is safe ", nl=False, err=True)
-    click.echo(f"forgot {words.count(await sweeping, 'workflow')}")
+        click.echo(
+            f"\r{formatting.grouped(max(0, done))} so far; Ctrl+C is safe ", nl=False, err=True
+        )
+    click.echo(f"forgot {formatting.count(await sweeping, 'workflow')}")

@@ -9,9 +9,10 @@ from typing import TYPE_CHECKING, Never, TypeAlias, cast, get_args
 
 import click
 
-from durable_console import application, look, words
-from durable_console.command import Trouble, print_json, with_store
-from durable_core import keys, status
+from durable_console._service import formatting, queries
+from durable_console.cli import application
+from durable_console.cli.options import Trouble, print_json, with_store
+from durable_core import Store, keys, status
 from durable_core.contract import State
 
 if TYPE_CHECKING:
@@ -49,7 +50,7 @@ class Functions:
 )
 @with_store
 async def replay(
-    store: look.Store, code: str, prefix: str, finished: bool, limit: int | None, as_json: bool
+    store: Store, code: str, prefix: str, finished: bool, limit: int | None, as_json: bool
 ) -> None:
     """Check new code against the workflows in flight, without running a step.
 
@@ -80,9 +81,9 @@ async def replay(
         if as_json:
             print_json({**asdict(replayed), "ok": replayed.ok})
         elif not replayed.ok:
-            click.echo(words.spelled(str(replayed)))
+            click.echo(formatting.spelled(str(replayed)))
     others = ", ".join(
-        f"{words.spelled(name)} ({count})" for name, count in left_out.most_common(10)
+        f"{formatting.spelled(name)} ({count})" for name, count in left_out.most_common(10)
     )
     if not checked and others:
         raise Trouble(
@@ -117,7 +118,7 @@ def _load_functions(code: str, *, serves_all: bool) -> Functions:
     )
 
 
-async def _chosen(store: look.Store, prefix: str, *, finished: bool) -> AsyncIterator[str]:
+async def _chosen(store: Store, prefix: str, *, finished: bool) -> AsyncIterator[str]:
     """Yields the ids to check, each once. Schedules are the library's own workflows."""
     if prefix and await status(store, prefix) is not None:
         yield prefix
@@ -128,7 +129,7 @@ async def _chosen(store: look.Store, prefix: str, *, finished: bool) -> AsyncIte
     states: tuple[State, ...] = get_args(State)
     for state in states:
         if state != "finished" or finished:
-            async for one in look.all_in(store, state, prefix):
+            async for one in queries.all_in(store, state, prefix):
                 if one.workflow not in seen and not one.workflow.startswith(keys.SCHEDULE):
                     seen.add(one.workflow)
                     yield one.workflow

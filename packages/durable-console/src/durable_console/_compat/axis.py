@@ -1,0 +1,5 @@
+"""`durable_console.axis` of version 0.1."""
+
+from durable_console.web.axis import Axis, Piece
+
+__all__ = ["Axis", "Piece"]

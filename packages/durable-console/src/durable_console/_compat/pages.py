@@ -1,0 +1,31 @@
+"""`durable_console.pages` of version 0.1."""
+
+from durable_console.web.pages import (
+    MOST_ROWS,
+    Alike,
+    Bar,
+    Hour,
+    drawn,
+    environment,
+    facts,
+    hour,
+    plain,
+    told,
+    visible,
+    worker_names,
+)
+
+__all__ = [
+    "MOST_ROWS",
+    "Alike",
+    "Bar",
+    "Hour",
+    "drawn",
+    "environment",
+    "facts",
+    "hour",
+    "plain",
+    "told",
+    "visible",
+    "worker_names",
+]

@@ -1,0 +1,5 @@
+"""`durable_console.seeing` of version 0.1."""
+
+from durable_console.cli.read import doctor, list_, schema, show, stats, watch
+
+__all__ = ["doctor", "list_", "schema", "show", "stats", "watch"]

@@ -1,0 +1,15 @@
+"""`durable_console.steering` of version 0.1."""
+
+from durable_console.cli.write import (
+    answer,
+    cancel_,
+    delete,
+    fork_,
+    revive,
+    send,
+    supply,
+    sweep,
+    wake,
+)
+
+__all__ = ["answer", "cancel_", "delete", "fork_", "revive", "send", "supply", "sweep", "wake"]

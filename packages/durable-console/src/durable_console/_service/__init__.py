@@ -1,0 +1,1 @@
+"""What the CLI and the web pages share. It imports neither click nor Starlette."""
