@@ -9,7 +9,7 @@ import durable_core
 from asking import ask
 from durable_conformance.testing import MemoryDurable
 from durable_console import console
-from durable_console._service.timeline import story
+from durable_console._service.timeline import build_timeline
 from durable_console.cli import main
 from durable_core import Cancelled, Failed, GiveUp, Run, Worker, result, signal, start, status
 
@@ -72,7 +72,9 @@ async def test_a_signal_is_shown_as_an_answer():
         await signal(store, "expense/1", key, True)
     await Worker(store).settle(expense)
     history = await store.checkpointer.history("expense/1")
-    told = story(await status(store, "expense/1"), history, None, await store.scheduler.now())
+    told = build_timeline(
+        await status(store, "expense/1"), history, None, await store.scheduler.now()
+    )
     assert {row.name: row.is_default for row in told.rows if row.kind == "answer"} == {
         "approved": False,
         "paid": False,

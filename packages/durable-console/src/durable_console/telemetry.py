@@ -50,13 +50,13 @@ def link_to(workflow: str) -> trace.SpanContext:
 
     `span.add_link(link_to(id))` links the request that starts the workflow to it.
     """
-    return _beginning_of(workflow, trace.TraceFlags.SAMPLED)
+    return _root_context(workflow, trace.TraceFlags.SAMPLED)
 
 
-def _beginning_of(workflow: str, flags: int) -> trace.SpanContext:
+def _root_context(workflow: str, flags: int) -> trace.SpanContext:
     """Returns the first span of a workflow's trace.
 
-    It is made of the id, so all processes agree without telling each other.
+    It is made of the id, so all processes agree without adding each other.
     """
     made = blake2b(workflow.encode(), digest_size=24).digest()
     trace_id, span_id = int.from_bytes(made[:16], "big"), int.from_bytes(made[16:], "big")
@@ -138,8 +138,8 @@ class Telemetry:
         self._passes: dict[tuple[str, int], _Pass] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self._store_lost: float | None = None
-        self._moved = self._looked = time.monotonic()
-        self._waits = 0.0
+        self._last_progress = self._last_probe = time.monotonic()
+        self._oldest_wait = 0.0
 
     def __repr__(self) -> str:
         return f"<Telemetry: {len(self._passes)} passes under way>"
@@ -161,15 +161,15 @@ class Telemetry:
             case StepRaised(workflow, token, key, error):
                 self._step_ended(workflow, token, key, error)
             case StepRecorded(workflow, token, key):
-                self._moved = time.monotonic()
+                self._last_progress = time.monotonic()
                 self._step_ended(workflow, token, key.removeprefix(FAILED))
             case Retried(workflow):
-                self._failures.add(1, _of(workflow, then="retry"))
+                self._failures.add(1, _attributes(workflow, then="retry"))
             case GaveUp(workflow, reason):
-                self._failures.add(1, _of(workflow, then="failed"))
-                self._tell_later(workflow, self._life(workflow, reason))
+                self._failures.add(1, _attributes(workflow, then="failed"))
+                self._add_span_later(workflow, self._add_workflow_span(workflow, reason))
             case ClaimLost(workflow):
-                self._lost.add(1, _of(workflow))
+                self._lost.add(1, _attributes(workflow))
             case StoreLost():
                 self._store_lost = time.monotonic()
             case StoreBack():
@@ -178,9 +178,9 @@ class Telemetry:
                 pass
 
     def _pass_began(self, event: PassBegan) -> None:
-        self._moved = time.monotonic()
+        self._last_progress = time.monotonic()
         inside = trace.set_span_in_context(
-            trace.NonRecordingSpan(self._beginning_of(event.workflow))
+            trace.NonRecordingSpan(self._sampled_root(event.workflow))
         )
         about: dict[str, str | int] = {
             "durable.workflow": event.workflow,
@@ -193,12 +193,14 @@ class Telemetry:
         token = context.attach(trace.set_span_in_context(span))
         self._passes[event.workflow, event.token] = _Pass(span, token)
         if event.lapses:
-            self._ended.add(1, _of(event.workflow, ending="lapsed"))
-            self._tell_later(event.workflow, self._lapse(event, inside, time.time_ns()))
+            self._ended.add(1, _attributes(event.workflow, ending="lapsed"))
+            self._add_span_later(
+                event.workflow, self._add_lapsed_span(event, inside, time.time_ns())
+            )
 
     def _pass_ended(self, event: PassEnded) -> None:
-        self._moved = time.monotonic()
-        self._ended.add(1, _of(event.workflow, ending=event.ending))
+        self._last_progress = time.monotonic()
+        self._ended.add(1, _attributes(event.workflow, ending=event.ending))
         if (under_way := self._passes.pop((event.workflow, event.token), None)) is None:
             return
         for span, _ in under_way.steps.values():
@@ -210,7 +212,7 @@ class Telemetry:
         under_way.span.end()
         context.detach(under_way.token)
         if event.ending == "completed":
-            self._tell_later(event.workflow, self._life(event.workflow))
+            self._add_span_later(event.workflow, self._add_workflow_span(event.workflow))
 
     def _step_ended(self, workflow: str, token: int, key: str, error: str = "") -> None:
         under_way = self._passes.get((workflow, token))
@@ -223,34 +225,31 @@ class Telemetry:
         if error:
             span.set_status(trace.StatusCode.ERROR, error)
         else:
-            self._durations.record(time.monotonic() - began, _of(workflow))
+            self._durations.record(time.monotonic() - began, _attributes(workflow))
         span.end()
 
     # A whole life
 
-    def _beginning_of(self, workflow: str) -> trace.SpanContext:
+    def _sampled_root(self, workflow: str) -> trace.SpanContext:
         """Returns the parent of all passes.
 
         Whether a trace is sampled follows from its id, so all processes decide alike.
         """
         flags = trace.TraceFlags.SAMPLED
         if isinstance(self._tracer, Tracer):
-            said = self._tracer.sampler.should_sample(
+            sampling = self._tracer.sampler.should_sample(
                 Context(), link_to(workflow).trace_id, queries.body_of(workflow)
             )
-            flags = (
-                trace.TraceFlags.SAMPLED
-                if said.decision is Decision.RECORD_AND_SAMPLE
-                else trace.TraceFlags.DEFAULT
-            )
-        return _beginning_of(workflow, flags)
+            if sampling.decision is not Decision.RECORD_AND_SAMPLE:
+                flags = trace.TraceFlags.DEFAULT
+        return _root_context(workflow, flags)
 
-    def _tell_later(self, workflow: str, telling: Coroutine[object, object, None]) -> None:
+    def _add_span_later(self, workflow: str, adding: Coroutine[object, object, None]) -> None:
         """Adds a span in the background, because it needs data from the store."""
 
-        async def tell() -> None:
+        async def add() -> None:
             try:
-                await telling
+                await adding
             except Exception as error:
                 # the work goes on, or is done and recorded: only a span is missing
                 name = type(error).__name__
@@ -260,11 +259,11 @@ class Telemetry:
                     name,
                 )
 
-        task = asyncio.create_task(tell())
+        task = asyncio.create_task(add())
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _life(self, workflow: str, reason: str = "") -> None:
+    async def _add_workflow_span(self, workflow: str, reason: str = "") -> None:
         """Adds the span of a workflow's whole life."""
         one = await status(self._store, workflow)
         if one is None or one.first is None:
@@ -279,20 +278,14 @@ class Telemetry:
             span.set_status(trace.StatusCode.ERROR, reason)
         span.end()
 
-    async def _lapse(self, event: PassBegan, inside: Context, ended: int) -> None:
+    async def _add_lapsed_span(self, event: PassBegan, inside: Context, ended: int) -> None:
         """Adds the span of a pass whose worker died.
 
         It lasts from the last earlier record until the new pass began.
         """
         history = await self._store.checkpointer.history(event.workflow)
-        last = max(
-            (
-                _nanoseconds(written.at)
-                for written in history.values()
-                if written.token != event.token
-            ),
-            default=ended,
-        )
+        earlier = [written.at for written in history.values() if written.token != event.token]
+        last = max(map(_nanoseconds, earlier), default=ended)
         about = {"durable.workflow": event.workflow, "durable.ending": "lapsed"}
         span = self._tracer.start_span(
             f"{queries.body_of(event.workflow)} pass",
@@ -324,13 +317,13 @@ class Telemetry:
                 first = [
                     one.due for one in await self._store.due(now, limit=1) if one.due is not None
                 ]
-                self._waits = (now - first[0]).total_seconds() if first else 0.0
-                self._oldest.set(self._waits)
+                self._oldest_wait = (now - first[0]).total_seconds() if first else 0.0
+                self._oldest.set(self._oldest_wait)
             except Exception as error:  # the worker notices by itself, and `health` says it
                 log.debug("nobody knows what is due: %s", type(error).__name__)
-            self._looked = time.monotonic()
+            self._last_probe = time.monotonic()
             await asyncio.sleep(every)
-            self._lag.set(max(0.0, time.monotonic() - self._looked - every))
+            self._lag.set(max(0.0, time.monotonic() - self._last_probe - every))
 
     def health(self) -> Health:
         """Says whether the worker makes progress, which is more than being connected.
@@ -341,19 +334,19 @@ class Telemetry:
         nothing to do.
         """
         now = time.monotonic()
-        if now - self._looked > _LONG:
-            return Health(False, f"the event loop has been blocked for {now - self._looked:.0f} s")
+        blocked = now - self._last_probe
+        if blocked > _LONG:
+            return Health(False, f"the event loop has been blocked for {blocked:.0f} s")
         if self._store_lost is not None and now - self._store_lost > _LONG:
             return Health(False, f"the store has not answered for {now - self._store_lost:.0f} s")
-        if self._waits > _LONG and not self._passes and now - self._moved > _LONG:
-            return Health(
-                False,
-                f"a workflow has been due for {self._waits:.0f} s, and this worker takes none",
-            )
+        is_idle = not self._passes and now - self._last_progress > _LONG
+        if self._oldest_wait > _LONG and is_idle:
+            overdue = f"a workflow has been due for {self._oldest_wait:.0f} s"
+            return Health(False, f"{overdue}, and this worker takes none")
         return Health(True, f"{len(self._passes)} passes under way")
 
 
-def _of(workflow: str, **more: str) -> Mapping[str, str]:
+def _attributes(workflow: str, **more: str) -> Mapping[str, str]:
     return {"durable.body": queries.body_of(workflow), **more}
 
 

@@ -1,5 +1,7 @@
 """`durable_console.look` of version 0.1."""
 
+from datetime import datetime
+
 from durable_console._service.queries import (
     FAILING,
     LATE,
@@ -8,13 +10,13 @@ from durable_console._service.queries import (
     Asking,
     Group,
     Result,
+    WorkflowFilter,
     all_in,
     answer_of,
     asked,
     asking,
     awaited,
     body_of,
-    broken,
     check_queue,
     failed,
     groups,
@@ -51,3 +53,8 @@ __all__ = [
     "results",
     "stuck",
 ]
+
+
+async def broken(store: Store, since: datetime | None, reason: str) -> list[Group]:
+    """Returns what failed, by reason; with `since`, also what is retrying."""
+    return await WorkflowFilter(since=since, reason=reason).groups(store)

@@ -10,9 +10,11 @@ from durable_console.web.pages import (
     facts,
     hour,
     plain,
-    told,
     visible,
     worker_names,
+)
+from durable_console.web.pages import (
+    stream_excerpts as told,
 )
 
 __all__ = [

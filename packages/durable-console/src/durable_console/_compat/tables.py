@@ -7,9 +7,11 @@ from durable_console.cli.tables import (
     record,
     stats,
     table,
-    told,
     workflow,
     workflows,
+)
+from durable_console.cli.tables import (
+    stream_entry as told,
 )
 
 __all__ = [

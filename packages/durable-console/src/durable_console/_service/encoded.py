@@ -1,6 +1,4 @@
-"""A store with a custom codec: shows what that has sealed, and refuses to write with another codec
-than the application's.
-"""
+"""Stores with a custom codec: shows sealed texts, and refuses to write with a wrong codec."""
 
 from __future__ import annotations
 
@@ -42,9 +40,7 @@ class Revealing:
 
     @property  # type: ignore[misc]
     def __class__(self) -> type:  # pyright: ignore[reportIncompatibleMethodOverride]
-        """The store's class, so that `isinstance` finds its optional protocols: that does not ask
-        `__getattr__`.
-        """
+        """The store's class: `isinstance` does not ask `__getattr__` for optional protocols."""
         return type(self._store)
 
     async def workflows(
@@ -57,35 +53,35 @@ class Revealing:
         limit: int = 100,
     ) -> Sequence[Listed]:
         """See `Catalog`."""
-        return self._shown(
-            await self._store.workflows(prefix=prefix, state=state, after=after, limit=limit)
-        )
+        page = await self._store.workflows(prefix=prefix, state=state, after=after, limit=limit)
+        return self._reveal_page(page)
 
     async def recent(
         self, /, *, before: tuple[datetime, str] | None = None, limit: int = 100
     ) -> Sequence[Listed]:
         """See `Catalog`."""
-        return self._shown(await self._store.recent(before=before, limit=limit))
+        return self._reveal_page(await self._store.recent(before=before, limit=limit))
 
     async def due(self, before: datetime, /, *, limit: int = 100) -> Sequence[Listed]:
         """See `Catalog`."""
-        return self._shown(await self._store.due(before, limit=limit))
+        return self._reveal_page(await self._store.due(before, limit=limit))
 
     async def failure(self, workflow: str, /) -> Failure | None:
         """See `Catalog`."""
         failure = self._sealer.reveal(await self._store.failure(workflow))
-        return failure and replace(
-            failure, reason=_explained(failure.reason), trace=_explained(failure.trace)
-        )
+        if failure is None:
+            return None
+        reason = _label_if_sealed(failure.reason)
+        return replace(failure, reason=reason, trace=_label_if_sealed(failure.trace))
 
-    def _shown(self, page: Sequence[Listed]) -> Sequence[Listed]:
-        revealed = map(self._sealer.reveal, page)
-        return [
-            replace(one, reason=_explained(one.reason))
-            if one.reason and is_sealed(one.reason)
-            else one
-            for one in revealed
-        ]
+    def _reveal_page(self, page: Sequence[Listed]) -> Sequence[Listed]:
+        return [self._reveal(one) for one in page]
+
+    def _reveal(self, one: Listed) -> Listed:
+        one = self._sealer.reveal(one)
+        if one.reason and is_sealed(one.reason):
+            return replace(one, reason=_label_if_sealed(one.reason))
+        return one
 
 
 def revealing(store: Store, *, is_codec_assumed: bool = False) -> Store:
@@ -99,7 +95,7 @@ def revealing(store: Store, *, is_codec_assumed: bool = False) -> Store:
     return cast("Store", Revealing(store, is_codec_assumed=is_codec_assumed))
 
 
-def _explained(text: str) -> str:
+def _label_if_sealed(text: str) -> str:
     return label_of(text) + UNREADABLE if is_sealed(text) else text
 
 
@@ -139,9 +135,8 @@ async def check_codec(store: Store, workflow: str) -> None:
         if other is not None:
             await _has_readable_records(store, other, is_assumed=is_assumed)
     except NotParsed as unreadable:
-        raise ValueError(
-            f"nothing was changed, because {explain(unreadable)}" + f". {_IF_DEFAULT}" * is_assumed
-        ) from None
+        message = f"nothing was changed, because {explain(unreadable)}"
+        raise ValueError(f"{message}. {_IF_DEFAULT}" if is_assumed else message) from None
     if is_assumed and not has_records and other is None and await status(store, workflow):
         raise ValueError(
             f"nothing was changed, because no record shows the codec of {workflow!r}: {ADVICE}. "
@@ -170,9 +165,7 @@ async def _comes_after_the_first(store: Store, workflow: str, unreadable_key: st
 
 
 async def _latest_with_records(store: Store, *, but: str) -> str | None:
-    """Returns the workflow of this queue that ran last or, if none has run, any that has
-    records.
-    """
+    """Returns the workflow of this queue that ran last, or else any that has records."""
     for find in (store.recent, store.workflows):
         for one in await find(limit=_NEIGHBOURS):
             if one.records and not one.other_queue and one.workflow != but:

@@ -30,9 +30,7 @@ _AGO = re.compile(rf"(\d+(?:\.\d+)?)\s*({'|'.join(_UNITS)})")
 
 
 def spelled(text: str) -> str:
-    """Returns text for a terminal in which every character can be seen: no escape sequence gets
-    through.
-    """
+    """Returns text for a terminal with invisible characters spelled out, escapes included."""
     return INVISIBLE.sub(lambda found: f"<{ord(found[0]):04X}>", text)
 
 
@@ -46,11 +44,9 @@ def shortened(text: str, most: int) -> str:
 
 def cut(text: str, most: int) -> str:
     """Returns the beginning of a long text, and how much more there is."""
-    return (
-        text
-        if len(text) <= most
-        else f"{text[:most]}\n… {count(len(text) - most, 'more character')}"
-    )
+    if len(text) <= most:
+        return text
+    return f"{text[:most]}\n… {count(len(text) - most, 'more character')}"
 
 
 def count(number: int, one: str, many: str = "") -> str:
@@ -89,9 +85,7 @@ def tick(duration: timedelta) -> str:
 
 
 def distance(duration: timedelta) -> str:
-    """Returns a distance in one unit, which changes late enough to stay precise: 95 s, 80 min, 36
-    h, 3 d.
-    """
+    """Returns a duration in one unit, which changes late: 95 s, 80 min, 36 h, 3 d."""
     seconds = abs(duration.total_seconds())
     for size, unit, most in ((1, "s", 99.5), (_MINUTE, "min", 99.5), (_HOUR, "h", 47.5)):
         if seconds < size * most:
@@ -112,14 +106,13 @@ def at(moment: datetime, now: datetime, zone: tzinfo | None = UTC) -> str:
 
     `None` is the zone of this machine.
     """
-    moment, now, days = moment.astimezone(zone), now.astimezone(zone), abs((moment - now).days)
-    return (
-        f"{moment:%H:%M}"
-        if moment.date() == now.date()
-        else f"{moment:%a %H:%M}"
-        if days < 6
-        else f"{moment:%d %b}"
-    )
+    days = abs((moment - now).days)
+    local = moment.astimezone(zone)
+    if local.date() == now.astimezone(zone).date():
+        return f"{local:%H:%M}"
+    if days < 6:
+        return f"{local:%a %H:%M}"
+    return f"{local:%d %b}"
 
 
 def exact(moment: datetime) -> str:
@@ -129,31 +122,27 @@ def exact(moment: datetime) -> str:
 
 
 def as_text(value: object, *, lines: bool = False) -> str:
-    """Returns a value as JSON on one line, or on several where that is easier to read; a string is
-    returned unchanged.
-    """
+    """Returns a string as it is, and another value as JSON; with `lines`, indented if long."""
     if isinstance(value, str):
         return value
     if isinstance(value, Torn):
         return f"torn: {value.reason}"
     try:
         short = json.dumps(value, ensure_ascii=False)
-        return (
-            short
-            if not lines or len(short) <= 72
-            else json.dumps(value, ensure_ascii=False, indent=2)
-        )
+        if lines and len(short) > 72:
+            return json.dumps(value, ensure_ascii=False, indent=2)
+        return short
     except (TypeError, ValueError):  # a codec of one's own may carry more than JSON
         return repr(value)
 
 
 _MOST_CHOICES = 8
+_UNLISTABLE = frozenset({"", "bool", "str", "int", "float", "list", "dict"})
 _MEANT = {"true": "true", "yes": "true", "false": "false", "no": "false", "none": "null"}
 
 
 def value_of(text: str, wanted: str = "") -> object:
-    """Reads a value that somebody typed, as JSON. Where only text is wanted it needs no quotation
-    marks.
+    """Reads a typed value as JSON. Where only text is wanted it needs no quotation marks.
 
     Nothing else is guessed: an answer cannot be taken back. Raises: `ValueError`.
     """
@@ -172,21 +161,16 @@ def value_of(text: str, wanted: str = "") -> object:
 
 
 def choices(wanted: str) -> list[str]:
-    """Returns all answers that a workflow takes, as JSON; none where they are too many for buttons,
-    or cannot be listed.
-    """
+    """Returns all valid answers as JSON; none if they are too many for buttons, or unlimited."""
     found = ["true", "false"] if wanted == "bool" else wanted.split("|")
-    if len(found) > _MOST_CHOICES or {
-        "",
-        "bool",
-        "str",
-        "int",
-        "float",
-        "list",
-        "dict",
-    }.intersection(found):
+    if len(found) > _MOST_CHOICES or _UNLISTABLE.intersection(found):
         return []
     return [json.dumps(json.loads(one), ensure_ascii=False) for one in found]
+
+
+def error_line(kind: str, message: str) -> str:
+    """Returns a recorded exception as the last line of a traceback shows it."""
+    return f"{kind}: {message}" if message else kind
 
 
 def headline(reason: str) -> str:
@@ -199,10 +183,10 @@ def pattern(reason: str) -> str:
 
     The name of the error stays as it is.
     """
-    error, colon, message = headline(reason).partition(": ")
-    if not error.isidentifier():
-        error, colon, message = "", "", headline(reason)
-    return error + colon + re.sub(r"\w*\d\w*", "…", message)
+    line = headline(reason)
+    error, colon, _ = line.partition(": ")
+    kept = error + colon if error.isidentifier() else ""
+    return kept + re.sub(r"\w*\d\w*", "…", line.removeprefix(kept))
 
 
 def moment_of(text: str, now: datetime, zone: tzinfo | None = None) -> datetime:
@@ -215,10 +199,13 @@ def moment_of(text: str, now: datetime, zone: tzinfo | None = None) -> datetime:
         return now - timedelta(seconds=float(found[1]) * _UNITS[found[2]])
     try:
         if re.fullmatch(r"\d{1,2}:\d{2}", text):
-            here, (hour, minute) = now.astimezone(zone), map(int, text.split(":"))
+            here = now.astimezone(zone)
+            hour, minute = map(int, text.split(":"))
             at = here.replace(hour=hour, minute=minute, second=0, microsecond=0)
             return at if at <= here else at - timedelta(days=1)
         read = datetime.fromisoformat(text)
     except ValueError:
         raise ValueError(f"{text!r} is no time: write 14:00, 30d, 2h or 2026-12-01") from None
-    return read if read.tzinfo else read.replace(tzinfo=zone) if zone else read.astimezone()
+    if read.tzinfo:
+        return read
+    return read.replace(tzinfo=zone) if zone else read.astimezone()

@@ -1,32 +1,109 @@
-"""Runs again what has failed, for the command and for the page."""
+"""The changes that an operator can make to workflows, for the CLI and the web pages alike."""
 
 from __future__ import annotations
 
+import asyncio
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+
+import durable_core
+from durable_console._service import queries
 from durable_console._service.encoded import check_codec
-from durable_core import Store, keys
-from durable_core.contract import Listed
+from durable_core import NotParsed, Store, history
+from durable_core.contract import Listed, Recorded
+from durable_flow.fork import fork
 
 
-async def run_again(store: Store, one: Listed) -> None:
-    """Lets a failed or retrying workflow run now.
+@dataclass(frozen=True, slots=True)
+class WorkflowHandle:
+    """One workflow to change. `open` has checked that the store's codec may write to it.
+
+    `listed` is its status at that time, or `None` if it does not exist. All methods raise
+    `ValueError` or a `DurableError` when they refuse.
+    """
+
+    store: Store
+    workflow: str
+    listed: Listed | None
+
+    @classmethod
+    async def open(cls, store: Store, workflow: str) -> WorkflowHandle:
+        """Returns the handle of a workflow, or refuses a codec that is not the application's."""
+        await check_codec(store, workflow)
+        return cls(store, workflow, await durable_core.status(store, workflow))
+
+    async def answer(self, key: str, value: object) -> Recorded:
+        """Answers a wait, and returns the answer that counts: it may be an earlier one."""
+        return await durable_core.answer(self.store, self.workflow, key, value)
+
+    async def retry(self) -> None:
+        """Runs the workflow now, if it exists."""
+        queries.check_queue(self.listed)
+        if self.listed is not None:
+            await retry(self.store, self.listed)
+
+    async def fork(self, new: str, before: str) -> None:
+        """Starts the workflow `new` with the records that this one had before a call."""
+        queries.check_queue(self.listed)
+        await fork(self.store, self.workflow, new, before=before)
+
+    async def cancel(self, reason: str) -> None:
+        """Requests the cancellation of the workflow, in whichever queue it is."""
+        await durable_core.cancel(self.store, self.workflow, reason)
+
+    async def delete(self) -> int:
+        """Deletes the workflow, and returns how many records it had."""
+        queries.check_queue(self.listed)
+        return await durable_core.delete(self.store, self.workflow)
+
+    async def has_failed_in_cleanup(self) -> bool:
+        """Returns whether the workflow has failed after it got `Cancelled`."""
+        if self.listed is None or self.listed.state not in queries.FAILING:
+            return False
+        try:
+            records = await self.store.checkpointer.load(self.workflow)
+        except NotParsed:  # a damaged record must not block a cancellation
+            return False
+        return history.cancellation_point(records) is not None
+
+
+async def retry(store: Store, one: Listed) -> None:
+    """Runs a failed or retrying workflow now.
 
     A step with `retry=` has recorded when its next attempt is due, and would wait for that. So it
     gets a new round of attempts.
     """
-    if one.state == "retrying" and (
-        waits := [wait.key for wait in one.waiting if wait.kind == "time"]
-    ):
+    timers = [wait.key for wait in one.waiting if wait.kind == "time"]
+    if one.state == "retrying" and timers:
         records = await store.checkpointer.load(one.workflow)
-        for step in waits:
-            last = 0
-            while f"{keys.AGAIN}{last + 1}:{step}" in records:
-                last += 1
-            match records.get(f"{keys.AGAIN}{last}:{step}"):
-                case {"due": str()} if step not in records:
-                    await check_codec(store, one.workflow)
-                    await store.checkpointer.supply(
-                        one.workflow, f"{keys.AGAIN}{last + 1}:{step}", None
-                    )
-                case _:
-                    pass
+        for step in timers:
+            if step not in records and history.next_attempt_due(records, step) is not None:
+                await check_codec(store, one.workflow)
+                key = history.next_attempt_key(records, step)
+                await store.checkpointer.supply(one.workflow, key, None)
     await store.scheduler.make_due(one.workflow, revive=True)
+
+
+def in_own_queue(workflows: Sequence[Listed]) -> list[Listed]:
+    """Returns the workflows of the store's queue; raises `ValueError` if all are in others."""
+    own = [one for one in workflows if not one.other_queue]
+    if not own:
+        queries.check_queue(*workflows)
+    return own
+
+
+async def retry_all(
+    store: Store, workflows: Sequence[Listed], *, at_once: int, on_progress: Callable[[int], object]
+) -> None:
+    """Retries workflows in batches of `at_once`, and stops after a batch with an error.
+
+    `on_progress` gets the number that each batch has retried, also for the batch with the error.
+    """
+    for first in range(0, len(workflows), at_once):
+        batch = [retry(store, one) for one in workflows[first : first + at_once]]
+        # not a task group: an error must not cancel the others, which could not be counted then
+        outcomes = await asyncio.gather(*batch, return_exceptions=True)  # noqa: TID251
+        errors = [outcome for outcome in outcomes if outcome is not None]
+        on_progress(len(outcomes) - len(errors))
+        if errors:
+            raise errors[0]

@@ -1,6 +1,4 @@
-"""What the page and the command both ask a store: one workflow, all that failed, what needs
-somebody.
-"""
+"""What the CLI and the web pages read from a store: lists, failures, open questions."""
 
 from __future__ import annotations
 
@@ -10,11 +8,11 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime, timedelta, tzinfo
+from typing import NamedTuple
 
 from durable_console._service import encoded, formatting
-from durable_core import NotParsed, Retry, result, status
-from durable_core import Store as Store
-from durable_core.contract import Failed, Listed, State, Wait, Written
+from durable_core import NotParsed, Retry, Store, result, status
+from durable_core.contract import Failed, Listed, State, Wait, WorkerSeen, Written
 
 LATE = timedelta(minutes=1)
 """A workflow that is due for longer than this needs attention: no worker takes it."""
@@ -28,7 +26,7 @@ FAILING: tuple[State, ...] = ("failed", "retrying")
 # one branch may ask while another works
 _WAITING: tuple[State, ...] = ("waiting", "sleeping", "retrying", "running")
 _PAGE = 1_000
-_LOOK = 100
+_SAMPLE = 100
 _MOST_SHOWN = 200
 
 
@@ -47,9 +45,7 @@ class Group:
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """How a workflow ended: "finished" with its result on one line, or "cancelled" with the
-    reason.
-    """
+    """How a workflow ended: "finished" with its result on one line, or "cancelled" and why."""
 
     state: str
     said: str
@@ -69,7 +65,72 @@ class Asking:
 
     def number(self, one: str = "waits", many: str = "wait") -> str:
         """Returns how many they are, with a noun or a verb."""
-        return "at least " * (not self.are_all) + formatting.count(len(self.workflows), one, many)
+        number = formatting.count(len(self.workflows), one, many)
+        return number if self.are_all else f"at least {number}"
+
+
+class Question(NamedTuple):
+    """What an agent asks: the kind of question, the tool or node, and its arguments."""
+
+    kind: str
+    tool: str
+    arguments: object
+
+
+@dataclass(frozen=True, slots=True)
+class WorkflowFilter:
+    """Which workflows `durable list` and the list pages show.
+
+    Attributes:
+        prefix: The beginning of their ids.
+        state: Their state, for `page`.
+        before: The latest time of their last change, for a `page` that `is_by_time`.
+        after: The id that the previous `page` ended with.
+        since: The earliest time of their last failure, for `failures` and `groups`.
+        reason: A part of the reason of that failure, for `failures` and `groups`.
+    """
+
+    prefix: str = ""
+    state: State | None = None
+    before: datetime | None = None
+    after: str | None = None
+    since: datetime | None = None
+    reason: str = ""
+
+    @property
+    def is_by_time(self) -> bool:
+        """Whether a page is ordered by the last change. Otherwise it is ordered by id."""
+        return self.state is None and not self.prefix
+
+    async def page(self, store: Store, limit: int) -> Sequence[Listed]:
+        """Returns the next workflows. Raises `ValueError` for a filter that no store supports."""
+        if self.is_by_time:
+            cursor = None if self.before is None else (self.before, self.after or "")
+            return await latest(store, before=cursor, limit=limit)
+        if self.before is not None:
+            raise ValueError(
+                "Look for a time, or for a state and an id: the store cannot look for both at once"
+            )
+        return await store.workflows(
+            prefix=self.prefix, state=self.state, after=self.after, limit=limit
+        )
+
+    async def failures(self, store: Store, states: Sequence[State] = ("failed",)) -> list[Listed]:
+        """Returns all failed workflows, the latest failure first."""
+        return await failed(
+            store, prefix=self.prefix, since=self.since, reason=self.reason, states=states
+        )
+
+    async def groups(self, store: Store, *, with_retrying: bool = False) -> list[Group]:
+        """Returns the failures by reason.
+
+        With `since` they always include retrying workflows: what broke a moment ago has not used
+        up its attempts.
+        """
+        states: Sequence[State] = FAILING if with_retrying or self.since else ("failed",)
+        # also those before `since`, which show whether a reason is new
+        failures = await failed(store, prefix=self.prefix, reason=self.reason, states=states)
+        return groups(failures, self.since)
 
 
 def body_of(workflow: str) -> str:
@@ -78,20 +139,20 @@ def body_of(workflow: str) -> str:
 
 
 async def moment(store: Store, text: str | None, zone: tzinfo | None = None) -> datetime | None:
-    """Returns the moment that somebody typed, by the store's clock; `None` where nothing was
-    typed.
-    """
+    """Returns the time that somebody typed, by the store's clock; `None` for no text."""
     return formatting.moment_of(text, await store.scheduler.now(), zone) if text else None
 
 
 async def answer_of(store: Store, workflow: str, key: str, text: str) -> object:
-    """Reads what somebody typed as an answer: as text where the workflow asks for text, and as JSON
-    otherwise.
-    """
+    """Reads a typed answer: as text where the workflow asks for text, and otherwise as JSON."""
+    return formatting.value_of(text, await wait_type(store, workflow, key))
+
+
+async def wait_type(store: Store, workflow: str, key: str) -> str:
+    """Returns the type that a workflow waits for under a key, or "" if it is unknown."""
     one = await status(store, workflow)
-    return formatting.value_of(
-        text, next((wait.type for wait in one.waiting if wait.key == key), "") if one else ""
-    )
+    waits = () if one is None else one.waiting
+    return next((wait.type for wait in waits if wait.key == key), "")
 
 
 async def latest(
@@ -128,15 +189,12 @@ async def failed(
     reason: str = "",
     states: Sequence[State] = ("failed",),
 ) -> list[Listed]:
-    """Returns what failed, the last one first: at `since` or later, and with a text in its
-    reason.
-    """
+    """Returns what failed since a time and with a text in its reason, the latest first."""
     chosen = [
         one
         for state in states
         async for one in all_in(store, state, prefix)
-        if reason in (one.reason or "")
-        and (since is None or (one.failed_at is not None and one.failed_at >= since))
+        if reason in (one.reason or "") and _has_failed_since(one, since)
     ]
     return sorted(chosen, key=_when_failed, reverse=True)
 
@@ -146,78 +204,69 @@ def groups(failures: Sequence[Listed], since: datetime | None = None) -> list[Gr
 
     The order within a group stays.
     """
-    by_reason: defaultdict[tuple[str, str], list[Listed]] = defaultdict(list)
-    before = set[tuple[str, str]]()
+    by_cause: defaultdict[tuple[str, str], list[Listed]] = defaultdict(list)
+    old_causes = set[tuple[str, str]]()
     for one in failures:
-        names = body_of(one.workflow), formatting.pattern(one.reason or "")
-        if since is None or (one.failed_at is not None and one.failed_at >= since):
-            by_reason[names].append(one)
-        if since is not None and (
-            one.failed_at is None or _first_failed(one, one.failed_at) < since
-        ):
-            before.add(names)
-    found = (
-        Group(*names, ones, since is not None and names not in before)
-        for names, ones in by_reason.items()
-    )
+        cause = body_of(one.workflow), formatting.pattern(one.reason or "")
+        if _has_failed_since(one, since):
+            by_cause[cause].append(one)
+        if since is None or one.failed_at is None or _first_failed(one, one.failed_at) < since:
+            old_causes.add(cause)
+    found = [
+        Group(body, reason, workflows, is_new=(body, reason) not in old_causes)
+        for (body, reason), workflows in by_cause.items()
+    ]
     return sorted(found, key=lambda group: -len(group.workflows))
 
 
+def _has_failed_since(one: Listed, since: datetime | None) -> bool:
+    return since is None or (one.failed_at is not None and one.failed_at >= since)
+
+
 def _first_failed(one: Listed, last: datetime) -> datetime:
-    """Returns about when a workflow began to fail, from the last failure, their number, and the
-    usual delays in between.
-    """
-    usual = Retry()
-    delays = (one.attempt or 1) - (2 if one.state == "retrying" else 1)
-    return last - sum(
-        (min(usual.first * 2 ** min(number, 20), usual.most) * 0.75 for number in range(delays)),
-        timedelta(0),
-    )
-
-
-async def broken(store: Store, since: datetime | None, reason: str) -> list[Group]:
-    """Returns what failed, by reason; with `since`, also what is still tried again: it may have
-    broken a moment ago.
-    """
-    return groups(
-        await failed(store, reason=reason, states=FAILING if since else ("failed",)), since
-    )
+    """Estimates when a workflow began to fail, from its attempts and the default backoff."""
+    default = Retry()
+    retries = (one.attempt or 1) - (2 if one.state == "retrying" else 1)
+    first = last
+    for number in range(retries):
+        longest = min(default.first * 2 ** min(number, 20), default.most)
+        first -= longest * 0.75  # the mean of the jitter
+    return first
 
 
 async def stuck(store: Store, *, prefix: str = "", limit: int) -> list[Listed]:
-    """Returns what may need somebody: what failed, tries again, is late, or waits for an answer
-    without a time limit.
+    """Returns what may need an operator: failed, retrying, late, or waiting without a deadline.
 
     If there are more than `limit`, each of the four kinds gets an equal share. A workflow that
     waits for a child is left out: only the child may need attention.
     """
-
-    async def page(state: State) -> Sequence[Listed]:
-        if state == "waiting":
-            found: list[Listed] = []
-            async for one in all_in(store, state, prefix):
-                if (wait := awaited(one)) is None or wait.kind != "child":
-                    found.append(one)
-                if len(found) == limit:
-                    break
-            return found
-        if state != "due":
-            return await store.workflows(prefix=prefix, state=state, limit=limit)
-        if not prefix:
-            return await late(store, limit=limit)
-        before = await store.scheduler.now() - LATE
-        return [
-            one
-            async for one in all_in(store, state, prefix)
-            if one.due is not None and one.due <= before
-        ][:limit]
-
     async with asyncio.TaskGroup() as group:
-        pages = [group.create_task(page(state)) for state in STUCK]
-    chosen = [task.result() for task in pages]
-    if sum(map(len, chosen)) > limit:
-        chosen = [page[: max(1, limit // len(STUCK))] for page in chosen]
-    return [one for page in chosen for one in page]
+        tasks = [group.create_task(_stuck_in(store, state, prefix, limit)) for state in STUCK]
+    pages = [task.result() for task in tasks]
+    if sum(map(len, pages)) > limit:
+        share = max(1, limit // len(STUCK))
+        pages = [page[:share] for page in pages]
+    return [one for page in pages for one in page]
+
+
+async def _stuck_in(store: Store, state: State, prefix: str, limit: int) -> Sequence[Listed]:
+    if state == "waiting":
+        found: list[Listed] = []
+        async for one in all_in(store, state, prefix):
+            wait = awaited(one)
+            if wait is None or wait.kind != "child":
+                found.append(one)
+            if len(found) == limit:
+                break
+        return found
+    if state != "due":
+        return await store.workflows(prefix=prefix, state=state, limit=limit)
+    if not prefix:
+        return await late(store, limit=limit)
+    before = await store.scheduler.now() - LATE
+    due = all_in(store, state, prefix)
+    overdue = [one async for one in due if one.due is not None and one.due <= before]
+    return overdue[:limit]
 
 
 async def asking(
@@ -228,21 +277,25 @@ async def asking(
     A store cannot filter for them. So if very many workflows of one body sleep or wait, only the
     first ones are checked, unless `all_of_them` is true.
     """
-    found, are_all, size = list[Listed](), True, _PAGE if all_of_them else _LOOK
+    found: list[Listed] = []
+    are_all = True
+    size = _PAGE if all_of_them else _SAMPLE
     for state in _WAITING:
         after: str | None = None
         while counts[state]:
             page = await store.workflows(prefix=prefix, state=state, after=after, limit=size)
-            found += [one for one in page if await _asks(store, one)]
+            found += [one for one in page if await _has_open_question(store, one)]
             if len(page) < size:
                 break
-            after, body = page[-1].workflow, body_of(page[-1].workflow)
+            after = page[-1].workflow
+            body = body_of(after)
             if not all_of_them and body_of(page[0].workflow) == body:
-                after, are_all = f"{body}0", False  # no character is between a slash and a zero
+                after = f"{body}0"  # no character is between a slash and a zero
+                are_all = False
     return Asking(found, are_all)
 
 
-async def _asks(store: Store, one: Listed) -> bool:
+async def _has_open_question(store: Store, one: Listed) -> bool:
     """Whether a workflow waits for an answer.
 
     While a branch runs, the store may still list questions that were answered.
@@ -260,71 +313,62 @@ async def late(store: Store, *, limit: int) -> Sequence[Listed]:
 
 
 def check_queue(*chosen: Listed | None) -> None:
-    """Refuses, with `ValueError`, workflows of another queue: their workers would hear nothing of
-    what is done in this one.
-    """
+    """Raises `ValueError` for a workflow of another queue: its workers would not be woken."""
     for one in chosen:
         if one is not None and one.other_queue and one.state != "finished":
             queue = formatting.spelled(one.other_queue)
+            workflow = formatting.spelled(one.workflow)
             raise ValueError(
-                f"{formatting.spelled(one.workflow)} is in the queue {queue}: start the command with "
-                f"--queue {queue}"
+                f"{workflow} is in the queue {queue}: start the command with --queue {queue}"
             )
 
 
 def awaited(one: Listed) -> Wait | None:
-    """Returns the first thing that somebody else has to send, an answer or a message; otherwise the
-    first child.
-    """
+    """Returns the first wait for an answer or a message; otherwise the first for a child."""
     coming = [wait for wait in one.waiting if wait.kind != "time"]
     return min(coming, key=lambda wait: wait.kind == "child", default=None)
 
 
-def asked(history: Mapping[str, Written], key: str) -> tuple[str, str, object]:
-    """Returns what an agent asks under a key, as durable-ai records it: the kind of question, the
-    tool, and its arguments.
-
-    They are empty where the body itself asks.
-    """
+def asked(history: Mapping[str, Written], key: str) -> Question:
+    """Returns what an agent asks under a key, as durable-ai records it; empty for other waits."""
     match history[f"{key}/asked"].value if f"{key}/asked" in history else None:
         case {"kind": str(kind), "tool": str(tool), "arguments": object() as arguments}:
-            return kind, tool, arguments
+            return Question(kind, tool, arguments)
         case _:
             node = key.removesuffix("/answer")  # of a graph
     match history[node].value if node in history else None:
         case {"interrupt": [object() as question]}:
-            return "interrupt", node, question
+            return Question("interrupt", node, question)
         case {"interrupt": object(), "text": str(text)}:  # JSON has no such value
-            return "interrupt", node, text
+            return Question("interrupt", node, text)
         case _:
-            return "", "", None
+            return Question("", "", None)
 
 
 async def results(store: Store, workflows: Sequence[Listed]) -> dict[str, Result]:
     """Returns the results of the finished ones among some workflows."""
-
-    async def ask(workflow: str) -> None:
-        try:
-            ended = await result(store, workflow)
-        except NotParsed:
-            given[workflow] = Result("finished", encoded.UNREADABLE)
-            return
-        if isinstance(ended, Failed):
-            given[workflow] = Result("cancelled", ended.reason)
-        elif ended is not None and ended.value is not None:
-            given[workflow] = Result(
-                "finished",
-                formatting.shortened(
-                    formatting.as_text(ended.value).replace("\n", " "), _MOST_SHOWN
-                ),
-            )
-
-    given: dict[str, Result] = {}
+    finished = [one.workflow for one in workflows if one.state == "finished"]
     async with asyncio.TaskGroup() as group:
-        for one in workflows:
-            if one.state == "finished":
-                group.create_task(ask(one.workflow))
-    return given
+        tasks = {one: group.create_task(_result_of(store, one)) for one in finished}
+    return {one: found for one, task in tasks.items() if (found := task.result()) is not None}
+
+
+async def _result_of(store: Store, workflow: str) -> Result | None:
+    try:
+        ended = await result(store, workflow)
+    except NotParsed:
+        return Result("finished", encoded.UNREADABLE)
+    if isinstance(ended, Failed):
+        return Result("cancelled", ended.reason)
+    if ended is None or ended.value is None:
+        return None
+    line = formatting.as_text(ended.value).replace("\n", " ")
+    return Result("finished", formatting.shortened(line, _MOST_SHOWN))
+
+
+def busy_first(workers: Sequence[WorkerSeen]) -> list[WorkerSeen]:
+    """Sorts workers: those that hold a workflow first, then by their last heartbeat."""
+    return sorted(workers, key=lambda one: (one.holds > 0, one.at), reverse=True)
 
 
 def _when_failed(one: Listed) -> tuple[bool, datetime | None]:

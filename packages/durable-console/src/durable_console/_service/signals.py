@@ -12,9 +12,7 @@ from durable_core.signalling import is_signal, signals_in
 
 
 def signals_as_answers(history: Mapping[str, Written]) -> Mapping[str, Written]:
-    """Returns a history in which the first signal for each wait looks like an answer that a client
-    wrote.
-    """
+    """Returns a history in which the first signal for each wait looks like a client's answer."""
     shown = {
         key: written
         for key, written in history.items()
@@ -22,7 +20,8 @@ def signals_as_answers(history: Mapping[str, Written]) -> Mapping[str, Written]:
     }
     if len(shown) == len(history):
         return history
-    for signal in reversed(signals_in({key: written.value for key, written in history.items()})):
+    values = {key: written.value for key, written in history.items()}
+    for signal in reversed(signals_in(values)):
         answer = history.get(signal.key)
         if answer is None:
             shown[signal.key] = Written(signal.value, history[signal.entry].at)

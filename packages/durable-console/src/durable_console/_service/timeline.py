@@ -1,34 +1,45 @@
-"""What happened to one workflow, read from its records: rows with instants, and the passes that
-wrote them.
-"""
+"""The timeline of one workflow: a row for each call, and the passes that wrote the records."""
 
 from __future__ import annotations
 
 import re
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
-from itertools import pairwise, takewhile
+from itertools import pairwise
 from typing import Literal, TypeAlias
 
+from durable_console._service.formatting import error_line
 from durable_console._service.signals import signals_as_answers
 from durable_core import keys
-from durable_core.contract import Failure, Listed, Wait, Written
+from durable_core.contract import Failed, Failure, Listed, Wait, Written
+from durable_core.history import (
+    attempt_key,
+    attempt_keys,
+    call_of,
+    child_end_key,
+    child_failure_kind,
+    format_1_keys,
+    parent_of,
+    read_attempt,
+    read_outcome,
+)
 
 Kind: TypeAlias = Literal["step", "answer", "message", "sleep", "child", "work", "failure"]
 
-_AWAITED: Mapping[str, Kind] = {
+_KIND_OF_WAIT: Mapping[str, Kind] = {
     "time": "sleep",
     "message": "message",
     "value": "answer",
     "child": "child",
 }
-_SAME = timedelta(milliseconds=1)
+_CLOCK_TOLERANCE = timedelta(milliseconds=1)
 
 
 @dataclass(frozen=True, slots=True)
 class Attempt:
-    """An attempt of a step that failed and was tried again."""
+    """A failed attempt of a step. `due` is the time of the next one."""
 
     began: datetime
     ended: datetime
@@ -38,10 +49,10 @@ class Attempt:
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """One thing that the body asked for, or what it does now, or its last failure.
+    """One call of the workflow, its current work, or its last failure.
 
-    `began` is `None` where the store does not tell. Without `ended` it is still to come, at `due`
-    if there is a deadline. `child` is the workflow that was started.
+    `began` is `None` where the store does not have it. Without `ended` the call is pending, until
+    `due` if there is a deadline. `child` is the workflow that the call has started.
     """
 
     name: str
@@ -67,7 +78,7 @@ class Row:
 
 @dataclass(frozen=True, slots=True)
 class PassSeen:
-    """What the records tell of one pass: from its first sign to its last.
+    """One pass, from its first record to its last.
 
     `was_cut` says that another pass followed, and no recorded wait explains why. The pass failed,
     its worker died or was stopped, or it waited under a limit, which leaves no record.
@@ -81,7 +92,7 @@ class PassSeen:
 
 
 @dataclass(frozen=True, slots=True)
-class Story:
+class Timeline:
     """A workflow's rows and passes in order, its messages, its input and its outcome.
 
     `parent` is the workflow that started it. `cancelled` holds the reason and the time of a request
@@ -100,12 +111,10 @@ class Story:
 
     @property
     def was_cancelled(self) -> bool:
-        """Whether it ended as cancelled. A body that is asked to end may also go on and finish."""
-        match self.outcome and self.outcome.value:
-            case {keys.CANCELLED: str()}:
-                return not self.ended_in_format_1  # which had no cancellations
-            case _:
-                return False
+        """Whether it ended as cancelled. A workflow may also catch `Cancelled` and finish."""
+        if self.outcome is None or self.ended_in_format_1:  # which had no cancellations
+            return False
+        return isinstance(read_outcome(self.outcome.value), Failed)
 
     @property
     def children(self) -> Mapping[str, str]:
@@ -113,220 +122,182 @@ class Story:
         return {row.name: row.child for row in self.rows if row.child}
 
 
-def story(
+def build_timeline(
     one: Listed, history: Mapping[str, Written], failure: Failure | None, now: datetime
-) -> Story:
-    """Reads the story of a workflow out of its records."""
+) -> Timeline:
+    """Returns the timeline of a workflow, from its status, its history and its last failure."""
     history = signals_as_answers(history)
-    of_format_1 = frozenset(
-        takewhile(keys.FORMAT.__ne__, history) if keys.FORMAT in history else ()
-    )
-    found = (
-        _result(key, written, history)
-        if key in of_format_1 and keys.is_former_name(key)
-        else _row(key, written, history, now)
-        for key, written in history.items()
-    )
-    rows = [row for row in found if row is not None]
+    reader = _RowReader(history, now)
+    rows = reader.recorded_rows()
     messages = tuple(written for key, written in history.items() if key.startswith(keys.INBOX))
-    tries = [attempt.due for row in rows for attempt in row.attempts]
-    ends = [row.ended for row in rows if row.kind != "step"]
-    # a pass that chooses whom to tell ends there
-    told = [_written_at(key, history) for key in (keys.CANCEL, keys.CANCELLED)]
-    passes = _passes(history, [*tries, *ends, *told, *(written.at for written in messages)])
-    known, failed_step = {row.name for row in rows}, _failed_step(failure)
-    if one.state not in ("finished", "failed"):
-        waits = [wait for wait in one.waiting if wait.key not in known and wait.key != keys.INPUT]
-        # One branch may ask while another works. What else a running workflow waited for may be
-        # over.
-        rows += [
-            _awaited(wait, history)
-            for wait in waits
-            if one.state != "running" or wait.kind == "value"
-        ]
+
+    wakeups = [attempt.due for row in rows for attempt in row.attempts]
+    wakeups += [row.ended for row in rows if row.kind != "step"]
+    # a pass ends when it has recorded which call raises `Cancelled`
+    wakeups += [reader.written_at(keys.CANCEL), reader.written_at(keys.CANCELLED)]
+    wakeups += [written.at for written in messages]
+
+    recorded = {row.name for row in rows}
+    rows += [reader.wait_row(wait) for wait in _open_waits(one) if wait.key not in recorded]
+    failed_step = _failed_step(failure)
     if one.state == "running":
-        since = [moment for moment in (one.last, one.moved) if moment is not None]
-        rows.append(Row("at work", "work", max(since, default=now)))
-    elif (
-        failure is not None
-        and one.state in ("retrying", "failed")
-        # such a row tells of its failures itself
-        and not any(row.name == failed_step and row.attempts for row in rows)
-    ):
-        rows.append(
-            Row(failed_step or "last failure", "failure", ended=failure.at, has_failed=True)
-        )
+        activity = [moment for moment in (one.last, one.moved) if moment is not None]
+        rows.append(Row("at work", "work", max(activity, default=now)))
+    elif failure is not None and one.state in ("retrying", "failed"):
+        is_shown = any(row.name == failed_step and row.attempts for row in rows)
+        if not is_shown:
+            name = failed_step or "last failure"
+            rows.append(Row(name, "failure", ended=failure.at, has_failed=True))
     rows.sort(key=lambda row: row.began or row.ended or now)
-    return Story(
+
+    return Timeline(
         tuple(rows),
-        passes,
+        _passes(history, [at for at in wakeups if at is not None]),
         messages,
         input=history.get(keys.INPUT),
         outcome=history.get(keys.OUTCOME),
         cancelled=history.get(keys.CANCEL),
-        parent=_parent(history),
+        parent=parent_of(reader.values) or "",
         failed_step=failed_step,
-        ended_in_format_1=keys.OUTCOME in of_format_1,
+        ended_in_format_1=keys.OUTCOME in reader.of_format_1,
     )
+
+
+def _open_waits(one: Listed) -> list[Wait]:
+    """Returns what a workflow is known to wait for, apart from its input."""
+    if one.state in ("finished", "failed"):
+        return []
+    waits = [wait for wait in one.waiting if wait.key != keys.INPUT]
+    if one.state == "running":  # one branch may ask while another works; other waits may be over
+        return [wait for wait in waits if wait.kind == "value"]
+    return waits
 
 
 def _failed_step(failure: Failure | None) -> str:
-    """Returns the name of the step that failed, from the traceback's last line or from the reason;
-    empty if unknown.
+    """Returns the name of the step that failed, or "" if it is unknown.
+
+    A store has no field for it, so the worker puts it into the stored texts.
     """
-    found = None if failure is None else re.search(r"^in step '(.*)'\n?\Z", failure.trace, re.M)
+    if failure is None:
+        return ""
+    in_trace = re.search(r"^in step '(.*)'\n?\Z", failure.trace, re.M)
     # a pass that only found the next attempt not due yet has no traceback
-    if failure is not None and found is None:
-        found = re.match(r"step '(.*?)': ", failure.reason)
+    found = in_trace or re.match(r"step '(.*?)': ", failure.reason)
     return "" if found is None else found[1]
 
 
-def _parent(history: Mapping[str, Written]) -> str:
-    match history[keys.PARENT].value if keys.PARENT in history else None:
-        case [str(parent), str()] | [str(parent), str(), int()]:
-            return parent
-        case _:
-            return ""
+class _RowReader:
+    """Turns the records of one workflow into rows."""
 
+    def __init__(self, history: Mapping[str, Written], now: datetime) -> None:
+        self._history = history
+        self._now = now
+        self.values = {key: written.value for key, written in history.items()}
+        self.of_format_1 = format_1_keys(self.values)
 
-def _awaited(wait: Wait, history: Mapping[str, Written]) -> Row:
-    """Returns the row of something that the workflow waits for now."""
-    return Row(
-        wait.key, _AWAITED[wait.kind], _written_at(keys.UNTIL + wait.key, history), due=wait.due
-    )
+    def written_at(self, key: str) -> datetime | None:
+        """Returns when a record was written, or `None` if there is none."""
+        return self._history[key].at if key in self._history else None
 
+    def recorded_rows(self) -> list[Row]:
+        """Returns a row for each call that has left a record."""
+        rows = (self._row(key, written) for key, written in self._history.items())
+        return [row for row in rows if row is not None]
 
-def _row(key: str, written: Written, history: Mapping[str, Written], now: datetime) -> Row | None:
-    """Returns the row that a record stands for, or `None` for one that belongs to another row."""
-    if key.startswith(keys.SLEEP):
+    def wait_row(self, wait: Wait) -> Row:
+        """Returns the row of something that the workflow waits for now."""
+        began = self.written_at(keys.UNTIL + wait.key)
+        return Row(wait.key, _KIND_OF_WAIT[wait.kind], began, due=wait.due)
+
+    def _row(self, key: str, written: Written) -> Row | None:
+        """Returns the row that a record stands for, or `None` if it belongs to another row."""
+        if key in self.of_format_1 and keys.is_former_name(key):
+            return self._result_row(key, written)
+        call = call_of(key)
+        if key.startswith(keys.SLEEP):
+            return self._sleep_row(key, written)
+        if key.startswith(keys.READ):
+            began = self.written_at(keys.UNTIL + call)
+            return Row(call, "message", began, written.at, written=written)
+        if key.startswith(keys.CHILD):
+            return self._child_row(call, written)
+        if key == attempt_key(call, 1):
+            return self._attempts_row(call)
+        name = key.removeprefix(keys.FAILED)
+        if keys.is_reserved(name) or name == keys.INPUT:
+            return None
+        return self._result_row(key, written)
+
+    def _sleep_row(self, key: str, written: Written) -> Row:
         try:
             due = datetime.fromisoformat(str(written.value))
         except ValueError:  # a step with such a name, in a workflow that began in data format 1
-            return _result(key, written, history)
-        return Row(
-            key.removeprefix(keys.SLEEP),
-            "sleep",
-            written.at,
-            due if due <= now else None,
-            due,
-            written,
+            return self._result_row(key, written)
+        ended = due if due <= self._now else None
+        return Row(call_of(key), "sleep", written.at, ended, due, written)
+
+    def _result_row(self, key: str, written: Written) -> Row:
+        """Returns the row of an answer, or of a step's result or failure."""
+        name = key.removeprefix(keys.FAILED)
+        asked = self.written_at(keys.UNTIL + name)
+        if asked is not None or written.token is None:
+            return Row(name, "answer", asked, written.at, written=written)
+        began = self.written_at(keys.START + name) if written.took is None else _began(written)
+        row = Row(name, "step", began, written.at, written=written)
+        return replace(row, has_failed=name != key, attempts=self._attempts(name))
+
+    def _child_row(self, call: str, started: Written) -> Row:
+        row = Row(call, "child", started.at, child=str(started.value))
+        end_key = child_end_key(self.values, call)
+        if end_key is None or end_key not in self._history:
+            return row
+        end = self._history[end_key]
+        return replace(
+            row, ended=end.at, written=end, has_failed=bool(child_failure_kind(end.value))
         )
-    if key.startswith(keys.READ):
-        name = key.removeprefix(keys.READ)
-        return Row(
-            name, "message", _written_at(keys.UNTIL + name, history), written.at, written=written
-        )
-    if key.startswith(keys.CHILD):
-        return _child(key.removeprefix(keys.CHILD), written, history)
-    if key.startswith(f"{keys.AGAIN}1:"):
-        return _untold(key.partition(":")[2].partition(":")[2], history)
-    name = key.removeprefix(keys.FAILED)
-    if keys.is_reserved(name) or name == keys.INPUT:
-        return None
-    return _result(key, written, history)
 
-
-def _result(key: str, written: Written, history: Mapping[str, Written]) -> Row:
-    """Returns the row of an answer, or of a step's result or failure."""
-    name = key.removeprefix(keys.FAILED)
-    asked = _written_at(keys.UNTIL + name, history)
-    if asked is not None or written.token is None:
-        return Row(name, "answer", asked, written.at, written=written)
-    began = (
-        _written_at(keys.START + name, history)
-        if written.took is None
-        else written.at - written.took
-    )
-    return Row(
-        name,
-        "step",
-        began,
-        written.at,
-        written=written,
-        has_failed=name != key,
-        attempts=_attempts(name, history),
-    )
-
-
-def _child(name: str, started: Written, history: Mapping[str, Written]) -> Row:
-    """Returns the row of a workflow that this one has started."""
-    ended = history.get(f"{keys.ENDED}{started.value}")
-    row = Row(name, "child", started.at, child=str(started.value))
-    if ended is None:
+    def _attempts_row(self, step: str) -> Row | None:
+        """Returns the row of a step that has only failed attempts; `None` if it has a result."""
+        attempts = self._attempts(step)
+        if step in self._history or keys.FAILED + step in self._history or not attempts:
+            return None
+        last = attempts[-1]
+        row = Row(step, "step", attempts[0].began, due=last.due, attempts=attempts)
+        if last.due is None:
+            return replace(row, ended=last.ended, has_failed=True)
         return row
-    match ended.value:
-        case {"kind": str()}:
-            return replace(row, ended=ended.at, written=ended, has_failed=True)
-        case _:
-            return replace(row, ended=ended.at, written=ended)
+
+    def _attempts(self, step: str) -> tuple[Attempt, ...]:
+        """Returns the failed attempts of a step, over all rounds."""
+        attempts: list[Attempt] = []
+        for key in attempt_keys(self.values, step):
+            written = self._history[key]
+            failed = read_attempt(written.value)
+            if failed is not None:
+                reason = error_line(failed.kind, failed.message)
+                attempts.append(Attempt(_began(written), written.at, reason, failed.due))
+        return tuple(attempts)
 
 
-def _written_at(key: str, history: Mapping[str, Written]) -> datetime | None:
-    return history[key].at if key in history else None
+def _began(written: Written) -> datetime:
+    """Returns when the work on a record began."""
+    return written.at - (written.took or timedelta(0))
 
 
-def _attempts(name: str, history: Mapping[str, Written]) -> tuple[Attempt, ...]:
-    """Returns the attempts of the step that failed."""
-    found: list[Attempt] = []
-    number = 1
-    while (written := history.get(f"{keys.AGAIN}{number}:{name}")) is not None:
-        number += 1
-        match written.value:
-            case {"kind": str(kind), "message": str(message), "due": str() | None as due}:
-                began, next_one = (
-                    written.at - (written.took or timedelta(0)),
-                    None if due is None else datetime.fromisoformat(due),
-                )
-                found.append(
-                    Attempt(began, written.at, f"{kind}: {message}" if message else kind, next_one)
-                )
-            case _:  # somebody revived the workflow: its attempts are counted from one again
-                pass
-    return tuple(found)
-
-
-def _untold(name: str, history: Mapping[str, Written]) -> Row | None:
-    """Returns the row of a step that has only failed so far; `None` where another record tells of
-    it.
-    """
-    attempts = _attempts(name, history)
-    if name in history or keys.FAILED + name in history or not attempts:
-        return None
-    last = attempts[-1]
-    ended = last.ended if last.due is None else None
-    return Row(
-        name,
-        "step",
-        attempts[0].began,
-        ended,
-        last.due,
-        has_failed=last.due is None,
-        attempts=attempts,
-    )
-
-
-def _passes(
-    history: Mapping[str, Written], arrivals: Sequence[datetime | None]
-) -> tuple[PassSeen, ...]:
-    """Returns the passes that left records, each with the time that those span."""
-    spans: dict[int, tuple[str, datetime, datetime]] = {}
+def _passes(history: Mapping[str, Written], wakeups: Sequence[datetime]) -> tuple[PassSeen, ...]:
+    """Returns the passes that left records. `wakeups` are the times that explain a new pass."""
+    by_token: defaultdict[int, list[Written]] = defaultdict(list)
     for written in history.values():
         if written.token is not None:
-            began, ended = written.at - (written.took or timedelta(0)), written.at
-            _, first, last = spans.get(written.token, ("", began, ended))
-            spans[written.token] = (written.worker, min(began, first), max(ended, last))
-    found = [PassSeen(token, *spans[token]) for token in sorted(spans)]
-    for number, (seen, following) in enumerate(pairwise(found)):
-        found[number] = replace(
-            seen, was_cut=not _is_explained(seen.began, following.began, arrivals)
-        )
-    return tuple(found)
-
-
-def _is_explained(
-    began: datetime, following: datetime, arrivals: Sequence[datetime | None]
-) -> bool:
-    """Says whether something came, between the beginnings of two passes, that the first may have
-    waited for.
-    """
-    return any(at is not None and began <= at <= following + _SAME for at in arrivals)
+            by_token[written.token].append(written)
+    passes: list[PassSeen] = []
+    for token in sorted(by_token):
+        records = by_token[token]
+        began = min(map(_began, records))
+        ended = max(written.at for written in records)
+        passes.append(PassSeen(token, records[-1].worker, began, ended))
+    for index, (current, following) in enumerate(pairwise(passes)):
+        latest = following.began + _CLOCK_TOLERANCE
+        was_woken = any(current.began <= at <= latest for at in wakeups)
+        passes[index] = replace(current, was_cut=not was_woken)
+    return tuple(passes)

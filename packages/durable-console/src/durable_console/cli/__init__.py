@@ -7,8 +7,8 @@ import os
 import click
 
 from durable_console.cli import read, replay, write
-from durable_console.cli.options import Trouble, takes_store, use
-from durable_core import Store
+from durable_console.cli.options import Trouble
+from durable_console.cli.serve import console_
 
 _COMMANDS: list[click.Command] = [
     read.list_,
@@ -27,6 +27,7 @@ _COMMANDS: list[click.Command] = [
     write.supply,
     write.fork_,
     write.sweep,
+    console_,
 ]
 
 
@@ -49,35 +50,4 @@ def main(url: str | None, app: str | None) -> None:
         os.environ["DURABLE_APP"] = app
 
 
-@main.command("console")
-@click.argument("address", metavar="[URL]", required=False)
-@click.option("--write", is_flag=True, help="Also let people answer, run again, cancel and delete.")
-@click.option(
-    "--host", default="127.0.0.1", show_default=True, help="Beyond this machine a token is needed."
-)
-@click.option("--port", default=8090, show_default=True, help="0 takes a free one.")
-@click.option("--open", "opens", is_flag=True, help="Open it in the browser.")
-@takes_store
-def console_(
-    address: str | None,
-    write: bool,
-    host: str,
-    port: int,
-    opens: bool,
-    url: str | None,
-    queue: str | None,
-    options: tuple[str, ...],
-) -> None:
-    """Open a page that shows the workflows.
-
-    `durable console sqlite:///shop.db`"""
-
-    async def serve(store: Store) -> None:
-        from durable_console.cli.serve import serve
-
-        await serve(store, address or url or "", host=host, port=port, may_write=write, opens=opens)
-
-    use(address or url, queue, options, serve)
-
-
-__all__ = ["Trouble", "main"]
+__all__ = ["Trouble", "console_", "main"]

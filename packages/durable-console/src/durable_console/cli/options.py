@@ -1,6 +1,4 @@
-"""What every command has in common: it opens a store, and says in one sentence what a person can
-put right.
-"""
+"""What all commands share: the options that open a store, and errors as one sentence."""
 
 from __future__ import annotations
 
@@ -98,7 +96,7 @@ def use(
     # it would log every try, and the final error message is enough
     logging.getLogger("psycopg.pool").setLevel("ERROR")
     try:
-        asyncio.run(_opened(url, app, _options(queue, options), command))
+        asyncio.run(_run_with_store(url, app, _store_options(queue, options), command))
     except KeyboardInterrupt:
         raise click.exceptions.Exit(_INTERRUPTED) from None
     except (click.ClickException, click.exceptions.Exit, click.Abort):
@@ -117,7 +115,7 @@ def use(
         raise Trouble(f"{type(first).__name__}: {first} (DURABLE_DEBUG=1 shows where)") from None
 
 
-def _options(queue: str | None, own: Sequence[str]) -> dict[str, object]:
+def _store_options(queue: str | None, own: Sequence[str]) -> dict[str, object]:
     """Returns the options for opening a store."""
     found: dict[str, object] = {}
     if queue is not None:
@@ -131,29 +129,29 @@ def _options(queue: str | None, own: Sequence[str]) -> dict[str, object]:
     return found
 
 
-async def _opened(
+async def _run_with_store(
     url: str | None,
     app: str | None,
     options: Mapping[str, object],
     command: Callable[[Store], Awaitable[None]],
 ) -> None:
-    async with await _store(url, app, options) as store:
-        if not _lists(store):
+    async with await _choose_store(url, app, options) as store:
+        if not _has_catalog(store):
             which = f"of {app}" if app else f"for {str(url).partition(':')[0]}://"
             raise Trouble(f"the store {which} has no catalog, so it cannot be looked at")
         await command(encoded.revealing(store, is_codec_assumed=not app))
 
 
-async def _store(
+async def _choose_store(
     url: str | None, app: str | None, options: Mapping[str, object]
 ) -> AbstractAsyncContextManager[object]:
     """Returns the application's store, or the one at the URL with the application's codec."""
     if not app:
-        return _at(url, options)
+        return _open_url(url, options)
     loaded = await application.load(app)
     if application.is_codec(loaded):
-        return _at(url, {**options, "codec": loaded})
-    if not isinstance(loaded, AbstractAsyncContextManager) and not _lists(loaded):
+        return _open_url(url, {**options, "codec": loaded})
+    if not isinstance(loaded, AbstractAsyncContextManager) and not _has_catalog(loaded):
         raise Trouble(
             f"--app {app} is a {type(loaded).__name__}: name a codec, a store, or a function that "
             "returns one"
@@ -171,7 +169,7 @@ async def _store(
     return nullcontext(loaded)
 
 
-def _at(url: str | None, options: Mapping[str, object]) -> AbstractAsyncContextManager[Store]:
+def _open_url(url: str | None, options: Mapping[str, object]) -> AbstractAsyncContextManager[Store]:
     """Returns the store at a URL. By default, a command creates no file and no schema."""
     if not url:
         raise Trouble("which store? Name it with --store sqlite:///shop.db, or set DURABLE_URL")
@@ -179,26 +177,32 @@ def _at(url: str | None, options: Mapping[str, object]) -> AbstractAsyncContextM
     return open_store(url, **{**defaults, **options})
 
 
-def _lists(store: object) -> TypeGuard[Store]:
+def _has_catalog(store: object) -> TypeGuard[Store]:
     return hasattr(store, "counts")
 
 
 async def known(store: Store, workflow: str) -> Listed:
     """Returns one workflow. Raises: `Trouble` where there is none of that id."""
-    if (one := await status(store, workflow)) is not None:
-        return one
-    like = await store.workflows(prefix=workflow, limit=1) if workflow else ()
-    raise Trouble(
-        f"there is no workflow {workflow}" + (f", but there is {like[0].workflow}" if like else "")
-    )
+    one = await status(store, workflow)
+    if one is None:
+        raise await not_found(store, workflow)
+    return one
+
+
+async def not_found(store: Store, workflow: str) -> Trouble:
+    """Returns the error for an unknown id. It suggests a workflow whose id begins with it."""
+    message = f"there is no workflow {workflow}"
+    if workflow and (similar := await store.workflows(prefix=workflow, limit=1)):
+        message += f", but there is {similar[0].workflow}"
+    return Trouble(message)
 
 
 def print_json(value: Mapping[str, object]) -> None:
     """Prints one object on one line."""
-    click.echo(json.dumps(value, ensure_ascii=False, default=_plain))
+    click.echo(json.dumps(value, ensure_ascii=False, default=_to_json))
 
 
-def _plain(value: object) -> object:
+def _to_json(value: object) -> object:
     if isinstance(value, datetime):
         return value.isoformat()
     return value.total_seconds() if isinstance(value, timedelta) else formatting.as_text(value)

@@ -1,12 +1,10 @@
-"""The commands that only look: what runs, what is stuck, why one failed, and whether the store is
-set up well.
-"""
+"""The commands that only read: lists, one workflow, statistics and checks."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
-from dataclasses import asdict
+from dataclasses import asdict, dataclass
 from datetime import datetime, timedelta
 
 import click
@@ -16,7 +14,17 @@ from durable_console._service.encoded import read_history
 from durable_console.cli import tables
 from durable_console.cli.options import Trouble, known, print_json, with_store
 from durable_core import Store
-from durable_core.contract import State, Streams
+from durable_core.contract import Listed, State, Streams
+
+_NO_SCHEMA = ("durable_redis",)  # its `__main__` has other commands only
+
+
+@dataclass(frozen=True, slots=True)
+class _Listing:
+    """The workflows that `list` prints, and a line below them."""
+
+    workflows: Sequence[Listed]
+    footer: str = ""
 
 
 @click.command("list")
@@ -60,46 +68,54 @@ async def list_(
     """List workflows, the last change first.
 
     With PREFIX, those whose id begins with it."""
-    now, after = await store.scheduler.now(), await queries.moment(store, text)
+    now = await store.scheduler.now()
+    since = await queries.moment(store, text)
+    selection = queries.WorkflowFilter(prefix=prefix, state=state, since=since, reason=reason)
     if group:
-        failures = await queries.failed(store, prefix=prefix, reason=reason, states=queries.FAILING)
-        return _print_groups(queries.groups(failures, after), now, as_json=as_json)
-    said = ""
-    if failed or after or reason:
-        every = await queries.failed(store, prefix=prefix, since=after, reason=reason)
-        found = every[:limit]
-        if len(every) > limit:
-            said = (
-                f"and {formatting.grouped(len(every) - limit)} more: --group puts together what failed "
-                "for one reason"
-            )
+        _print_groups(await selection.groups(store, with_retrying=True), now, as_json=as_json)
+        return
+    if failed or since or reason:
+        listing = await _list_failed(store, selection, limit)
     elif stuck:
-        async with asyncio.TaskGroup() as both:  # each may read much of what is there
-            counting = both.create_task(store.counts())
-            found = await queries.stuck(store, prefix=prefix, limit=limit)
-        counts = counting.result()
-        said = f"in all {', '.join(f'{formatting.grouped(counts[one])} {one}' for one in queries.STUCK)}"
+        listing = await _list_stuck(store, prefix, limit)
     elif asking:
         asked = await queries.asking(store, await store.counts(), prefix, all_of_them=True)
-        found = list(asked.workflows[:limit])
-        said = f"{asked}"
-    elif state is None and not prefix:
-        found = await queries.latest(store, limit=limit)
+        listing = _Listing(asked.workflows[:limit], str(asked))
     else:
-        found = list(await store.workflows(prefix=prefix, state=state, limit=limit))
+        listing = _Listing(await selection.page(store, limit))
     if as_json:
-        for one in found:
+        for one in listing.workflows:
             print_json(asdict(one))
         return
-    click.echo(tables.workflows(found, await queries.results(store, found), now))
-    if said:
-        click.echo(said)
+    results = await queries.results(store, listing.workflows)
+    click.echo(tables.workflows(listing.workflows, results, now))
+    if listing.footer:
+        click.echo(listing.footer)
+
+
+async def _list_failed(store: Store, selection: queries.WorkflowFilter, limit: int) -> _Listing:
+    failures = await selection.failures(store)
+    if len(failures) <= limit:
+        return _Listing(failures)
+    more = formatting.grouped(len(failures) - limit)
+    footer = f"and {more} more: --group puts together what failed for one reason"
+    return _Listing(failures[:limit], footer)
+
+
+async def _list_stuck(store: Store, prefix: str, limit: int) -> _Listing:
+    async with asyncio.TaskGroup() as both:  # each may read much of what is there
+        counting = both.create_task(store.counts())
+        found = await queries.stuck(store, prefix=prefix, limit=limit)
+    counts = counting.result()
+    totals = [f"{formatting.grouped(counts[state])} {state}" for state in queries.STUCK]
+    return _Listing(found, f"in all {', '.join(totals)}")
 
 
 def _print_groups(found: Sequence[queries.Group], now: datetime, *, as_json: bool) -> None:
     if not as_json:
         click.echo(tables.groups(found, now))
-    for group in found if as_json else ():
+        return
+    for group in found:
         ids = [one.workflow for one in group.workflows]
         print_json(
             {"body": group.body, "reason": group.reason, "new": group.is_new, "workflows": ids}
@@ -115,20 +131,18 @@ async def show(store: Store, workflow: str, values: bool, as_json: bool) -> None
     """Show one workflow.
 
     Its steps, what it waits for, and why it failed."""
-    from durable_console._service.timeline import story
+    from durable_console._service.timeline import build_timeline
 
     one = await known(store, workflow)
-    history, failure = await read_history(store, workflow), await store.failure(workflow)
+    history = await read_history(store, workflow)
+    failure = await store.failure(workflow)
     if as_json:
         records = {key: asdict(written) for key, written in history.items()}
         print_json(asdict(one) | {"failure": failure and asdict(failure), "history": records})
         return
     now = await store.scheduler.now()
-    click.echo(
-        tables.workflow(
-            one, story(one, history, failure, now), failure, now, values=values, history=history
-        )
-    )
+    timeline = build_timeline(one, history, failure, now)
+    click.echo(tables.workflow(one, timeline, failure, now, values=values, history=history))
 
 
 @click.command()
@@ -141,19 +155,20 @@ async def watch(store: Store, workflow: str | None) -> None:
     failed.
     """
     while workflow is None:
-        figures = await _figures(store)
+        figures = await _format_stats(store)
         click.clear()
         click.echo(figures)
         await asyncio.sleep(2)
-    seen, told = set[tuple[str, object]](), 0
+    seen = set[tuple[str, datetime]]()
+    last_entry = 0
     streams = store.checkpointer
     while True:
         one = await known(store, workflow)
         while isinstance(streams, Streams) and (
-            entries := await streams.published(workflow, after=told)
+            entries := await streams.published(workflow, after=last_entry)
         ):
-            told = entries[-1].number
-            click.echo("\n".join(map(tables.told, entries)))
+            last_entry = entries[-1].number
+            click.echo("\n".join(map(tables.stream_entry, entries)))
         history = await read_history(store, workflow)
         for key, written in history.items():
             if (key, written.at) not in seen and (line := tables.record(key, written)):
@@ -175,17 +190,15 @@ async def stats(store: Store, as_json: bool) -> None:
 
     How many are in each state, how many end a minute, and who works."""
     if not as_json:
-        click.echo(await _figures(store))
+        click.echo(await _format_stats(store))
         return
     ended = await store.ended(await store.scheduler.now() - timedelta(hours=1))
-    minutes, workers = (
-        [asdict(minute) for minute in ended],
-        [asdict(worker) for worker in await store.workers()],
-    )
+    minutes = [asdict(minute) for minute in ended]
+    workers = [asdict(worker) for worker in await store.workers()]
     print_json({"counts": dict(await store.counts()), "ended": minutes, "workers": workers})
 
 
-async def _figures(store: Store) -> str:
+async def _format_stats(store: Store) -> str:
     now = await store.scheduler.now()
     return tables.stats(
         await store.counts(),
@@ -207,9 +220,10 @@ async def doctor(store: Store, as_json: bool) -> None:
     from durable_console.doctor import examined
 
     findings = await examined(store)
-    for finding in findings if as_json else ():
-        print_json(asdict(finding))
-    if not as_json:
+    if as_json:
+        for finding in findings:
+            print_json(asdict(finding))
+    else:
         click.echo(tables.findings(findings))
     if any(finding.verdict == "bad" for finding in findings):
         raise click.exceptions.Exit(1)
@@ -230,7 +244,7 @@ def schema(store: str, arguments: tuple[str, ...]) -> None:
 
     points = list(entry_points(group="durable.stores", name=store.partition(":")[0]))
     module = points[0].module if points else ""
-    if not module or find_spec(f"{module}.__main__") is None:
+    if not module or module in _NO_SCHEMA or find_spec(f"{module}.__main__") is None:
         raise Trouble(
             f"{store} is not installed, or has no schema: the names are sqlite and postgresql"
         )

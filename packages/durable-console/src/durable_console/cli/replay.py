@@ -30,12 +30,11 @@ class Functions:
 
     def of(self, workflow: str) -> Function | None:
         """Returns the function of a workflow."""
-        name = workflow.partition("/")[0]
-        return (
-            self.named.get(name)
-            or (self.named.get("") if name == workflow else None)
-            or self.fallback
-        )
+        name = queries.body_of(workflow)
+        function = self.named.get(name)
+        if function is None and name == workflow:
+            function = self.named.get("")
+        return function or self.fallback
 
 
 @click.command()
@@ -65,9 +64,9 @@ async def replay(
     functions = _load_functions(code, serves_all=bool(prefix))
     checked = failed = 0
     left_out = Counter[str]()
-    async for workflow in _chosen(store, prefix, finished=finished):
+    async for workflow in _ids_to_check(store, prefix, finished=finished):
         if (function := functions.of(workflow)) is None:
-            left_out[workflow.partition("/")[0]] += 1
+            left_out[queries.body_of(workflow)] += 1
             continue
         if checked == limit:
             click.echo(f"stopped at --limit {limit}: there are more", err=True)
@@ -89,11 +88,10 @@ async def replay(
         raise Trouble(
             f"nothing was checked, because {code} has no function for these workflows: {others}"
         )
-    click.echo(
-        f"{checked} replayed, {failed} incompatible"
-        + (f"; no function for {others}" if others else ""),
-        err=as_json,
-    )
+    summary = f"{checked} replayed, {failed} incompatible"
+    if others:
+        summary += f"; no function for {others}"
+    click.echo(summary, err=as_json)
     if failed:
         raise click.exceptions.Exit(1)
 
@@ -118,7 +116,7 @@ def _load_functions(code: str, *, serves_all: bool) -> Functions:
     )
 
 
-async def _chosen(store: Store, prefix: str, *, finished: bool) -> AsyncIterator[str]:
+async def _ids_to_check(store: Store, prefix: str, *, finished: bool) -> AsyncIterator[str]:
     """Yields the ids to check, each once. Schedules are the library's own workflows."""
     if prefix and await status(store, prefix) is not None:
         yield prefix

@@ -7,24 +7,30 @@ import sys
 
 import click
 
-from durable_console._service import formatting, queries
+from durable_console._service import operations, queries
 from durable_console._service.encoded import check_codec
-from durable_console._service.operations import run_again
-from durable_console.cli.options import Trouble, known, with_store
-from durable_core import NotParsed, Store, cancel, keys
-from durable_core import answer as give_answer
-from durable_core import delete as forget
-from durable_flow.fork import fork
+from durable_console._service.formatting import (
+    as_text,
+    count,
+    exact,
+    grouped,
+    moment_of,
+    spelled,
+    value_of,
+)
+from durable_console._service.operations import WorkflowHandle
+from durable_console.cli.options import Trouble, known, not_found, with_store
+from durable_core import Listed, Store, history
 
-_TOGETHER = 100  # workflows are revived at once, so that the store needs few commits
-_REPORTED = 2.0  # seconds after which long work says how far it is
+_RETRY_BATCH = 100  # workflows are retried at once, so that the store needs few commits
+_PROGRESS_INTERVAL = 2.0  # seconds
 _TEXT = click.option(
     "--text", "is_text", is_flag=True, help="Take the value as text, and not as JSON."
 )
 _YES = click.option("--yes", is_flag=True, help="Do not ask.")
 
 
-def _ask(question: str) -> None:
+def _confirm(question: str) -> None:
     try:
         is_sure = click.confirm(question)
     except click.Abort:  # Ctrl+C, or the input has ended, as under cron
@@ -45,17 +51,11 @@ async def answer(store: Store, workflow: str, key: str, value: str, is_text: boo
     """Answer a workflow that waits.
 
     WORKFLOW gets the VALUE under KEY: true, 12 or '"text"'."""
-    await check_codec(store, workflow)
-    recorded = await give_answer(
-        store,
-        workflow,
-        key,
-        value if is_text else await queries.answer_of(store, workflow, key, value),
-    )
+    handle = await WorkflowHandle.open(store, workflow)
+    parsed = value if is_text else await queries.answer_of(store, workflow, key, value)
+    recorded = await handle.answer(key, parsed)
     if not recorded.first:
-        raise Trouble(
-            f"{workflow} had an answer to {key!r} already: {formatting.as_text(recorded.value)}"
-        )
+        raise Trouble(f"{workflow} had an answer to {key!r} already: {as_text(recorded.value)}")
     click.echo("answered")
 
 
@@ -70,9 +70,8 @@ async def answer(store: Store, workflow: str, key: str, value: str, is_text: boo
 async def send(store: Store, workflow: str, message: str, once: str | None, is_text: bool) -> None:
     """Send a workflow a message."""
     await check_codec(store, workflow)
-    await store.deliver(
-        workflow, message if is_text else formatting.value_of(message), once=once, asked=True
-    )
+    value = message if is_text else value_of(message)
+    await store.deliver(workflow, value, once=once, asked=True)
     click.echo("sent")
 
 
@@ -85,19 +84,19 @@ async def wake(store: Store, workflow: str) -> None:
     A sleep that is not over stays."""
     one = await known(store, workflow)
     queries.check_queue(one)
-    if one.state in ("finished", "failed"):
-        raise Trouble(
-            f"{workflow} has {'finished' if one.state == 'finished' else 'failed: use revive'}"
-        )
+    if one.state == "finished":
+        raise Trouble(f"{workflow} has finished")
+    if one.state == "failed":
+        raise Trouble(f"{workflow} has failed: use revive")
     await store.scheduler.make_due(workflow)
     click.echo("it runs as soon as a worker is free")
 
 
-async def _was_told(store: Store, workflow: str) -> bool:
-    try:
-        return keys.CANCELLED in await store.checkpointer.load(workflow)
-    except NotParsed:  # a damaged record must not block a cancellation
-        return False
+async def _require(handle: WorkflowHandle) -> Listed:
+    """Returns the status of a workflow, or raises `Trouble` if it does not exist."""
+    if handle.listed is None:
+        raise await not_found(handle.store, handle.workflow)
+    return handle.listed
 
 
 @click.command("cancel")
@@ -111,29 +110,25 @@ async def cancel_(store: Store, workflow: str, reason: str, yes: bool) -> None:
     Its body is told, cleans up after itself, and ends. So do the workflows that it has started.
     A failed workflow runs again for that. This cannot be taken back.
     """
-    await check_codec(store, workflow)
-    one = await known(store, workflow)
+    handle = await WorkflowHandle.open(store, workflow)
+    one = await _require(handle)
     if not yes:
-        _ask(f"Cancel {formatting.spelled(workflow)}? It will clean up and end.")
-    was_told = one.state in queries.FAILING and await _was_told(store, workflow)
-    await cancel(store, workflow, reason)
+        _confirm(f"Cancel {spelled(workflow)}? It will clean up and end.")
+    has_failed_in_cleanup = await handle.has_failed_in_cleanup()
+    await handle.cancel(reason)
     if one.state == "finished":  # `cancel` takes a repeat
         raise Trouble(f"{workflow} has ended already")
-    if was_told:
-        click.echo(
-            "it was cancelled before, and its cleanup failed: that is retried as soon as a worker "
-            "is free"
-        )
+    soon = "as soon as a worker is free"
+    if has_failed_in_cleanup:
+        click.echo(f"it was cancelled before, and its cleanup failed: that is retried {soon}")
     elif one.state == "failed":
-        click.echo(
-            "it had failed: it runs again, and will be cancelled as soon as a worker is free"
-        )
+        click.echo(f"it had failed: it runs again, and will be cancelled {soon}")
     elif one.state == "running":
         click.echo(
             "it is running: it will be cancelled at a later step or wait, unless it finishes first"
         )
     else:
-        click.echo("it will be cancelled as soon as a worker is free")
+        click.echo(f"it will be cancelled {soon}")
 
 
 @click.command()
@@ -144,14 +139,13 @@ async def delete(store: Store, workflow: str, yes: bool) -> None:
     """Stop a workflow, and forget it.
 
     It does not clean up after itself. This cannot be undone."""
-    await check_codec(store, workflow)
-    one = await known(store, workflow)
-    queries.check_queue(one)
+    handle = await WorkflowHandle.open(store, workflow)
+    one = await _require(handle)
     if not yes:
-        _ask(
-            f"Forget {formatting.spelled(workflow)} and its {formatting.count(one.records, 'record')}?"
-        )
-    click.echo(f"forgot {formatting.count(await forget(store, workflow), 'record')}")
+        queries.check_queue(one)  # refuse before the question
+        _confirm(f"Forget {spelled(workflow)} and its {count(one.records, 'record')}?")
+    deleted = await handle.delete()
+    click.echo(f"forgot {count(deleted, 'record')}")
 
 
 @click.command()
@@ -172,37 +166,40 @@ async def revive(
     stands: each goes on from where it stopped.
     """
     if workflow is not None:
-        failures = [await known(store, workflow)]
-        queries.check_queue(*failures)
-        if failures[0].state not in queries.FAILING:
+        one = await known(store, workflow)
+        queries.check_queue(one)
+        if one.state not in queries.FAILING:
             raise Trouble(f"{workflow} has not failed")
+        failures = [one]
     elif reason or text or prefix:
         since = await queries.moment(store, text)
-        failures = await queries.failed(
-            store, prefix=prefix, since=since, reason=reason, states=queries.FAILING
-        )
+        selection = queries.WorkflowFilter(prefix=prefix, since=since, reason=reason)
+        failures = await selection.failures(store, queries.FAILING)
     else:
         raise click.UsageError("name a workflow, or select with --reason, --since or --prefix")
-    chosen = [one for one in failures if not one.other_queue]
+    chosen = operations.in_own_queue(failures)
     if not chosen:
-        queries.check_queue(*failures)
         click.echo("no failed workflow matches")
         return
     if workflow is None and not yes:
-        _ask(f"Run {formatting.count(len(chosen), 'workflow')} again?")
+        _confirm(f"Run {count(len(chosen), 'workflow')} again?")
+    await _retry_with_progress(store, chosen)
+    queries.check_queue(*failures)
+
+
+async def _retry_with_progress(store: Store, chosen: list[Listed]) -> None:
     done = 0
+
+    def advance(retried: int) -> None:
+        nonlocal done
+        done += retried
+        bar.update(retried)
+
     try:
         with click.progressbar(length=len(chosen), label="running again", file=sys.stderr) as bar:
-            for first in range(0, len(chosen), _TOGETHER):
-                calls = [run_again(store, one) for one in chosen[first : first + _TOGETHER]]
-                ended = await asyncio.gather(*calls, return_exceptions=True)  # noqa: TID251 - so all that were done are counted
-                done += ended.count(None)
-                bar.update(len(ended))
-                if errors := [error for error in ended if error is not None]:
-                    raise errors[0]
+            await operations.retry_all(store, chosen, at_once=_RETRY_BATCH, on_progress=advance)
     finally:  # also when it is interrupted: the same command then goes on with the rest
-        click.echo(f"{formatting.count(done, 'workflow runs', 'workflows run')} again")
-    queries.check_queue(*failures)
+        click.echo(f"{count(done, 'workflow runs', 'workflows run')} again")
 
 
 @click.command()
@@ -218,21 +215,15 @@ async def supply(store: Store, workflow: str, step: str, value: str, is_text: bo
     there.
     """
     await check_codec(store, workflow)
-    one, records = await known(store, workflow), await store.checkpointer.load(workflow)
+    one = await known(store, workflow)
+    records = await store.checkpointer.load(workflow)
     queries.check_queue(one)
-    if (
-        one.state != "failed"
-        or keys.START + step not in records
-        or step in records
-        or keys.FAILED + step in records
-    ):
+    if one.state != "failed" or not history.is_outcome_unknown(records, step):
         raise Trouble(
             f"supply is only for a step that failed with OutcomeUnknown, and {step!r} of "
             f"{workflow} did not"
         )
-    await store.checkpointer.supply(
-        workflow, step, value if is_text else formatting.value_of(value)
-    )
+    await store.checkpointer.supply(workflow, step, value if is_text else value_of(value))
     await store.scheduler.make_due(workflow, revive=True)
     click.echo("written down; the workflow runs again")
 
@@ -246,10 +237,10 @@ async def fork_(store: Store, workflow: str, new: str, before: str) -> None:
     """Run again from a step, under a new id.
 
     NEW begins with what WORKFLOW had recorded before the step. WORKFLOW stays as it is."""
-    await check_codec(store, workflow)
-    queries.check_queue(await known(store, workflow))
-    await fork(store, workflow, new, before=before)
-    click.echo(f"{formatting.spelled(new)} goes on from {formatting.spelled(before)}")
+    handle = await WorkflowHandle.open(store, workflow)
+    await _require(handle)
+    await handle.fork(new, before)
+    click.echo(f"{spelled(new)} goes on from {spelled(before)}")
 
 
 @click.command()
@@ -265,16 +256,15 @@ async def sweep(store: Store, older: str, yes: bool) -> None:
     """Forget what finished some time ago.
 
     What failed, runs or waits is left alone."""
-    before = formatting.moment_of(older, await store.scheduler.now())
+    before = moment_of(older, await store.scheduler.now())
     if not yes:
-        _ask(f"Forget every workflow that finished before {formatting.exact(before)}?")
-    sweeping, finished = (
-        asyncio.create_task(store.sweep(before)),
-        (await store.counts())["finished"],
-    )
-    while not (await asyncio.wait((sweeping,), timeout=_REPORTED))[0]:
+        _confirm(f"Forget every workflow that finished before {exact(before)}?")
+    sweeping = asyncio.create_task(store.sweep(before))
+    finished = (await store.counts())["finished"]
+    while True:
+        await asyncio.wait((sweeping,), timeout=_PROGRESS_INTERVAL)
+        if sweeping.done():
+            break
         done = finished - (await store.counts())["finished"]
-        click.echo(
-            f"\r{formatting.grouped(max(0, done))} so far; Ctrl+C is safe ", nl=False, err=True
-        )
-    click.echo(f"forgot {formatting.count(await sweeping, 'workflow')}")
+        click.echo(f"\r{grouped(max(0, done))} so far; Ctrl+C is safe ", nl=False, err=True)
+    click.echo(f"forgot {count(await sweeping, 'workflow')}")

@@ -4,8 +4,8 @@ import json
 
 from starlette.datastructures import FormData
 
-from durable_console._service import formatting
-from durable_core import Store, status
+from durable_console._service import formatting, queries
+from durable_core import Store
 from durable_core.answer_types import AnswerField, answer_type
 
 # before the name of a field, which may be "key" or "workflow" like the form's own inputs
@@ -31,14 +31,9 @@ async def answer_from_fields(
 
     Raises: `ValueError`.
     """
-    listed = await status(store, workflow)
-    wait_type = (
-        next((wait.type for wait in listed.waiting if wait.key == key), "") if listed else ""
-    )
-    fields = answer_type(wait_type).fields
-    if {name.removeprefix(PREFIX) for name in form if name.startswith(PREFIX)} != {
-        field.name for field in fields
-    }:
+    fields = answer_type(await queries.wait_type(store, workflow, key)).fields
+    submitted = {name.removeprefix(PREFIX) for name in form if name.startswith(PREFIX)}
+    if submitted != {field.name for field in fields}:
         raise ValueError(
             f"{workflow} does not wait for these fields under {key!r}: load its page again"
         )

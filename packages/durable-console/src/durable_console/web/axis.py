@@ -1,45 +1,38 @@
-"""Time on a line of 100 percent, with the long waits folded: 0.2 s of work and three days of
-waiting fit one picture.
-"""
+"""The time axis, in percent. Long waits are folded, so 0.2 s of work shows beside three days."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from typing import NamedTuple
 
-from durable_console._service.timeline import Story
+from durable_console._service.timeline import Timeline
 
-_NONE = timedelta(0)
+_ZERO = timedelta(0)
 _SHORTEST = timedelta(milliseconds=500)  # a shorter pause is not worth a fold
-_FOLD, _ALL_FOLDS = 11.0, 55.0  # percent of the width: of one fold, and of all of them together
+_FOLD = 11.0  # percent of the width for one fold
+_ALL_FOLDS = 55.0  # and for all of them together
 _LABEL = 5.0  # percent that half a label needs
-_STEPS = [
-    timedelta(seconds=seconds)
-    for seconds in (
-        0.001,
-        0.002,
-        0.005,
-        0.01,
-        0.02,
-        0.05,
-        0.1,
-        0.2,
-        0.5,
-        1,
-        2,
-        5,
-        10,
-        15,
-        30,
-        60,
-        120,
-        300,
-        600,
-        900,
-        1_800,
-    )
-] + [timedelta(hours=hours) for hours in (1, 2, 4, 12, 24)]
+_TICK_INTERVALS = [
+    *(timedelta(milliseconds=number) for number in (1, 2, 5, 10, 20, 50, 100, 200, 500)),
+    *(timedelta(seconds=number) for number in (1, 2, 5, 10, 15, 30)),
+    *(timedelta(minutes=number) for number in (1, 2, 5, 10, 15, 30)),
+    *(timedelta(hours=number) for number in (1, 2, 4, 12, 24)),
+]
+
+
+class _Span(NamedTuple):
+    """A stretch of time that has no place on the line yet."""
+
+    began: datetime
+    ended: datetime
+    folded: bool = False
+
+    @property
+    def seconds(self) -> float:
+        """Its length."""
+        return (self.ended - self.began).total_seconds()
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,18 +57,18 @@ class Axis:
     `now` is the moment marked as the present, or `None` if the workflow has ended.
     """
 
-    def __init__(self, told: Story, now: datetime, *, has_ended: bool) -> None:
+    def __init__(self, told: Timeline, now: datetime, *, has_ended: bool) -> None:
         self.now: datetime | None = None if has_ended else now
-        spans = sorted(_spans(told, now, has_ended=has_ended)) or [(now, now)]
-        stretches = _stretches(spans, max(_busy(spans) * 0.9, _SHORTEST))
+        spans = sorted(_spans(told, now, has_ended=has_ended)) or [_Span(now, now)]
+        stretches = _stretches(spans, max(_busy_time(spans) * 0.9, _SHORTEST))
         dues = [
             row.due
             for row in told.rows
             if row.ended is None and row.due is not None and row.due > now
         ]
         if dues and not has_ended:
-            stretches.append((now, max(dues), True))
-        self.pieces: tuple[Piece, ...] = tuple(_placed(stretches))
+            stretches.append(_Span(now, max(dues), folded=True))
+        self.pieces: tuple[Piece, ...] = tuple(_lay_out(stretches))
 
     def __repr__(self) -> str:
         return f"<Axis of {len(self.pieces)} pieces>"
@@ -96,68 +89,65 @@ class Axis:
             if piece.folded or not piece.duration:
                 continue
             most = max(1, int((piece.right - piece.left) / 11))
-            step = next(
-                (step for step in _STEPS if step >= piece.duration / most),
-                timedelta(days=piece.duration // timedelta(days=1) + 1),
-            )
+            wide_enough = (step for step in _TICK_INTERVALS if step >= piece.duration / most)
+            step = next(wide_enough, timedelta(days=piece.duration.days + 1))
             for number in range(1, int(piece.duration / step) + 1):
                 place = self.at(piece.began + number * step)
                 if piece.left + _LABEL < place < piece.right - _LABEL:
                     yield place, number * step
 
 
-def _spans(told: Story, now: datetime, *, has_ended: bool) -> Iterator[tuple[datetime, datetime]]:
+def _spans(timeline: Timeline, now: datetime, *, has_ended: bool) -> Iterator[_Span]:
     """Yields when something happened: waiting is what lies in between."""
-    for seen in told.passes:
-        yield seen.began, seen.ended
-    for row in told.rows:
+    for seen in timeline.passes:
+        yield _Span(seen.began, seen.ended)
+    for row in timeline.rows:
         for attempt in row.attempts:
-            yield attempt.began, attempt.ended
+            yield _Span(attempt.began, attempt.ended)
         if row.kind == "work" and row.began is not None:
-            yield row.began, now
+            yield _Span(row.began, now)
         elif row.ended is not None and row.ended <= now:
-            yield (row.began if row.kind == "step" and row.began else row.ended), row.ended
-    if told.input is not None:
-        yield told.input.at, told.input.at
+            began = row.began if row.kind == "step" else None
+            yield _Span(began or row.ended, row.ended)
+    if timeline.input is not None:
+        yield _Span(timeline.input.at, timeline.input.at)
     if not has_ended:
-        yield now, now
+        yield _Span(now, now)
 
 
-def _busy(spans: Sequence[tuple[datetime, datetime]]) -> timedelta:
-    """Returns how much time the spans cover, counting nothing twice."""
-    total, last = _NONE, spans[0][0]
-    for began, ended in spans:
-        total += max(_NONE, ended - max(began, last))
-        last = max(last, ended)
+def _busy_time(spans: Sequence[_Span]) -> timedelta:
+    """Returns how much time sorted spans cover, counting nothing twice."""
+    total = _ZERO
+    covered_until = spans[0].began
+    for span in spans:
+        total += max(_ZERO, span.ended - max(span.began, covered_until))
+        covered_until = max(covered_until, span.ended)
     return total
 
 
-def _stretches(
-    spans: Sequence[tuple[datetime, datetime]], longest: timedelta
-) -> list[tuple[datetime, datetime, bool]]:
-    """Joins spans that lie close together, and puts a fold where a pause is longer."""
-    found: list[tuple[datetime, datetime, bool]] = []
-    began, ended = spans[0]
-    for start, end in spans[1:]:
-        if start - ended > longest:
-            found += [(began, ended, False), (ended, start, True)]
-            began, ended = start, end
-        ended = max(ended, end)
-    return [*found, (began, ended, False)]
+def _stretches(spans: Sequence[_Span], longest: timedelta) -> list[_Span]:
+    """Joins sorted spans that lie close together, and puts a fold where a pause is longer."""
+    found: list[_Span] = []
+    current = spans[0]
+    for span in spans[1:]:
+        if span.began - current.ended > longest:
+            found += [current, _Span(current.ended, span.began, folded=True)]
+            current = span
+        else:
+            current = _Span(current.began, max(current.ended, span.ended))
+    return [*found, current]
 
 
-def _placed(stretches: Sequence[tuple[datetime, datetime, bool]]) -> Iterator[Piece]:
-    folds = sum(folded for *_, folded in stretches)
-    fold = min(_FOLD, _ALL_FOLDS / folds) if folds else 0.0
-    lengths = [(ended - began).total_seconds() for began, ended, folded in stretches if not folded]
+def _lay_out(stretches: Sequence[_Span]) -> Iterator[Piece]:
+    """Gives each fold the same width, and divides the rest by duration."""
+    folds = sum(span.folded for span in stretches)
+    fold_width = min(_FOLD, _ALL_FOLDS / folds) if folds else 0.0
+    rest = 100 - fold_width * folds
+    lengths = [span.seconds for span in stretches if not span.folded]
     least = max(sum(lengths) * 0.03, 1e-6)  # so that a lone instant has room as well
     whole = sum(max(length, least) for length in lengths)
     left = 0.0
-    for began, ended, folded in stretches:
-        width = (
-            fold
-            if folded
-            else max((ended - began).total_seconds(), least) / whole * (100 - fold * folds)
-        )
-        yield Piece(began, ended, round(left, 4), round(left + width, 4), folded)
+    for span in stretches:
+        width = fold_width if span.folded else max(span.seconds, least) / whole * rest
+        yield Piece(span.began, span.ended, round(left, 4), round(left + width, 4), span.folded)
         left += width

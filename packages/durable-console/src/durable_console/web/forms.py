@@ -1,4 +1,4 @@
-"""What a person may do on a page: each takes a form, and returns the page to go to."""
+"""The handlers of the forms: each calls an operation, and returns the page to go to."""
 
 from __future__ import annotations
 
@@ -11,28 +11,31 @@ from urllib.parse import quote
 
 from starlette.datastructures import FormData
 
-from durable_console._service import formatting, queries
+from durable_console._service import operations, queries
 from durable_console._service.encoded import check_codec
-from durable_console._service.operations import run_again
+from durable_console._service.formatting import as_text, shortened
+from durable_console._service.operations import WorkflowHandle
 from durable_console.web.answer_form import answer_from_fields, has_fields
-from durable_core import Listed, Store, answer, cancel, delete, status
-from durable_flow.fork import fork
+from durable_core import Listed, Store
+
+Act: TypeAlias = Callable[[FormData], Awaitable[str]]
 
 
 @dataclass(slots=True)
 class Job:
-    """A group of failed workflows that is run again."""
+    """The progress of a bulk retry."""
 
     reason: str
     all: int
     done: int = 0
 
+    def advance(self, retried: int) -> None:
+        """Counts workflows that were retried."""
+        self.done += retried
+
 
 class Acts:
-    """Changes workflows of a store.
-
-    Long work runs in the background, and `jobs` shows its progress.
-    """
+    """The form handlers by route. A bulk retry runs in the background, and is listed in `jobs`."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
@@ -41,87 +44,76 @@ class Acts:
         self.by_name: Mapping[str, Act] = {
             "answer": self._answer,
             "fork": self._fork,
-            "revive": self._revive,
-            "revive-group": self._revive_group,
+            "revive": self._retry,
+            "revive-group": self._retry_group,
             "cancel": self._cancel,
             "delete": self._delete,
         }
 
-    async def _answer(self, form: FormData) -> str:
-        workflow, key = _text(form, "workflow"), _text(form, "key")
-        reason = str(form.get("why", "")).strip()  # why the answer is no
-        # an agent would read "yes" or "true" as approval
-        is_said = reason.lower() not in ("", "yes", "true")
-        if has_fields(form):
-            value: object = await answer_from_fields(self._store, workflow, key, form)
-        else:
-            value = (
-                reason
-                if is_said
-                else await queries.answer_of(self._store, workflow, key, _text(form, "value"))
-            )
-        recorded = await answer(self._store, workflow, key, value)
-        if not recorded.first:
-            raise ValueError(
-                f"{key!r} was answered before, with "
-                f"{formatting.shortened(formatting.as_text(recorded.value), 200)}"
-            )
-        return page_of(workflow)
+    async def _open(self, form: FormData) -> WorkflowHandle:
+        return await WorkflowHandle.open(self._store, _required(form, "workflow"))
 
-    async def _own(self, form: FormData) -> str:
-        """Returns the workflow of a form, unless it belongs to another queue."""
-        queries.check_queue(await status(self._store, workflow := _text(form, "workflow")))
-        return workflow
+    async def _answer(self, form: FormData) -> str:
+        handle = await self._open(form)
+        key = _required(form, "key")
+        value = await self._read_answer(form, handle.workflow, key)
+        recorded = await handle.answer(key, value)
+        if not recorded.first:
+            earlier = shortened(as_text(recorded.value), 200)
+            raise ValueError(f"{key!r} was answered before, with {earlier}")
+        return page_of(handle.workflow)
+
+    async def _read_answer(self, form: FormData, workflow: str, key: str) -> object:
+        if has_fields(form):
+            return await answer_from_fields(self._store, workflow, key, form)
+        refusal = str(form.get("why", "")).strip()
+        # an agent would read "yes" or "true" as approval
+        if refusal.lower() not in ("", "yes", "true"):
+            return refusal
+        return await queries.answer_of(self._store, workflow, key, _required(form, "value"))
 
     async def _fork(self, form: FormData) -> str:
-        new = _text(form, "new")
-        await fork(self._store, await self._own(form), new, before=_text(form, "step"))
+        handle = await self._open(form)
+        new = _required(form, "new")
+        await handle.fork(new, before=_required(form, "step"))
         return page_of(new)
 
-    async def _revive(self, form: FormData) -> str:
-        workflow = await self._own(form)
-        if (one := await status(self._store, workflow)) is not None:
-            await run_again(self._store, one)
-        return page_of(workflow)
+    async def _retry(self, form: FormData) -> str:
+        handle = await self._open(form)
+        await handle.retry()
+        return page_of(handle.workflow)
 
-    async def _revive_group(self, form: FormData) -> str:
-        name = _text(form, "body"), _text(form, "reason")
+    async def _retry_group(self, form: FormData) -> str:
+        name = _required(form, "body"), _required(form, "reason")
         since = await queries.moment(self._store, str(form.get("since", "")), UTC)
-        groups = await queries.broken(self._store, since, str(form.get("text", "")))
-        chosen = [group for group in groups if (group.body, group.reason) == name]
-        if chosen and name not in self.jobs:
-            own = [one for one in chosen[0].workflows if not one.other_queue]
-            if not own:
-                queries.check_queue(*chosen[0].workflows)
-            await check_codec(self._store, own[0].workflow)  # the job could not show a refusal
-            job = self.jobs[name] = Job(chosen[0].reason, len(own))
-            task = asyncio.create_task(self._revive_all(job, name, own))
+        shown = queries.WorkflowFilter(since=since, reason=str(form.get("text", "")))
+        groups = {(group.body, group.reason): group for group in await shown.groups(self._store)}
+        if name in groups and name not in self.jobs:
+            workflows = operations.in_own_queue(groups[name].workflows)
+            # the job could not show a refusal
+            await check_codec(self._store, workflows[0].workflow)
+            job = self.jobs[name] = Job(groups[name].reason, len(workflows))
+            task = asyncio.create_task(self._run_job(job, name, workflows))
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
         return "failed"
 
-    async def _revive_all(self, job: Job, name: tuple[str, str], chosen: Sequence[Listed]) -> None:
-        """Runs them again one after the other: workers are not flooded, and the page can say how
-        far it is.
-        """
+    async def _run_job(self, job: Job, name: tuple[str, str], workflows: Sequence[Listed]) -> None:
+        """Retries the workflows one by one, so that workers are not flooded."""
         try:
-            for one in chosen:
-                await run_again(self._store, one)
-                job.done += 1
+            await operations.retry_all(self._store, workflows, at_once=1, on_progress=job.advance)
         finally:
             self.jobs.pop(name, None)
 
     async def _cancel(self, form: FormData) -> str:
-        workflow = _text(form, "workflow")
-        await cancel(self._store, workflow, str(form.get("why") or "cancelled in the console"))
-        return page_of(workflow)
+        handle = await self._open(form)
+        await handle.cancel(str(form.get("why") or "cancelled in the console"))
+        return page_of(handle.workflow)
 
     async def _delete(self, form: FormData) -> str:
-        await delete(self._store, await self._own(form))
+        handle = await self._open(form)
+        await handle.delete()
         return "list"
-
-
-Act: TypeAlias = Callable[[FormData], Awaitable[str]]
 
 
 def page_of(workflow: str) -> str:
@@ -129,7 +121,7 @@ def page_of(workflow: str) -> str:
     return f"workflow?id={quote(workflow, safe='')}"
 
 
-def _text(form: FormData, name: str) -> str:
+def _required(form: FormData, name: str) -> str:
     value = form.get(name)
     if not isinstance(value, str) or not value:
         raise ValueError(f"the form lacks {name!r}")

@@ -1,6 +1,4 @@
-"""Who may come in, and what may change something: by host name, by token, and never from another
-site.
-"""
+"""Access control: by host name and by token, and no form from another site."""
 
 from __future__ import annotations
 
@@ -38,32 +36,32 @@ class Guard:
     """
 
     def __init__(self, inner: ASGIApp, hosts: frozenset[str], token: str | None) -> None:
-        self._inner, self._hosts, self._token = inner, hosts, token
+        self._inner = inner
+        self._hosts = hosts
+        self._token = token
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Answers the request, or refuses it."""
-        if scope["type"] == "http" and (refused := self._refused(Request(scope))) is not None:
+        if scope["type"] == "http" and (refused := self._intercept(Request(scope))) is not None:
             await refused(scope, receive, send)
         else:
             await self._inner(scope, receive, send)
 
-    def _refused(self, request: Request) -> Response | None:
+    def _intercept(self, request: Request) -> Response | None:
         host = request.headers.get("host", "")
         name = re.sub(r":\d+$", "", host)
         if self._hosts and name not in self._hosts:
-            return _said(
-                f"This console does not answer to the name {formatting.shortened(name, 80)!r}. See "
-                "`hosts`.",
-                421,
+            shown = formatting.shortened(name, 80)
+            return _refusal(
+                f"This console does not answer to the name {shown!r}. See `hosts`.", 421
             )
-        if request.method not in ("GET", "HEAD") and _is_from_elsewhere(request, host):
-            return _said("This came from another site.", 403)
-        if self._token is None or _is_same(request.cookies.get(_COOKIE), self._token):
+        if request.method not in ("GET", "HEAD") and _is_cross_site(request, host):
+            return _refusal("This came from another site.", 403)
+        if self._token is None or _matches_token(request.cookies.get(_COOKIE), self._token):
             return None
-        if _is_same(request.query_params.get("token"), self._token):
-            answer = RedirectResponse(
-                "./" + (request.url.path.rpartition("/")[2] or "overview"), 303, HEADERS
-            )
+        if _matches_token(request.query_params.get("token"), self._token):
+            page = request.url.path.rpartition("/")[2] or "overview"
+            answer = RedirectResponse(f"./{page}", 303, HEADERS)
             answer.set_cookie(
                 _COOKIE,
                 self._token,
@@ -72,12 +70,12 @@ class Guard:
                 secure=request.url.scheme == "https",
             )
             return answer
-        return _said(
+        return _refusal(
             "Open this console with the address that it printed, which ends in ?token=…", 401
         )
 
 
-def _is_from_elsewhere(request: Request, host: str) -> bool:
+def _is_cross_site(request: Request, host: str) -> bool:
     """Says whether a page of another site sent the form.
 
     Browsers report that, and other clients have no user's cookies.
@@ -88,9 +86,9 @@ def _is_from_elsewhere(request: Request, host: str) -> bool:
     return origin is not None and urlsplit(origin).netloc != host
 
 
-def _is_same(given: str | None, token: str) -> bool:
+def _matches_token(given: str | None, token: str) -> bool:
     return given is not None and secrets.compare_digest(given.encode(), token.encode())
 
 
-def _said(sentence: str, status: int) -> Response:
+def _refusal(sentence: str, status: int) -> Response:
     return PlainTextResponse(sentence, status, HEADERS)

@@ -13,13 +13,13 @@ from datetime import datetime, timedelta
 from functools import partial
 from itertools import groupby
 from statistics import median
-from typing import cast
+from typing import NamedTuple, cast
 
 from jinja2 import Environment, PackageLoader, StrictUndefined
 from markupsafe import Markup, escape
 
 from durable_console._service import formatting, queries
-from durable_console._service.timeline import Row, Story
+from durable_console._service.timeline import Row, Timeline
 from durable_console.web.answer_form import option_value
 from durable_console.web.axis import Axis
 from durable_core.answer_types import answer_type
@@ -29,9 +29,9 @@ MOST_ROWS = 120
 """More rows than these are drawn in groups: a browser needs seconds for some thousands of them."""
 
 _CELLS = 100
-_MOST_TOLD = 2_000
+_MOST_CHARACTERS = 2_000
 _LETTER = 1.25  # percent of the line that a letter of a name needs
-_NONE = timedelta(0)
+_ZERO = timedelta(0)
 
 
 def visible(text: object) -> Markup:
@@ -114,20 +114,14 @@ def hour(minutes: Sequence[Minute], began: datetime) -> Hour:
                 height = min(max(4.0, number / busiest * 100), 100 - foot)
                 bars.append(Bar(x, round(100 - foot - height, 1), round(height, 1), is_bad))
                 foot += height
-    return Hour(
-        began,
-        sum(minute.finished for minute in minutes),
-        sum(minute.failed for minute in minutes),
-        busiest,
-        bars,
-    )
+    finished = sum(minute.finished for minute in minutes)
+    failed = sum(minute.failed for minute in minutes)
+    return Hour(began, finished, failed, busiest, bars)
 
 
 @dataclass(frozen=True, slots=True)
 class Alike:
-    """Steps whose names differ in numbers only, as one row: where they lie, the median and the
-    slowest.
-    """
+    """Steps whose names differ in numbers only, as one row."""
 
     name: str
     rows: Sequence[Row]
@@ -136,9 +130,8 @@ class Alike:
     slowest: Row
 
 
-def drawn(told: Story, axis: Axis) -> tuple[list[Row | Alike], int]:
-    """Returns what is drawn, in order, and how many rows are left out because a browser could not
-    draw them all.
+def drawn(told: Timeline, axis: Axis) -> tuple[list[Row | Alike], int]:
+    """Returns the rows to draw, in order, and how many more a browser could not draw.
 
     Where there are too many rows, those whose names differ in numbers only become one. What failed
     or is still open stays alone.
@@ -151,72 +144,88 @@ def drawn(told: Story, axis: Axis) -> tuple[list[Row | Alike], int]:
         by_name[row.name if alone else re.sub(r"\d+", "#", row.name)].append(row)
     found: list[Row | Alike] = []
     for name, rows in by_name.items():
-        found += [_alike(name, rows, axis)] if len(rows) > 12 else rows
-    return found[: 2 * MOST_ROWS], sum(
-        len(row.rows) if isinstance(row, Alike) else 1 for row in found[2 * MOST_ROWS :]
-    )
+        found += [_merge_rows(name, rows, axis)] if len(rows) > 12 else rows
+    most = 2 * MOST_ROWS
+    left_out = sum(len(row.rows) if isinstance(row, Alike) else 1 for row in found[most:])
+    return found[:most], left_out
 
 
-def _alike(name: str, rows: Sequence[Row], axis: Axis) -> Alike:
-    lengths = [(row.took or _NONE).total_seconds() for row in rows]
+def _merge_rows(name: str, rows: Sequence[Row], axis: Axis) -> Alike:
+    lengths = [(row.took or _ZERO).total_seconds() for row in rows]
     cells = Counter(
         min(_CELLS - 1, int(axis.at(row.ended))) for row in rows if row.ended is not None
     )
     most = max(cells.values(), default=1)
     density = [(x, max(12.0, round(number / most * 100, 1))) for x, number in sorted(cells.items())]
-    return Alike(
-        name,
-        rows,
-        density,
-        timedelta(seconds=median(lengths)),
-        max(rows, key=lambda row: row.took or _NONE),
-    )
+    slowest = max(rows, key=lambda row: row.took or _ZERO)
+    return Alike(name, rows, density, timedelta(seconds=median(lengths)), slowest)
 
 
-def told(entries: Iterable[Published[object]]) -> list[tuple[str, str, datetime]]:
+class Excerpt(NamedTuple):
+    """The last lines that a step has published, and when."""
+
+    step: str
+    text: str
+    at: datetime
+
+
+def stream_excerpts(entries: Iterable[Published[object]]) -> list[Excerpt]:
     """Returns the last lines that each step published while it ran, and when.
 
     Texts with a space at an end are the pieces of one text, as language models give them. Others
     are a line each.
     """
-    found: list[tuple[str, str, datetime]] = []
+    excerpts: list[Excerpt] = []
     for (step, _), group in groupby(entries, key=lambda entry: (entry.step, entry.token)):
-        said = list(group)
-        texts = [formatting.as_text(entry.value) for entry in said]
-        text = ("" if any(text != text.strip() for text in texts) else "\n").join(texts)
-        found.append((step, "\n".join(text[-_MOST_TOLD:].splitlines()[-12:]), said[-1].at))
-    return found[-5:]
+        published = list(group)
+        texts = [formatting.as_text(entry.value) for entry in published]
+        are_pieces = any(text != text.strip() for text in texts)
+        whole = "".join(texts) if are_pieces else "\n".join(texts)
+        lines = whole[-_MOST_CHARACTERS:].splitlines()
+        excerpts.append(Excerpt(step, "\n".join(lines[-12:]), published[-1].at))
+    return excerpts[-5:]
 
 
-def facts(one: Listed, told: Story) -> list[tuple[str, str]]:
+def facts(one: Listed, told: Timeline) -> list[tuple[str, str]]:
     """Returns the figures under the title of a workflow."""
-    ended = told.outcome.at if told.outcome else one.failed_at if one.state == "failed" else None
+    ended = one.failed_at if one.state == "failed" else None
+    if told.outcome:
+        ended = told.outcome.at
     steps = [row for row in told.rows if row.kind == "step"]
-    return [
-        *([("Took", formatting.length(ended - one.first))] if ended and one.first else []),
-        *(
-            [("In its steps", formatting.length(sum((row.took or _NONE for row in steps), _NONE)))]
-            if steps
-            else []
-        ),
-        # one that wrote nothing is not seen
-        *([("Passes", formatting.grouped(len(told.passes)))] if told.passes else []),
-        *([("Steps", formatting.grouped(len(steps)))] if steps else []),
-    ]
+    found: list[tuple[str, str]] = []
+    if ended and one.first:
+        found.append(("Took", formatting.length(ended - one.first)))
+    if steps:
+        in_steps = sum((row.took or _ZERO for row in steps), _ZERO)
+        found.append(("In its steps", formatting.length(in_steps)))
+    if told.passes:  # one that wrote nothing is not seen
+        found.append(("Passes", formatting.grouped(len(told.passes))))
+    if steps:
+        found.append(("Steps", formatting.grouped(len(steps))))
+    return found
 
 
-def worker_names(told: Story, axis: Axis) -> list[tuple[float, str, bool]]:
-    """Returns the labels of workers: position, name, and whether that pass was cut.
+class WorkerLabel(NamedTuple):
+    """The name of a worker on the axis, and whether the pass that begins there was cut short."""
 
-    The first pass has a label, and so has each change of worker, if there is room.
-    """
-    found: list[tuple[float, str, bool]] = []
-    last = ""
+    place: float
+    name: str
+    was_cut: bool
+
+    @property
+    def end(self) -> float:
+        """Where the next label has room."""
+        return self.place + _LETTER * (len(self.name) + 2)
+
+
+def worker_names(told: Timeline, axis: Axis) -> list[WorkerLabel]:
+    """Returns a label for the first pass, and for each change of worker that has room."""
+    labels: list[WorkerLabel] = []
+    previous = ""
     for seen in told.passes:
         place = axis.at(seen.began)
-        if seen.worker != last and (
-            not found or place > found[-1][0] + _LETTER * (len(found[-1][1]) + 2)
-        ):
-            found.append((place, seen.worker, seen.was_cut))
-        last = seen.worker
-    return found
+        has_room = not labels or place > labels[-1].end
+        if seen.worker != previous and has_room:
+            labels.append(WorkerLabel(place, seen.worker, seen.was_cut))
+        previous = seen.worker
+    return labels

@@ -6,7 +6,7 @@ from datetime import timedelta
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_console._service import queries
-from durable_console._service.timeline import Story, story
+from durable_console._service.timeline import Timeline, build_timeline
 from durable_console.cli import tables
 from durable_console.web.axis import Axis
 from durable_core import Retry, Run, Worker, cancel, start, status
@@ -16,11 +16,11 @@ SECOND = timedelta(seconds=1)
 KINDS = {"first": "step", "nap": "sleep", "second": "step", "third": "step"}
 
 
-async def told(store: MemoryDurable, workflow: str) -> Story:
+async def told(store: MemoryDurable, workflow: str) -> Timeline:
     one = await status(store, workflow)
     assert one is not None
     history, failure = await store.checkpointer.history(workflow), await store.failure(workflow)
-    return story(one, history, failure, await store.scheduler.now())
+    return build_timeline(one, history, failure, await store.scheduler.now())
 
 
 async def settle(store: MemoryDurable, body: Body, worker: str) -> None:
