@@ -31,9 +31,7 @@ class _Field:
     names: Sequence[str] = ()
 
     def translate(self, text: str) -> str:
-        """Returns the field with numbers for names, and with a list for each range that wraps
-        around.
-        """
+        """Returns the field with numbers for names, and lists for ranges that wrap around."""
         numbered = re.sub(r"[a-z]{3,}", lambda word: self._number_of(word[0]), text)
         return ",".join(map(self._unwrap, numbered.split(",")))
 
@@ -47,7 +45,8 @@ class _Field:
         found = _RANGE.fullmatch(term)
         if found is None:
             return term
-        first, last = int(found["first"]), int(found["last"])
+        first = int(found["first"])
+        last = int(found["last"])
         is_last_sunday = self is _WEEKDAY and first == len(self.values)
         if first <= last or last not in self.values or not (first in self.values or is_last_sunday):
             return term
@@ -96,11 +95,8 @@ def _translate(cron: str) -> str:
             "write five fields, for minute, hour, day of month, month and day of week, as in '0 8 "
             "* * mon-fri'"
         )
-    if (
-        len(parts) == 6
-        and parts[_DAY_OF_MONTH] == "?"
-        and re.search(r"(?<![#/])\d", parts[_DAY_OF_WEEK])
-    ):
+    is_quartz = len(parts) == 6 and parts[_DAY_OF_MONTH] == "?"
+    if is_quartz and re.search(r"(?<![#/])\d", parts[_DAY_OF_WEEK]):
         raise ValueError(
             "Quartz and cron number the days of the week differently: write their names, as in "
             "'mon-fri'"
@@ -132,13 +128,13 @@ def times_after(cron: str, zone: str, after: datetime) -> Iterator[datetime]:
     local = after.astimezone(clocks)
     try:
         if expression.split()[_HOUR].startswith("*"):
-            return _rising(CronSim(expression, local), after)
+            return _strictly_increasing(CronSim(expression, local), after)
         # cronsim adjusts only some expressions with a fixed hour to a change of the clocks, so it
         # gets no zone for any of them.
         readings = CronSim(expression, local.replace(tzinfo=None))
     except CronSimError as refused:
         raise ValueError(str(refused)) from refused
-    return _rising((_first_shown(reading, clocks) for reading in readings), after)
+    return _strictly_increasing((_first_shown(reading, clocks) for reading in readings), after)
 
 
 def _first_shown(reading: datetime, clocks: ZoneInfo) -> datetime:
@@ -149,9 +145,10 @@ def _first_shown(reading: datetime, clocks: ZoneInfo) -> datetime:
     return time
 
 
-def _rising(times: Iterator[datetime], after: datetime) -> Iterator[datetime]:
-    """Leaves out repeats: all times in a gap are due at its end, and in a repeated hour some have
-    passed already.
+def _strictly_increasing(times: Iterator[datetime], after: datetime) -> Iterator[datetime]:
+    """Leaves out repeats.
+
+    All times in a gap are due at its end, and in a repeated hour some have passed already.
     """
     latest = after
     for time in times:

@@ -17,11 +17,10 @@ class _Event(NamedTuple):
 def closing_note(
     copied: Mapping[str, object], runs_again: Callable[[str], bool]
 ) -> dict[str, object]:
-    """Returns the record that ends the order at the first return of a call that runs again; nothing
-    if there is none.
+    """Returns the record that ends the order at the first return of a call that runs again.
 
-    A note may be stored before the result that it announces, so the copied notes can reach beyond
-    the copied results.
+    It is empty if there is no such call. A note may be stored before the result that it announces,
+    so the copied notes can reach beyond the copied results.
     """
     events: list[_Event] = []
     number = 1

@@ -42,18 +42,15 @@ def problem_with(plan: Plan, now: datetime) -> str | None:
 
 @dataclass(frozen=True, slots=True)
 class Backlog:
-    """The runs of a plan from the one that is due at `first` up to and including the moment
-    `until`.
-    """
+    """The runs of a plan that are due from `first` up to and including `until`."""
 
     plan: Plan
     first: datetime
     until: datetime
 
     def __iter__(self) -> Iterator[datetime]:
-        return takewhile(
-            lambda time: time <= self.until, chain([self.first], times(self.plan, self.first))
-        )
+        upcoming = chain([self.first], times(self.plan, self.first))
+        return takewhile(lambda time: time <= self.until, upcoming)
 
     def __bool__(self) -> bool:
         return self.first <= self.until
@@ -70,14 +67,16 @@ class Backlog:
 
     def last(self) -> datetime:
         """Returns when the last run is due. It bisects, because there may be millions."""
-        latest, limit = self.first, self.until
+        latest = self.first
+        limit = self.until
         while (following := next(times(self.plan, latest))) <= limit:
             middle = following + (limit - following) / 2
             later = next(times(self.plan, middle))
             if later <= limit:
                 latest = later
             else:
-                latest, limit = following, middle
+                latest = following
+                limit = middle
         return latest
 
     def describe(self) -> str:
@@ -96,4 +95,6 @@ def runs_to_start(due: Backlog, now: datetime) -> Backlog:
     """
     if due.plan.missed == "each":
         return due
-    return due.since(due.last() if due.plan.missed == "last" else now - _LATE)
+    if due.plan.missed == "last":
+        return due.since(due.last())
+    return due.since(now - _LATE)

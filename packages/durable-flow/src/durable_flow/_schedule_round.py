@@ -58,7 +58,8 @@ class Round(Generic[E]):
     """One round of a schedule."""
 
     def __init__(self, durable: Durable[E], run: Run[E]) -> None:
-        self._durable, self._run = durable, run
+        self._durable = durable
+        self._run = run
         self._name = run.workflow.removeprefix(SCHEDULE)
         self._notice = ""
 
@@ -67,9 +68,9 @@ class Round(Generic[E]):
         stored = await self._run.input(object)
         began = await self._run.now("began")
         state = self._read_state(stored, began)
-        problem = (
-            "its plan cannot be read" if state.plan == _NO_PLAN else problem_with(state.plan, began)
-        )
+        problem: str | None = "its plan cannot be read"
+        if state.plan != _NO_PLAN:
+            problem = problem_with(state.plan, began)
         if problem is not None:
             await self._report(
                 "no plan", f"starts nothing until schedule() is called with a valid plan: {problem}"
@@ -111,7 +112,7 @@ class Round(Generic[E]):
         if state.paused or not has_plan:
             return state
         due = Backlog(state.plan, state.due, now)
-        return replace(state, due=await self._settle(due, now, most=_MOST_AT_ONCE))
+        return replace(state, due=await self._start_or_skip(due, now, most=_MOST_AT_ONCE))
 
     async def _apply(
         self, state: State, message: Entry[Change], now: datetime, *, has_plan: bool
@@ -139,20 +140,20 @@ class Round(Generic[E]):
         if state.paused:
             await self._skip(due, "the schedule was paused")
         else:
-            await self._settle(due, now)
+            await self._start_or_skip(due, now)
         return replace(changed, due=next(times(changed.plan, sent)))
 
     async def _sent_at(self, key: str, now: datetime) -> datetime:
-        """Returns when the store received a message, or `now` if another message makes the history
-        unreadable.
-        """
+        """Returns when the store received a message, or `now` if the history is unreadable."""
         try:
             history = await self._durable.checkpointer.history(self._run.workflow)
         except NotParsed:
             return now
         return history[key].at
 
-    async def _settle(self, due: Backlog, now: datetime, *, most: int | None = None) -> datetime:
+    async def _start_or_skip(
+        self, due: Backlog, now: datetime, *, most: int | None = None
+    ) -> datetime:
         """Starts or skips the runs that are due, and returns when the first of the others is."""
         started = runs_to_start(due, now)
         await self._skip(due.before(started.first), _CAUSES.get(due.plan.missed, ""))
@@ -170,14 +171,11 @@ class Round(Generic[E]):
             await self._report("skip", f"skipped {skipped.describe()}: {cause}")
 
     async def _ignore_message(self, problem: str | None = None) -> None:
-        await self._report(
-            "ignore",
-            "ignored a message: "
-            f"{problem or 'a schedule takes only those of schedule() and pause()'}",
-        )
+        cause = problem or "a schedule takes only those of schedule() and pause()"
+        await self._report("ignore", f"ignored a message: {cause}")
 
     async def _report(self, step: str, notice: str) -> None:
-        """Tells the log and the console.
+        """Logs a notice and publishes it for the console.
 
         The stream and the next input both outlive the round. [RUN-SCHEDULE-SKIPPED]
         """

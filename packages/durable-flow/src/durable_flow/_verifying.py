@@ -20,9 +20,7 @@ _COMPARED_AS_TEXT = (float, complex, datetime, time, Decimal)
 
 
 class VerifyingCheckpointer(Generic[E]):
-    """A checkpointer that refuses a result which its codec would change, and stops a pass that has
-    lost the race for a node.
-    """
+    """Refuses a result that the codec would change, and stops a pass that lost a node's race."""
 
     def __init__(self, checkpointer: Checkpointer[E]) -> None:
         self._checkpointer = current_store(checkpointer)
@@ -48,11 +46,8 @@ class VerifyingCheckpointer(Generic[E]):
             raise NotEncodable(
                 f"the result of a node must come back as it is, and {change}", holder.workflow, key
             )
-        recorded = first_by_value(
-            self._checkpointer,
-            value,
-            await self._checkpointer.record(holder, key, value, took=took),
-        )
+        written = await self._checkpointer.record(holder, key, value, took=took)
+        recorded = first_by_value(self._checkpointer, value, written)
         if not recorded.first:
             raise Contended(holder.workflow, key)
         return recorded
@@ -74,7 +69,8 @@ def difference(before: object, after: object) -> str | None:
                 f"{path} is of type {type(one).__qualname__} and comes back as "
                 f"{type(other).__qualname__}"
             )
-        parts, other_parts = _parts_of(one), _parts_of(other)
+        parts = _parts_of(one)
+        other_parts = _parts_of(other)
         if parts is None or other_parts is None:
             is_same = _is_equal(one, other)
         elif is_same := _names(parts) == _names(other_parts):
@@ -89,9 +85,7 @@ def difference(before: object, after: object) -> str | None:
 
 
 def _parts_of(value: object) -> Mapping[object, object] | None:
-    """Returns the parts of a container or an object by their names; `None` for a value that is
-    compared as a whole.
-    """
+    """Returns the parts of a value by their names; `None` if it is compared as a whole."""
     if isinstance(value, (list, tuple)):
         return dict(enumerate(cast("Sequence[object]", value)))
     if isinstance(value, dict):

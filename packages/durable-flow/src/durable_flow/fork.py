@@ -2,14 +2,14 @@
 
 from collections.abc import Collection, Mapping
 from datetime import datetime
-from itertools import takewhile
 from typing import TypeVar, cast
 
 from durable_core import keys, status
 from durable_core.codec import first_by_value
-from durable_core.contract import Catalog, Durable, Failed, Listed, Torn, Written
+from durable_core.contract import Catalog, Durable, Failed, Finished, Listed, Torn, Written
 from durable_core.deprecation import current_store
 from durable_core.errors import EffectTorn, shortened
+from durable_core.history import attempt_key, call_of, child_end_key, exhausted_key, format_1_keys
 from durable_core.sealing import CODEC_NOTE
 from durable_core.signalling import carrier, is_signal, unread_signals
 from durable_flow._fork_order import closing_note
@@ -19,9 +19,9 @@ __all__ = ["fork"]
 E = TypeVar("E")
 
 # prefixes of the keys that hold a call's result
-_GIVEN = ("", keys.FAILED, keys.SLEEP, keys.CLOCK, keys.READ)
-# prefixes of what a call records before its result
-_LEFT = (keys.START, keys.UNTIL, keys.CHILD, f"{keys.AGAIN}1:")
+_RESULT_PREFIXES = ("", keys.FAILED, keys.SLEEP, keys.CLOCK, keys.READ)
+# prefixes of what a call records before its result, apart from its attempts
+_PROGRESS_PREFIXES = (keys.START, keys.UNTIL, keys.CHILD)
 # plain names in data format 1
 _RESERVED_LATER = (keys.CANCEL, keys.CANCELLED, keys.PARENT, keys.CHILD, keys.AGAIN, keys.LIFE)
 
@@ -29,7 +29,7 @@ _RESERVED_LATER = (keys.CANCEL, keys.CANCELLED, keys.PARENT, keys.CHILD, keys.AG
 async def fork(durable: Durable[E], source: str, new: str, /, *, before: str) -> None:
     """Starts a workflow with the records that another one had before one of its calls.
 
-    The other one stays as it is.
+    The source workflow is not changed.
 
     [RUN-FORK] Entries keep their keys. `start:`, `until:`, `child:` and `again:` are copied only
         with the result of their call, or when it has failed for good. Records that say who started
@@ -72,9 +72,8 @@ async def fork(durable: Durable[E], source: str, new: str, /, *, before: str) ->
             f"{new!r} holds records that this fork does not begin with: fork into an id of its own"
         )
     for key, value in copied.items():
-        if not first_by_value(
-            checkpointer, value, await checkpointer.supply(new, key, value)
-        ).first:
+        supplied = await checkpointer.supply(new, key, value)
+        if not first_by_value(checkpointer, value, supplied).first:
             raise ValueError(
                 f"{new!r} holds another value under {key!r} than {source!r}: fork into an id of "
                 "its own"
@@ -93,16 +92,9 @@ def copied_before(
 
     `preceding` are records that lie behind an early answer and precede its wait.
     """
-    taken = {
-        key: records[key]
-        for key in _taken(records, _cut(source, records, before), frozenset(preceding))
-    }
-    of_format_1 = takewhile(keys.FORMAT.__ne__, records) if keys.FORMAT in records else ()
-    old_steps = {key for key in of_format_1 if key.startswith(_RESERVED_LATER)}
-    if keys.FORMAT in records:  # and those that it has run since
-        old_steps |= {
-            key for key in taken if key.startswith(_RESERVED_LATER) and _is_later_step(key)
-        }
+    cut = _fork_point(source, records, before)
+    taken = {key: records[key] for key in _candidate_keys(records, cut, frozenset(preceding))}
+    old_steps = _steps_with_reserved_names(records, taken)
     copied = {
         key: value for key, value in taken.items() if key in old_steps or _is_copied(key, taken)
     }
@@ -110,95 +102,83 @@ def copied_before(
         if isinstance(value, Torn):
             raise EffectTorn(source, key, value.reason)
     _merge_signals(taken, copied, before)
-    copied |= closing_note(
-        copied, lambda call: _has_result(call, records) and not _has_result(call, copied)
-    )
+
+    def runs_again(call: str) -> bool:
+        return _has_result(call, records) and not _has_result(call, copied)
+
+    copied |= closing_note(copied, runs_again)
     if keys.FORMAT in records:  # if it lies behind the cut, all copies are of the old format
         copied.setdefault(keys.FORMAT, records[keys.FORMAT])
     return copied
 
 
-def _is_later_step(key: str) -> bool:
-    """Says whether a key behind the mark of a migration can only be the name of a step, although
-    its prefix is reserved.
-    """
-    return keys.is_former_name(key) and not key.startswith(keys.CHILD)
+def _steps_with_reserved_names(records: Mapping[str, object], taken: Collection[str]) -> set[str]:
+    """Returns the steps of a workflow of data format 1 whose names look like engine records."""
+    if keys.FORMAT not in records:
+        return set()
+    migrated = format_1_keys(records)
+    # after the migration a key under `child:` may also be a real child
+    later = {key for key in taken if keys.is_former_name(key) and not key.startswith(keys.CHILD)}
+    return {key for key in migrated | later if key.startswith(_RESERVED_LATER)}
 
 
-def _results(call: str, records: Mapping[str, object]) -> set[str]:
+def _result_keys(call: str, records: Mapping[str, object]) -> set[str]:
     """Returns the keys that may hold the result of a call."""
-    return {prefix + call for prefix in _GIVEN} | {f"{keys.ENDED}{records.get(keys.CHILD + call)}"}
+    found = {prefix + call for prefix in _RESULT_PREFIXES}
+    child_end = child_end_key(records, call)
+    return found if child_end is None else found | {child_end}
 
 
 def _has_result(call: str, records: Mapping[str, object]) -> bool:
-    return any(key in records for key in _results(call, records))
+    return any(key in records for key in _result_keys(call, records))
 
 
-def _cut(source: str, records: Mapping[str, object], before: str) -> int:
-    """Returns the position of a call's result or, where it has none, of the first record that it
-    left.
-    """
-    left = {prefix + before for prefix in _LEFT}
-    found = [
-        position
-        for known in (_results(before, records), left)
-        for position, key in enumerate(records)
-        if key in known
-    ]
-    if not found:
-        raise ValueError(f"workflow {source!r} has no record {before[:80]!r} to fork before")
-    return found[0]
+def _fork_point(source: str, records: Mapping[str, object], before: str) -> int:
+    """Returns the position of a call's result or, without one, of its first record."""
+    progress = {attempt_key(before, 1), *(prefix + before for prefix in _PROGRESS_PREFIXES)}
+    for wanted in _result_keys(before, records), progress:
+        for position, key in enumerate(records):
+            if key in wanted:
+                return position
+    raise ValueError(f"workflow {source!r} has no record {before[:80]!r} to fork before")
 
 
-def _taken(records: Mapping[str, object], cut: int, preceding: frozenset[str]) -> list[str]:
-    """Returns the keys before the cut, those in `preceding`, and what belongs to the whole workflow
-    and lies among these.
-    """
+def _candidate_keys(
+    records: Mapping[str, object], cut: int, preceding: frozenset[str]
+) -> list[str]:
+    """Returns the keys before the cut, `preceding`, and the messages and notes among those."""
     names = list(records)
-    taken, left = names[:cut], set(preceding)
-    for key in names[cut + 1 :] if preceding else ():
-        is_shared = key.startswith((keys.INBOX, keys.LIFE))
-        if key in left or (is_shared and (left or key.startswith((keys.ORDER, keys.PATCH)))):
+    taken = names[:cut]
+    if not preceding:
+        return taken
+    remaining = set(preceding)
+    for key in names[cut + 1 :]:
+        if key in remaining:
             taken.append(key)
-            left.discard(key)
-        elif not left and not is_shared:
+            remaining.remove(key)
+        elif key.startswith((keys.INBOX, keys.LIFE)):  # it belongs to the whole workflow
+            if remaining or key.startswith((keys.ORDER, keys.PATCH)):
+                taken.append(key)
+        elif not remaining:
             break
     return taken
 
 
 def _is_copied(key: str, taken: Mapping[str, object]) -> bool:
     """Says whether a key before the cut is copied. [CKP-KEY-RESERVED]"""
-    call = key.partition(":")[2]
+    call = call_of(key)
     if key.startswith(keys.CHILD):
-        return f"{keys.ENDED}{taken[key]}" in taken
-    if key.startswith(keys.AGAIN):
-        call = call.partition(":")[2]
+        return child_end_key(taken, call) in taken
     if key.startswith((keys.START, keys.UNTIL, keys.AGAIN)):
-        return any(given + call in taken for given in _GIVEN) or _has_failed_for_good(call, taken)
+        has_result = any(prefix + call in taken for prefix in _RESULT_PREFIXES)
+        return has_result or exhausted_key(taken, call) is not None
     if key.startswith(keys.LIFE):
         return key.startswith((keys.ORDER, keys.PATCH, keys.FORMAT, CODEC_NOTE))
     return not key.startswith((keys.OUTCOME, keys.BEGAN, keys.CANCEL, keys.CANCELLED, keys.PARENT))
 
 
-def _has_failed_for_good(call: str, taken: Mapping[str, object]) -> bool:
-    """Says whether the last record of a step's attempts says that no further attempt is due.
-
-    Clauses: [RUN-STEP-RETRY]
-    """
-    last = 0
-    while f"{keys.AGAIN}{last + 1}:{call}" in taken:
-        last += 1
-    match taken.get(f"{keys.AGAIN}{last}:{call}"):
-        case {"due": None}:
-            return True
-        case _:
-            return False
-
-
 def _merge_signals(taken: Mapping[str, object], copied: dict[str, object], before: str) -> None:
-    """Replaces the signals among the copies with one entry that holds the unread ones, except those
-    for the fork point.
-    """
+    """Replaces the copied signals with one entry of the unread ones, except the fork point's."""
     entries = [
         key for key, value in copied.items() if key.startswith(keys.INBOX) and is_signal(value)
     ]
@@ -209,7 +189,7 @@ def _merge_signals(taken: Mapping[str, object], copied: dict[str, object], befor
         del copied[entry]
 
 
-def _answers(history: Mapping[str, Written]) -> set[str]:
+def _answer_keys(history: Mapping[str, Written]) -> set[str]:
     """Returns the keys that a client wrote.
 
     In a fork no copy has a token, and its mark says which ones those were.
@@ -224,14 +204,12 @@ def _answers(history: Mapping[str, Written]) -> set[str]:
 
 
 def _fork_mark(history: Mapping[str, Written], copied: Mapping[str, object]) -> dict[str, object]:
-    """Returns the record that tells copied results from answers; nothing if no result of a step is
-    copied.
-    """
-    answers = _answers(history)
+    """Returns the record that distinguishes copied results from answers, if a result is copied."""
+    answers = _answer_keys(history)
     plain = [key for key in copied if key != keys.INPUT and not keys.is_reserved(key)]
-    return (
-        {} if answers.issuperset(plain) else {keys.FORK: [key for key in plain if key in answers]}
-    )
+    if answers.issuperset(plain):
+        return {}
+    return {keys.FORK: [key for key in plain if key in answers]}
 
 
 def _preceding(history: Mapping[str, Written], before: str) -> list[str]:
@@ -261,30 +239,22 @@ def _began_before(step: Written, moment: datetime) -> bool:
 async def _check_position_is_known(
     durable: Durable[E], source: str, history: Mapping[str, Written], before: str
 ) -> None:
-    """Refuses to run steps again that may precede an answer which a worker of version 0.1 could not
-    parse.
-    """
-    if (
-        before not in history
-        or keys.ASKED + before in history
-        or keys.OUTCOME in history
-        or before not in _answers(history)
-    ):
+    """Refuses to repeat steps that may precede an answer which version 0.1 could not parse."""
+    if before not in _answer_keys(history) or before not in history:
+        return
+    if keys.ASKED + before in history or keys.OUTCOME in history:
         return
     names = list(history)
+    later = names[names.index(before) :]
     known = _preceding(history, before)
-    steps = [
-        key
-        for key in names[names.index(before) :]
-        if history[key].took is not None and key not in known
-    ]
+    steps = [key for key in later if history[key].took is not None and key not in known]
     if not steps:
         return
-    ended = (
-        await status(durable, source)
-        if isinstance(durable, Catalog)
-        else await durable.result(source)
-    )
+    ended: Listed | Finished[object] | Failed | None
+    if isinstance(durable, Catalog):
+        ended = await status(durable, source)
+    else:
+        ended = await durable.result(source)
     reason = ended.reason if isinstance(ended, Failed | Listed) else None
     # That version leaves only this text, which is frozen with it.
     if reason is not None and f"NotParsed: {before!r} of workflow {source!r}" in reason:

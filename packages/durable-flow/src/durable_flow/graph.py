@@ -1,6 +1,4 @@
-"""Async functions that depend on each other, as steps of a run: those that do not wait for each
-other run at once.
-"""
+"""A dependency graph of steps: those that do not depend on each other run concurrently."""
 
 from __future__ import annotations
 
@@ -28,10 +26,18 @@ T_co = TypeVar("T_co", covariant=True)
 
 
 class Node(Generic[T_co]):
-    """A step: its name, an async function, and what the function is called with.
+    """A step in a graph. Nothing runs until `compute` or `run_durably` needs its value.
 
-    An argument that is a node stands for its value. `after` are nodes that are done before it, and
-    whose values it does not take.
+    Args:
+        name: The name of the step, unique within the workflow.
+        effect: The async function to run.
+        *arguments: What the function is called with. A node stands for its value.
+        after: Nodes that have to finish first, and whose values it does not take.
+
+    Example:
+        flight = Node("flight", book_flight, city)
+        hotel = Node("hotel", book_hotel, city)
+        total = Node("total", add, flight, hotel)
     """
 
     __slots__ = ("after", "arguments", "effect", "name")
@@ -87,7 +93,10 @@ class Node(Generic[T_co]):
     def __init__(
         self, name: str, effect: Async[..., T_co], /, *arguments: object, after: After = ()
     ) -> None:
-        self.name, self.effect, self.arguments, self.after = name, effect, arguments, after
+        self.name = name
+        self.effect = effect
+        self.arguments = arguments
+        self.after = after
 
     def __repr__(self) -> str:
         return f"<Node {self.name!r}>"
@@ -110,14 +119,28 @@ async def compute(run: Run[E], output: Node[T], /, *, limit: int = 16) -> T:
         step. It starts when all nodes that it needs are recorded. A failure cancels the other
         nodes, as in any `TaskGroup`.
 
-    Raises: an `ExceptionGroup` of what the steps raise.
+    Args:
+        run: The workflow's `Run`.
+        output: The node whose value is returned.
+        limit: How many nodes run at once.
+
+    Returns:
+        The value of `output`.
+
+    Raises:
+        ExceptionGroup: What the steps raised.
+        ValueError: `limit` is less than 1.
+
+    Example:
+        total = Node("total", add, Node("flight", flight, city), Node("hotel", hotel, city))
+        price = await compute(run, total)
     """
     keys.check_limit(limit)
 
     async def step(node: Node[object], arguments: list[object]) -> object:
         return await run.step(node.name, node.effect, *arguments)
 
-    return await _value_of(output, step, limit)
+    return await _evaluate(output, step, limit)
 
 
 async def run_durably(
@@ -130,8 +153,7 @@ async def run_durably(
     budget: timedelta = BUDGET,
     alive: timedelta = ALIVE,
 ) -> T:
-    """Runs a node and all that it needs over a bare checkpointer, without a workflow function or a
-    worker.
+    """Runs a graph over a bare checkpointer, without a workflow function or a worker.
 
     Nodes need no parser and no annotation: each result is compared with what the store would
     return. Plain arguments are not recorded, so give every pass the same ones. The caller claims
@@ -185,7 +207,7 @@ async def run_durably(
                 error.add_note(f"in node {node.name!r} of workflow {holder.workflow!r}")
                 raise
 
-        values.append(await _value_of(output, step, limit))
+        values.append(await _evaluate(output, step, limit))
 
     records = await checkpointer.load(holder.workflow)
     # with it the body would not be called, and it need not be the value of `output`
@@ -200,7 +222,7 @@ async def run_durably(
             records=records,
         )
     except BaseExceptionGroup as group:
-        failure = _foremost(group.exceptions)
+        failure = _primary_failure(group.exceptions)
     else:
         if not values:
             raise DurableError(
@@ -210,42 +232,40 @@ async def run_durably(
     raise failure  # out here, so that it does not come with the group
 
 
-def _foremost(failures: Sequence[BaseException]) -> BaseException:
+def _primary_failure(failures: Sequence[BaseException]) -> BaseException:
     """Returns the failure to raise, with the others as notes.
 
     That another pass is advancing the workflow comes first.
     """
-    foremost = min(failures, key=lambda failure: not isinstance(failure, Contended))
+    primary = min(failures, key=lambda failure: not isinstance(failure, Contended))
     for other in failures:
-        if other is not foremost:
-            foremost.add_note(f"another node failed with {shortened(other)}")
-    return foremost
+        if other is not primary:
+            primary.add_note(f"another node failed with {shortened(other)}")
+    return primary
 
 
-async def _value_of(
+async def _evaluate(
     output: Node[T], step: Callable[[Node[object], list[object]], Awaitable[object]], limit: int
 ) -> T:
-    """Calls `step` for each node, with the values of its arguments, once all that it needs is
-    done.
-    """
-    places = asyncio.Semaphore(limit)
+    """Calls `step` for each node with the values of its arguments, in dependency order."""
+    slots = asyncio.Semaphore(limit)
     tasks: dict[Node[object], asyncio.Task[object]] = {}
 
-    def begun(node: Node[object]) -> asyncio.Task[object]:
+    def task_of(node: Node[object]) -> asyncio.Task[object]:
         if node not in tasks:
-            tasks[node] = group.create_task(done(node))
+            tasks[node] = group.create_task(run_node(node))
         return tasks[node]
 
-    async def done(node: Node[object]) -> object:
-        needed = {one: begun(one) for one in node.needs}
+    async def run_node(node: Node[object]) -> object:
+        needed = {one: task_of(one) for one in node.needs}
         values = {one: await task for one, task in needed.items()}
         arguments = [values[one] if _is_node(one) else one for one in node.arguments]
-        async with places:
+        async with slots:
             return await step(node, arguments)
 
     async with asyncio.TaskGroup() as group:
-        ended = begun(output)
-    return cast("T", ended.result())  # which its function returns
+        final = task_of(output)
+    return cast("T", final.result())  # which its function returns
 
 
 def _is_node(argument: object) -> TypeGuard[Node[object]]:

@@ -1,7 +1,4 @@
-"""Limits over all processes: so many effects of a kind at once, or so many a minute.
-
-Clauses: [RUN-STEP-LIMIT]
-"""
+"""Concurrency and rate limits for steps, over all processes. [RUN-STEP-LIMIT]"""
 
 from __future__ import annotations
 
@@ -29,8 +26,7 @@ _MOST_PACES = 10_000  # how many are remembered for each store
 
 @dataclass(frozen=True, slots=True)
 class Limit:
-    """How many effects run at once, and how many begin within a minute, in all processes that use
-    the store.
+    """A concurrency limit and a rate limit for steps, over all processes that use the store.
 
     All steps with a limit of the same name share it.
 
@@ -39,7 +35,17 @@ class Limit:
         branch is at work, and asks again about when one should be free. Each attempt counts towards
         `per_minute`. A worker that dies gives its places back with its claim.
 
-    Raises: `ValueError` for a limit that limits nothing.
+    Args:
+        name: Identifies the limit in the store; at most 900 bytes.
+        at_once: How many of its steps may run at the same time.
+        per_minute: How many attempts of its steps may begin within a minute.
+
+    Raises:
+        ValueError: Neither number is given, one is less than 1, or the name is invalid.
+
+    Example:
+        payments = Limit("payments", at_once=5, per_minute=100)
+        await run.step("charge", charge, order, limit=payments)
     """
 
     name: str
@@ -63,8 +69,7 @@ class Limit:
 
 @dataclass(slots=True)
 class Pace:
-    """When steps that got no place ask again: one after the other, twice as often as a place
-    becomes free.
+    """Spaces out the steps that ask again for a place: twice as often as one becomes free.
 
     The store does not announce a free place. A thousand workflows that all asked every second would
     keep it busy.
@@ -75,7 +80,9 @@ class Pace:
 
     def turn(self, now: float, after: float) -> timedelta:
         """Returns after how long the next one may ask, where no place is free before `after`."""
-        self.last = min(max(self.last + self.apart, now + after), now + max(after, _LONGEST_WAIT))
+        earliest = max(self.last + self.apart, now + after)
+        latest = now + max(after, _LONGEST_WAIT)
+        self.last = min(earliest, latest)
         return timedelta(seconds=self.last - now)
 
 
@@ -91,13 +98,16 @@ class Entrance:
                 f"{type(checkpointer).__name__} has no places for limits, so `limit=` cannot be "
                 "used with it"
             )
-        self._limit, self._claim, self._places = limit, claim, checkpointer
-        self._at_once, self._a_minute = f"{limit.name}, at once", f"{limit.name}, a minute"
+        self._limit = limit
+        self._claim = claim
+        self._places = checkpointer
+        self._concurrency_name = f"{limit.name}, at once"
+        self._rate_name = f"{limit.name}, a minute"
         paces = _paces.setdefault(checkpointer, {})
         if len(paces) > _MOST_PACES:  # there may be a limit for each customer
             paces.clear()
-        self._pace = paces.setdefault(self._at_once, Pace())
-        self._pace_a_minute = paces.setdefault(self._a_minute, Pace())
+        self._concurrency_pace = paces.setdefault(self._concurrency_name, Pace())
+        self._rate_pace = paces.setdefault(self._rate_name, Pace())
         self._first: Call | None = None
         self._others: deque[Call] = deque()
 
@@ -108,8 +118,8 @@ class Entrance:
         """
         if self._first is not None and self._first is not call and self._first.answer is not None:
             self._others.append(call)
-            return self._wait(call, _MINUTE)  # a fallback: normally `_tell_next` wakes it sooner
-        asking = asyncio.create_task(self._claim.insist(call.key, partial(self._ask, call)))
+            return self._wait(call, _MINUTE)  # a fallback: normally `_wake_next` wakes it sooner
+        asking = asyncio.create_task(self._claim.insist(call.key, partial(self._acquire, call)))
         try:
             # A store may go on with what was cancelled, and give the place after `leave`.
             await until_done(asking, call.interrupted)
@@ -123,45 +133,43 @@ class Entrance:
             self._first = call
             return self._wait(call, after)
         self._first = None
-        self._tell_next()
+        self._wake_next()
         return None
 
     def stop_waiting(self, call: Call) -> None:
-        """Lets the next call in line ask the store, if the first one was cancelled or has
-        failed.
-        """
+        """Lets the next call in line ask the store, if the first was cancelled or has failed."""
         if self._first is call:
             self._first = None
-            self._tell_next()
+            self._wake_next()
 
     def _wait(self, call: Call, after: timedelta) -> Wait:
         return Wait("time", call.key, self._claim.now() + after)
 
-    async def _ask(self, call: Call) -> timedelta | None:
-        limit, places, holder, now = (
-            self._limit,
-            self._places,
-            self._claim.holder,
-            self._claim.monotonic(),
-        )
-        if (
-            limit.at_once is not None
-            and await places.enter(holder, self._at_once, call.key, most=limit.at_once) is not None
-        ):
-            return self._pace.turn(now, self._pace.apart)
+    async def _acquire(self, call: Call) -> timedelta | None:
+        """Takes the places, or returns after how long to ask again."""
+        limit = self._limit
+        places = self._places
+        holder = self._claim.holder
+        now = self._claim.monotonic()
+        if limit.at_once is not None:
+            refused = await places.enter(
+                holder, self._concurrency_name, call.key, most=limit.at_once
+            )
+            if refused is not None:
+                return self._concurrency_pace.turn(now, self._concurrency_pace.apart)
         if limit.per_minute is None:
             return None
         # a step that is tried again on the same pass needs another place
         number = str(next(_numbers))
         after = await places.enter(
-            holder, self._a_minute, number, most=limit.per_minute, keep=_MINUTE
+            holder, self._rate_name, number, most=limit.per_minute, keep=_MINUTE
         )
         if after is None:
             return None
         if limit.at_once is not None:
-            await places.leave(holder, self._at_once, call.key)
-        self._pace_a_minute.apart = _MINUTE.total_seconds() / limit.per_minute
-        return self._pace_a_minute.turn(now, after.total_seconds())
+            await places.leave(holder, self._concurrency_name, call.key)
+        self._rate_pace.apart = _MINUTE.total_seconds() / limit.per_minute
+        return self._rate_pace.turn(now, after.total_seconds())
 
     async def run(
         self, call: Call, attempt: Callable[[], Awaitable[Recorded]], /
@@ -178,22 +186,26 @@ class Entrance:
         finally:
             if self._limit.at_once is not None:
                 took = min(self._claim.monotonic() - began, _LONGEST_EFFECT)
-                self._pace.apart = (self._pace.apart + took / self._limit.at_once / 2) / 2
+                between_free_places = took / self._limit.at_once
+                # a moving average of half that time
+                self._concurrency_pace.apart = (
+                    self._concurrency_pace.apart + between_free_places / 2
+                ) / 2
             await self._leave(call)
 
     async def _leave(self, call: Call) -> None:
         if self._limit.at_once is None:
             return
         try:
-            await self._places.leave(self._claim.holder, self._at_once, call.key)
+            await self._places.leave(self._claim.holder, self._concurrency_name, call.key)
         except Exception:  # the step has its record, and the place ends with the pass
             return
         if self._first is not None:
             self._first.go_on()
         else:
-            self._tell_next()
+            self._wake_next()
 
-    def _tell_next(self) -> None:
+    def _wake_next(self) -> None:
         while self._others:
             if (call := self._others.popleft()).answer is not None:
                 return call.go_on()

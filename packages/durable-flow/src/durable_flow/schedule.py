@@ -73,12 +73,11 @@ async def schedule(
     except NotAsked as ended:  # an application has to start all the same
         if ended.state is None:
             raise
-        what = (
-            "was cancelled: delete it to begin again"
-            if ended.state == "finished"
-            else "has failed: revive it"
-        )
-        log.warning("%s starts nothing, because it %s", workflow, what)
+        if ended.state == "finished":
+            cause = "was cancelled: delete it to begin again"
+        else:
+            cause = "has failed: revive it"
+        log.warning("%s starts nothing, because it %s", workflow, cause)
 
 
 async def pause(durable: Durable[E], name: str, /, *, paused: bool = True) -> None:
@@ -94,6 +93,10 @@ async def pause(durable: Durable[E], name: str, /, *, paused: bool = True) -> No
     Raises:
         NotAsked: There is no such schedule, or it was cancelled or has failed.
         TypeError: `paused` is not a `bool`.
+
+    Example:
+        await pause(store, "report")
+        await pause(store, "report", paused=False)
     """
     workflow = _id_of(name)
     if type(paused) is not bool:
