@@ -1,6 +1,4 @@
-"""What operators see, and the sweep, which works in small parts so that it does not block other
-calls.
-"""
+"""Listings for operators, and the sweep, which works in batches so as not to block others."""
 
 from __future__ import annotations
 
@@ -112,8 +110,7 @@ class PostgresCatalog:
         return None
 
     async def sweep(self, finished_before: datetime, /) -> int:
-        """Discards workflows that finished before an instant of the store's clock, some in a
-        commit.
+        """Discards, in batches, workflows that finished before an instant of the store's clock.
 
         Clauses: [CAT-SWEEP]
         """

@@ -1,6 +1,4 @@
-"""What a handler calls, in a transaction of the store's or, `joined`, in one of the
-application's.
-"""
+"""A client's calls, in a transaction of the store or, with `joined`, of the application."""
 
 from __future__ import annotations
 

@@ -9,8 +9,9 @@ _MICROSECOND = timedelta(microseconds=1)
 
 
 def span(duration: timedelta) -> str:
-    """Returns a duration as an interval without days, which would not be 24 hours when a session's
-    clock is changed.
+    """Returns a duration as an interval without days.
+
+    A day is not 24 hours when a session's clock is changed.
     """
     return f"{duration // _MICROSECOND} microseconds"
 

@@ -11,9 +11,7 @@ from durable_postgres._notifications import Notifier
 
 
 async def describe(connections: Connections, notifier: Notifier) -> Description:
-    """Asks the server, and says what that means for a write that was acknowledged on a connection
-    of the pool.
-    """
+    """Asks the server how durable a write is that was acknowledged on a pooled connection."""
     ((version, fsync, commit, pages, standbys),) = await connections.call(sql.SETTINGS)
     kept: Word = "no" if commit == "off" else "yes"
     flushed: Word = "yes" if kept == "yes" and fsync == "on" and pages == "on" else "no"

@@ -42,8 +42,9 @@ async def connect_like(pool: Pool, seconds: float) -> Connection:
 
 
 async def _given(setting: object) -> object:
-    """Returns a setting of the pool, which may be a function or an async one: a password may
-    change.
+    """Returns a setting of the pool, which may be a function or an async function.
+
+    A password, for example, may change.
     """
     value = setting() if callable(setting) else setting
     return await value if inspect.isawaitable(value) else value
@@ -105,9 +106,7 @@ async def in_read_committed(
 
 
 async def fetched(connection: Connection, statement: bytes, params: Params) -> Rows:
-    """Executes a statement and returns its rows, whatever cursors and rows the application's
-    connections are set to.
-    """
+    """Returns a statement's rows, whatever cursor and row factories the connection has."""
     async with AsyncCursor(connection, row_factory=tuple_row) as cursor:
         await cursor.execute(statement, params, binary=True)
         return await cursor.fetchall()
@@ -129,9 +128,7 @@ def idle(connection: Connection) -> bool:
 
 
 def heard_from(connection: Connection) -> bool:
-    """Says whether there is something to read on a connection that nobody uses: mostly that the
-    server has closed it.
-    """
+    """Says whether an idle connection has data to read: mostly, that the server closed it."""
     if connection.closed or not hasattr(select, "poll"):
         return connection.closed
     wire = select.poll()

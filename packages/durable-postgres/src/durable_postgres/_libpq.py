@@ -99,8 +99,9 @@ class Answers:
             self.stop()
 
     def _listen_anew(self) -> None:
-        """Registers the socket again: uvloop reports a reset only once, and libpq may have read
-        only the last message then.
+        """Registers the socket again.
+
+        uvloop reports a reset only once, and libpq may have read only the last message then.
         """
         self._loop.remove_reader(self._socket)
         if self._is_sending:

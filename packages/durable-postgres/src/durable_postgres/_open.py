@@ -21,9 +21,7 @@ from durable_postgres.scheduler import LEASE
 
 
 class _Connection(AsyncConnection[TupleRow]):
-    """Prepares no statements behind a pooler: there another client may be next on the same process
-    of the server.
-    """
+    """Prepares no statements behind a pooler, where clients share a server process."""
 
     @classmethod
     async def connect(cls, conninfo: str = "", **options: object) -> Self:
@@ -51,8 +49,9 @@ async def open(
     create: bool = True,
     connections: int = 8,
 ) -> AsyncGenerator[PostgresDurable]:
-    """Opens the store at a URL, with a pool of its own: `async with
-    durable_postgres.open("postgresql://…") as durable: …`.
+    """Opens the store at a URL, with a pool of its own.
+
+    Use it as `async with durable_postgres.open("postgresql://…") as store: …`.
 
     `connections` is the size of the pool; `create=False` verifies the schema and issues no DDL. An
     application that has a pool gives it to `PostgresDurable.on(pool)` instead.

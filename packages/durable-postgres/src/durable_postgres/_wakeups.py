@@ -27,8 +27,9 @@ _ANSWERING = 2.0  # seconds that a take may still need once its caller is cancel
 
 @dataclass(frozen=True, slots=True)
 class Look(Generic[T]):
-    """The result of a look: what was taken, or in how many seconds to look again; `more` says that
-    it did not see everything.
+    """The result of a poll: what was taken, or in how many seconds to poll again.
+
+    `more` says that it did not see everything.
     """
 
     taken: T | None = None
@@ -135,9 +136,7 @@ def waits_as_json(waiting: Sequence[Wait]) -> str:
 async def _shielded(
     look: Coroutine[object, object, Look[T]], take_back: Callable[[T], Awaitable[None]] | None
 ) -> Look[T]:
-    """Looks in a task of its own, so that a cancellation cannot come between the commit and its
-    answer.
-    """
+    """Polls in its own task, so that no cancellation comes between the commit and its reply."""
     task: asyncio.Task[Look[T]] = asyncio.get_running_loop().create_task(look)
     try:
         return await asyncio.shield(task)

@@ -25,8 +25,9 @@ _SIZE = 1_000_000  # and so many characters of values, unless a single value is 
 
 @dataclass(slots=True)
 class _Record:
-    """One record on its way; `token` is `None` for a supply, and the future gets what
-    `workflow_record_v1` said.
+    """One record in flight.
+
+    `token` is `None` for a supply. The future gets the result of `workflow_record_v1`.
     """
 
     workflow: str
@@ -146,9 +147,7 @@ class Writer:
                 self._answer(record, "=" if said is None else text(said))
 
     def _apart(self, group: Sequence[_Record]) -> None:
-        """Queues each record again, to be sent alone: a single record can make the whole statement
-        fail.
-        """
+        """Queues each record again to be sent alone: one record can fail the whole statement."""
         self._held.update(record.workflow for record in group)
         self._waiting[:0] = group
 

@@ -1,6 +1,4 @@
-"""What this store can commit beside a record: the application's own statements, in the same
-transaction.
-"""
+"""The application's own statements, committed in the same transaction as a record."""
 
 from __future__ import annotations
 
@@ -141,8 +139,7 @@ async def _applied(effect: SqlEffect, cursor: AsyncCursor[TupleRow]) -> object:
 async def transact(
     connections: Connections, coding: Coding[str], holder: Pass, key: str, effect: SqlEffect
 ) -> object:
-    """Applies an effect and records its result in one commit, or does neither; returns what is
-    stored.
+    """Applies an effect and records its result atomically, and returns what is stored.
 
     Clauses: [CKP-TRANSACT-ATOMIC]
     """
@@ -213,9 +210,7 @@ async def _in_one_commit(
 
 
 def _is_stale(error: psycopg.Error) -> bool:
-    """Says whether a prepared statement no longer fits its table, or is gone although the driver
-    has prepared it.
-    """
+    """Says whether a prepared statement does not fit its table, or is gone from the server."""
     if isinstance(error, psycopg.errors.InvalidSqlStatementName):
         return "_pg3_" in str(error)  # the driver's prefix for its own statements
     return error.diag.source_function == "RevalidateCachedQuery"  # it has no SQLSTATE of its own

@@ -1,6 +1,4 @@
-"""What operators see, and the sweep: in small parts, so that the server does other things in
-between.
-"""
+"""Listings for operators, and the sweep, both in batches so as not to block the server."""
 
 from __future__ import annotations
 
@@ -234,17 +232,16 @@ class RedisCatalog:
         return None if reason is None else Failure(text(reason), moment(since))
 
     async def sweep(self, finished_before: datetime, /) -> int:
-        """Discards workflows that finished before an instant of the store's clock, a hundred in a
-        script.
+        """Discards workflows that finished before an instant of the store's clock.
+
+        One script discards a hundred.
 
         Clauses: [CAT-SWEEP]
         """
         return await self._sweep(micros_at(check_moment(finished_before, "finished_before")))
 
     async def _forget(self, retention: timedelta) -> None:
-        """Removes expired workflows from the index: Redis does not do that when their keys
-        expire.
-        """
+        """Removes expired workflows from the index, which Redis does not do by itself."""
         now = moment(await self._server.run("now", self._layout.of_partition(0)))
         await self._sweep(micros_at(now - retention), expired=True)
 

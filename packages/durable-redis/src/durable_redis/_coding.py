@@ -187,8 +187,6 @@ def decoded(coding: RedisCoding, workflow: str, reply: Reply) -> Decoded[bytes]:
 
 
 def _split(reply: Reply) -> list[tuple[bytes, bytes, bytes]]:
-    """Returns the three parts of each record: its key, its mark with time and maker, and its
-    encoding.
-    """
+    """Splits each record into its key, its mark with time and maker, and its encoding."""
     records = cast("Sequence[bytes]", parts(reply))
     return [cast("tuple[bytes, bytes, bytes]", tuple(record.split(b"\0", 2))) for record in records]

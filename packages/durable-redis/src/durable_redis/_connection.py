@@ -98,9 +98,7 @@ class SharedConnection(asyncio.Protocol):
             self._lost.set_result(None)
 
     async def _live(self) -> None:
-        """Connects, and stays until the connection is lost, or the server owes an answer for too
-        long.
-        """
+        """Connects, and runs until the connection is lost or a reply is overdue."""
         made = self._made
         made.retry = Retry(NoBackoff(), 0)  # `Server` decides whether to ask again
         try:

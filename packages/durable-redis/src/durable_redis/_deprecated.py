@@ -35,8 +35,9 @@ def accepts_declared(function: Callable[P, T]) -> Callable[P, T]:
 
 
 def accepts_workflow_first(hash_key: Callable[P, str]) -> Callable[P, str]:
-    """Lets the `hash_key` of a checkpointer take `(workflow, name=name)`, and marks the key of two
-    positional arguments.
+    """Lets the `hash_key` of a checkpointer take `(workflow, name=name)`.
+
+    It also marks the key that two positional arguments give.
     """
 
     @wraps(hash_key)

@@ -1,5 +1,4 @@
-"""What the server is, whether the store can be kept there, and what that means for what was
-promised.
+"""What the server is, whether it can host the store, and which guarantees it gives.
 
 Clauses: [DUR-DESCRIBE]
 """

@@ -1,6 +1,4 @@
-"""The check before a store's first call: a namespace of an older or a newer format is never taken
-for an empty one.
-"""
+"""The check before a store's first call, so that data of another format is not taken for none."""
 
 from __future__ import annotations
 
@@ -35,9 +33,7 @@ class Found(NamedTuple):
 
     @property
     def is_current(self) -> bool:
-        """Whether the tag was prepared by a release that writes down its version, as format 1 did
-        not.
-        """
+        """Whether the tag was prepared by a release that stores its version, unlike format 1."""
         return ", version " in self.layout
 
 
@@ -135,8 +131,9 @@ class FormatCheck:
         return False
 
     async def check_workflow(self, workflow: str) -> None:
-        """Migrates the namespace if it has this workflow in format 1. Call it while
-        `may_hide_workflows`.
+        """Migrates the namespace if it has this workflow in format 1.
+
+        Call it while `may_hide_workflows`.
         """
         await self.server.check()
         if not self.may_hide_workflows or workflow in self._checked:

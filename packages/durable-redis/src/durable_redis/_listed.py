@@ -72,9 +72,7 @@ def _at(score: Reply) -> datetime | None:
 
 
 def _moved(score: Reply) -> datetime | None:
-    """Returns the time in a score, without the offset `APART` that some scores have: see
-    `lua/include/clock.lua`.
-    """
+    """Returns the time in a score, without the offset `APART` of `lua/include/clock.lua`."""
     at = 0 if score is None else int(float(text(score))) % APART
     return moment(at) if at else None
 
@@ -106,9 +104,7 @@ def _state(
 
 
 def what_to_leave(reason: str | None, waiting: Sequence[Wait]) -> str:
-    """Encodes the failure of a pass and what it waits for as one text: see
-    `lua/include/claims.lua`.
-    """
+    """Encodes a pass's failure and its waits as one text: see `lua/include/claims.lua`."""
     waits = [
         (
             f"{wait.kind} {'' if wait.due is None else micros_at(wait.due)} {wait.type} "

@@ -107,9 +107,7 @@ class Listener:
             await self._server.run("ring", self._layout.of_partition(partition))
 
     async def aclose(self) -> None:
-        """Stops listening, and wakes another worker, which may not know the due time that this one
-        waited for.
-        """
+        """Stops listening, and wakes another worker, which may not know the next due time."""
         listening = [
             (partition, task)
             for partition, task in enumerate(self._listening)

@@ -35,8 +35,9 @@ def open(
     stream: bool = False,
     evictions: bool = False,
 ) -> RedisDurable:
-    """Returns the store at a URL: `async with durable_redis.open("redis://localhost") as durable:
-    …`.
+    """Returns the store at a URL.
+
+    Use it as `async with durable_redis.open("redis://localhost") as store: …`.
 
     `redis://` and `rediss://` (with TLS) are one node, `redis+cluster://host,host` and
     `rediss+cluster://` some nodes of a cluster (which takes `partitions`),

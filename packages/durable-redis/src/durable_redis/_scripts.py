@@ -1,5 +1,6 @@
-"""The Lua scripts, one file an operation, read when first used: a line `--@include NAME` stands for
-`lua/include/NAME.lua`.
+"""The Lua scripts, one file for each operation, read on first use.
+
+A line `--@include NAME` stands for `lua/include/NAME.lua`.
 """
 
 from __future__ import annotations

@@ -1,6 +1,4 @@
-"""How scripts reach their server, or the servers of a cluster: over few connections, and again when
-an answer was lost.
-"""
+"""Sends scripts to a server or cluster over few connections, and again if a reply is lost."""
 
 from __future__ import annotations
 
@@ -185,8 +183,9 @@ class Server:
     async def scan(
         self, pattern: str, pages: int | None = None, on_page: Callable[[int], None] | None = None
     ) -> tuple[set[bytes], bool]:
-        """Returns the matching keys in at most so many pages of each server, and whether there can
-        be no others.
+        """Returns the matching keys in a limited number of pages, and whether those are all.
+
+        The limit applies to each server.
 
         `on_page` is told how many were found so far.
         """
@@ -251,9 +250,7 @@ class Server:
             self._idle_listeners.append(number)
 
     async def ask(self, *command: str) -> Reply:
-        """Asks a server about itself; on a cluster any one of them, since they are taken to be
-        alike.
-        """
+        """Asks a server about itself; on a cluster any one, as they are assumed to be alike."""
         self._home.check()
         return _flat(await self._ask("short", b"", command))
 
@@ -316,8 +313,9 @@ class Server:
         return reply
 
     def _check_confirmed(self, said: Reply) -> None:
-        """WAIT gives how many replicas have the write, WAITAOF how many disks, the server's own
-        first.
+        """Checks the reply of WAIT or WAITAOF.
+
+        WAIT gives how many replicas have the write, WAITAOF how many disks, the server's own first.
         """
         here, others = cast("Sequence[int]", said) if self.flushed else (1, cast("int", said))
         if not here or others < self._replicas:
@@ -450,9 +448,7 @@ def _flat(reply: object) -> Reply:
 
 
 def _may_pass(error: Exception) -> bool:
-    """Whether an error may be temporary: it is about the connection, a slot or the server's state,
-    and not about the call.
-    """
+    """Whether an error may be temporary: one of the connection, a slot or the server's state."""
     if isinstance(error, (AuthenticationError, NotConfirmed)):
         return False
     if str(error).startswith("UNBLOCKED"):  # the primary became a replica during a WAIT

@@ -87,9 +87,7 @@ def place(holder: Pass, step: str) -> str:
 
 
 async def _left(server: Server, layout: Layout, holders: Sequence[tuple[str, int]]) -> list[int]:
-    """Returns for how many microseconds each pass still holds its workflow: one call for each
-    partition.
-    """
+    """Returns the microseconds left of each pass's claim, with one call for each partition."""
     found, by_partition = [0] * len(holders), defaultdict[int, list[int]](list)
     for at, (workflow, _) in enumerate(holders):
         by_partition[layout.partition_of(workflow)].append(at)

@@ -50,8 +50,9 @@ from durable_redis.schema import OF_WORKFLOW, Layout
 
 
 class RedisCheckpointer:
-    """A `Checkpointer[LuaEffect]`, `Streams` and `Places`: the clauses of `durable_core.contract`
-    hold, each write is one script.
+    """A `Checkpointer[LuaEffect]`, `Streams` and `Places` that makes each write in one script.
+
+    The clauses of `durable_core.contract` hold.
 
     By itself it is a half of a `SplitDurable`. It puts records where a `RedisDurable` with the same
     `namespace` and `partitions` has them. A codec may give `str` or `bytes`.
@@ -337,8 +338,7 @@ class RedisCheckpointer:
         return number(await self._hold("discard", workflow, nonce()))
 
     async def mend(self, workflow: str, key: str, value: object, /) -> bool:
-        """Replaces what is torn, or what the codec cannot read, by the value that was found to be
-        true.
+        """Replaces a torn or undecodable record with the value that was found to be true.
 
         Clauses: [CKP-TRANSACT-TORN]
 
@@ -424,9 +424,7 @@ class RedisCheckpointer:
 
 
 def message_id(once: str | None) -> str:
-    """Returns what tells a repeated message from a new one: the sender's id, or a name for this
-    call.
-    """
+    """Returns the id that deduplicates a message: the sender's, or one for this call."""
     return f"n{nonce()}" if once is None else f"o{once}"
 
 

@@ -83,8 +83,9 @@ class Closable(Protocol):
 
 @reveals
 class RedisDurable(Opened, RedisCatalog):
-    """A `Durable[LuaEffect]` and a `Catalog`: the clauses of `durable_core.contract` hold, and each
-    transition is one script.
+    """A `Durable[LuaEffect]` and a `Catalog` that makes each transition in one script.
+
+    The clauses of `durable_core.contract` hold.
 
     `partitions` says over how many tags workflows are spread, each with its queue: with one, all is
     in one slot and effects of all workflows can touch the same keys; on a cluster, more use more
@@ -138,8 +139,9 @@ class RedisDurable(Opened, RedisCatalog):
         return f"RedisDurable({self._layout!r})"
 
     async def prepare(self) -> None:
-        """Connects, refuses a server that cannot keep the contract and another layout, and migrates
-        data of format 1.
+        """Connects, and migrates data of format 1.
+
+        It refuses a server that cannot keep the contract, and a namespace with another layout.
 
         Raises: `Misconfigured`, `SchemaMismatch`.
         """
@@ -442,9 +444,7 @@ class RedisDurable(Opened, RedisCatalog):
         )
 
     def _forget_expired(self) -> None:
-        """Removes expired workflows from the index, once a minute: Redis does not do that when
-        their keys expire.
-        """
+        """Removes expired workflows from the index once a minute; Redis does not do that."""
         now = time.monotonic()
         if self._retention is not None and now - self._forgotten > _FORGETTING:
             self._forgotten = now

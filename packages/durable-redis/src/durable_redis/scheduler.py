@@ -1,6 +1,4 @@
-"""The wakeups of workflows in Redis: one set a queue, in which each workflow's score says when to
-look at it.
-"""
+"""Wakeups in Redis: a sorted set for each queue, scored by when to look at each workflow."""
 
 from __future__ import annotations
 
@@ -31,8 +29,9 @@ LEASE = timedelta(seconds=60)
 
 
 class RedisScheduler(FormerSchedulerMethods):
-    """A `Scheduler`: the clauses of `durable_core.contract.Scheduler` hold, each operation is one
-    script.
+    """A `Scheduler` that makes each operation in one script.
+
+    The clauses of `durable_core.contract.Scheduler` hold.
 
     An idle worker waits on a list and does not poll. `queue` divides wakeups only. Every method may
     raise what redis-py raises when the server cannot be reached. A call whose answer was lost is
@@ -193,8 +192,7 @@ class RedisScheduler(FormerSchedulerMethods):
 
 
 class RedisStreamScheduler(RedisScheduler):
-    """A `RedisScheduler` that mirrors its queue in a stream, so that it can be monitored with
-    stream commands.
+    """A `RedisScheduler` that mirrors its queue in a stream, to monitor with stream commands.
 
     XLEN counts what is due or taken, XPENDING what is taken, by the one consumer of the group
     `durable`. The stream decides nothing: when somebody trims it, no workflow is lost.

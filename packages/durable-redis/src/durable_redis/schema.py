@@ -1,6 +1,4 @@
-"""Every key of the store: made here and nowhere else, each with the tag that says where on a
-cluster it lives.
-"""
+"""Every key of the store is made here, with the hash tag that places it on a cluster."""
 
 from __future__ import annotations
 
@@ -115,9 +113,7 @@ class Layout:
         return zlib.crc32(workflow.encode()) % self.partitions if self.partitions > 1 else 0
 
     def names(self, workflow: str, partition: int | None = None) -> tuple[bytes, ...]:
-        """Returns the keys of a workflow, of its partition and of the queue, in the order in which
-        every script takes them.
-        """
+        """Returns the keys of a workflow, its partition and the queue, in the scripts' order."""
         if partition is None:
             partition = self.partition_of(workflow)
         base, name = self._tags[partition].encode(), workflow.encode()
@@ -141,9 +137,7 @@ class Layout:
         return (*self.names("", partition), *more)
 
     def of_stream(self, workflow: str) -> Keys:
-        """Returns the keys of what a workflow publishes: its claim, its stream, and the calls that
-        were made lately.
-        """
+        """Returns the keys for publishing: the workflow's claim, stream and recent calls."""
         base = self._tags[self.partition_of(workflow)].encode()
         return (*self.names(workflow)[2:4], base + b":p:" + workflow.encode())
 
@@ -185,8 +179,9 @@ class Layout:
         return f"{self._tags[self.partition_of(workflow or '')]}/{name}"
 
     def check_effect_keys(self, workflow: str, keys: Sequence[bytes]) -> None:
-        """Refuses an effect's key in another slot than the workflow's, also on a single node, and
-        one that is the store's own.
+        """Refuses an effect's key that is the store's own, or not in the workflow's hash slot.
+
+        The slot is checked on a single node too.
         """
         tag = self._tags[self.partition_of(workflow)]
         for key in keys:

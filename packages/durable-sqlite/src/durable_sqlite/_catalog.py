@@ -1,6 +1,4 @@
-"""What operators see, and the sweep, which is done in small parts, so that other calls go in
-between.
-"""
+"""Listings for operators, and the sweep, which works in batches so as not to block others."""
 
 from __future__ import annotations
 
@@ -201,8 +199,7 @@ def failure(tx: Tx, workflow: str) -> Failure | None:
 
 
 def sweep(tx: Tx, before: int, place: Place) -> tuple[int, Place | None]:
-    """Discards some that finished before an instant, and returns the place to go on from, or `None`
-    at the end.
+    """Discards a batch that finished before an instant; returns a cursor, or `None` at the end.
 
     Clauses: [CAT-SWEEP]
     """

@@ -55,8 +55,7 @@ def find(tx: Tx, workflow: str) -> Claim | None:
 
 
 def unless_fenced(tx: Tx, workflow: str, token: int) -> Claim | None:
-    """Returns the claim, or `None` when a pass may not write any more: this is where a stale worker
-    is found out.
+    """Returns the claim, or `None` if the pass is fenced: the check for a stale worker.
 
     Only the last token counts: with that a pass may write even when its claim has lapsed or was
     released. [CKP-RECORD-FENCED] [CKP-RECORD-LAPSED]

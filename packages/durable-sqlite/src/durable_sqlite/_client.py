@@ -115,9 +115,7 @@ class JoinedClient(ClientHalf):
         return f"JoinedClient({self._path!r}, queue={self._queue!r})"
 
     async def _write(self, work: Callable[[Tx, *Ts], T], *args: *Ts) -> T:
-        """Writes all or nothing, under the write lock, and leaves the application's transaction
-        open.
-        """
+        """Writes atomically under the write lock, and leaves the caller's transaction open."""
         self._refuse_without_transaction()
         with _plain_text(self._connection):
             tx = self._tx

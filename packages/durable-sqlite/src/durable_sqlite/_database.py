@@ -47,9 +47,7 @@ class StoreFile:
         self._file = self._found()
 
     def check(self) -> None:
-        """Raises if the file was removed or replaced since it was opened: writes to a removed file
-        are lost.
-        """
+        """Raises if the open file was removed or replaced: writes to it would be lost."""
         if self._file is not None and self._found() != self._file:
             raise sqlite3.OperationalError(
                 f"{self.path!r} was removed or replaced while it was open: open the store again"
@@ -104,9 +102,7 @@ class Database:
         return self._tx
 
     def until(self, due: int) -> float:
-        """Says how many seconds there are until an instant of the store's clock; from any
-        thread.
-        """
+        """Returns the seconds until an instant of the store's clock. It is thread-safe."""
         return (due - self._clock.read()) / 1e6
 
     def read(self, work: Callable[[Tx, *Ts], T], *args: *Ts) -> T:

@@ -104,9 +104,7 @@ def refuse_network(path: str, mounts: str) -> None:
 
 
 def file_system(path: str, mounts: str) -> str | None:
-    """Returns the type of the file system that holds a path, or `None` where the mounts do not
-    say.
-    """
+    """Returns the type of a path's file system, or `None` if the mounts do not say."""
     longest, found = -1, None
     for line in mounts.splitlines():
         left, _, right = line.partition(" - ")

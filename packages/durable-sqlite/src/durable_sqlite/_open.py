@@ -21,8 +21,9 @@ def open(
     busy_timeout: timedelta = BUSY_TIMEOUT,
     create: bool = True,
 ) -> SqliteDurable:
-    """Returns the store at a URL: `async with durable_sqlite.open("sqlite:///shop.db") as durable:
-    …`.
+    """Returns the store at a URL.
+
+    Use it as `async with durable_sqlite.open("sqlite:///shop.db") as store: …`.
 
     Three slashes begin a relative path, four an absolute one; what is special in a URL is
     percent-encoded. See `SqliteConnection` for the options. Raises: `Misconfigured` for a URL that

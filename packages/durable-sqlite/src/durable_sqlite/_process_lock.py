@@ -1,6 +1,4 @@
-"""Proof that a process has died: the operating system has taken back a lock that only this process
-held.
-"""
+"""Proof that a process has died: the operating system has released its lock."""
 
 from __future__ import annotations
 
@@ -38,8 +36,7 @@ else:
 
 
 class Alive:
-    """Shows other processes that this one lives, by a lock on one byte of a file beside the
-    database.
+    """Shows that this process is alive, by a lock on one byte of a file beside the database.
 
     It holds for containers too, which may not see each other's processes, and no process can be
     taken for an earlier one with the same number. `name` says which byte of which file, and is

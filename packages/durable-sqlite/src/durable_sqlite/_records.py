@@ -26,8 +26,9 @@ def load(tx: Tx, workflow: str, skip: int) -> dict[str, Stored]:
 
 
 def load_some(tx: Tx, workflow: str, records: int, size: int) -> dict[str, Stored] | None:
-    """Returns the records in order, or `None` for more than `records` of them or `size` characters
-    or bytes.
+    """Returns the records in order, or `None` if they exceed `records` or `size`.
+
+    `size` counts characters or bytes.
 
     Clauses: [DUR-BEGIN-FRESH]
     """

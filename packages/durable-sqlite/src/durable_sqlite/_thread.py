@@ -85,9 +85,7 @@ class Handover:
             pass
 
     def wait(self, seconds: float) -> None:
-        """Blocks the event loop for so many seconds at most, and calls the answer if it comes by
-        then.
-        """
+        """Blocks the event loop for a limited time, and calls the answer if it comes by then."""
         if self._is_awaited:
             try:
                 self._coming.acquire(True, seconds)

@@ -1,6 +1,4 @@
-"""What every operation of the store is given: an open transaction, and the store's clock as it was
-read inside it.
-"""
+"""What every operation is given: an open transaction, and the clock as read inside it."""
 
 from __future__ import annotations
 
@@ -18,8 +16,7 @@ _DAY = 86_400_000_000
 
 
 class Clock:
-    """The store's clock in microseconds: the machine's, which here never stands still and never
-    goes back.
+    """The store's clock in microseconds: the machine's, made strictly increasing.
 
     Clauses: [ANY-CLOCK]
 
@@ -43,8 +40,9 @@ class Clock:
         return now
 
     def go_on_from(self, last: int) -> None:
-        """Continues from the last time stored in the file, unless that is more than a day ahead of
-        the machine's clock.
+        """Continues from the last time stored in the file.
+
+        It does not if that is more than a day ahead of the machine's clock.
         """
         if last < clock() + _DAY:
             self._last = (max(self._last[0], last), time.monotonic_ns())

@@ -58,8 +58,7 @@ def _home(tx: Tx, workflow: str, queue: str) -> str:
 
 
 def _check_asked(tx: Tx, workflow: str, key: str | None) -> None:
-    """Refuses a value that the workflow does not wait for, or a message (`None`) that it cannot
-    read.
+    """Refuses a value that the workflow does not await, or a message (`None`) it cannot read.
 
     Clauses: [DUR-ARRIVE-ASKED]
     """

@@ -10,9 +10,7 @@ from durable_sqlite._transaction import Tx, moment
 
 
 class Due(NamedTuple):
-    """A wakeup that may be given out now; with a receipt it was given out before, and went
-    unanswered.
-    """
+    """A wakeup that is due. If it has a receipt, an earlier delivery was not acknowledged."""
 
     workflow: str
     due: int
@@ -109,8 +107,7 @@ def cancel(tx: Tx, workflow: str, queue: str) -> None:
 
 
 def put_off(tx: Tx, workflow: str, queue: str, lapses: int) -> None:
-    """Puts a wakeup off, because another pass holds the workflow, until that claim is released or
-    lapses.
+    """Postpones a wakeup until the claim of another pass is released or expires.
 
     Clauses: [DUR-BEGIN]
     """
@@ -128,8 +125,6 @@ def look_again(tx: Tx, workflow: str) -> None:
 
 
 def _newer(tx: Tx, workflow: str, queue: str, receipt: int) -> bool | None:
-    """Says whether it was made due since it was taken, or `None` when the receipt is not
-    current.
-    """
+    """Says whether it was made due since it was taken; `None` if the receipt is stale."""
     row: tuple[int] | None = tx.execute(sql.DELIVERY_ROW, (workflow, queue, receipt)).fetchone()
     return None if row is None else bool(row[0])

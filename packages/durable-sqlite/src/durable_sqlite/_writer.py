@@ -86,8 +86,7 @@ class Job(Generic[T_co]):
 
 
 class Wait(Job[T_co]):
-    """A call that waits while `work` has nothing for it (`None`), until `deadline`, a reading of
-    the monotonic clock.
+    """A call that waits while `work` returns `None`, until the monotonic time `deadline`.
 
     `look` is a read that says when there may be something: an instant of the store's clock, or
     `None` if only a change can tell. `nothing` is the answer at the deadline.
@@ -108,8 +107,9 @@ class Wait(Job[T_co]):
 
 
 class Writer:
-    """Hands calls to the file's thread, one transaction at a time; what comes meanwhile gathers for
-    the next one.
+    """Hands calls to the file's thread, one transaction at a time.
+
+    Calls that arrive meanwhile gather for the next one.
 
     Nothing is answered before its commit. When a call fails in the database its transaction is
     undone, and each call of it is made again alone. All state belongs to the event loop; only what
@@ -225,8 +225,9 @@ class Writer:
             self._wake_later()
 
     def _send_after(self, turns: int) -> None:
-        """Sends pending calls after `turns` turns of the event loop, so that callers that were
-        answered together stay together.
+        """Sends pending calls after `turns` turns of the event loop.
+
+        Callers that were answered together thus stay together.
 
         Otherwise they would soon split into two groups, and the thread and the event loop would
         keep slowing each other down.
@@ -257,9 +258,7 @@ class Writer:
         return over
 
     def _wake_later(self) -> None:
-        """Looks again when something is due, when a wait is over, and when another process may have
-        written.
-        """
+        """Polls again when something is due, a wait ends, or another process may have written."""
         if self._timer is not None:
             self._timer.cancel()
         pause = min(wait.deadline for wait in self._waits) - time.monotonic()
@@ -354,9 +353,7 @@ class Writer:
             return again
 
     def _alone(self, job: Job[object], context: contextvars.Context) -> bool:
-        """Makes a call in a transaction of its own; whatever it raises undoes it, and is its
-        answer.
-        """
+        """Runs a call in its own transaction; an exception rolls that back and is its answer."""
         self._database.asked = job.asked
         try:
             with self._database as tx:

@@ -42,8 +42,9 @@ from durable_sqlite.effect import SqliteEffect
 
 
 class SqliteCheckpointer:
-    """A `Checkpointer[SqliteEffect]`: the clauses of `durable_core.contract.Checkpointer` hold,
-    each write in one commit.
+    """A `Checkpointer[SqliteEffect]` that makes each write in one commit.
+
+    The clauses of `durable_core.contract.Checkpointer` hold.
 
     A codec may give `str` or `bytes`. Its `encode` is also called in the store's thread, for the
     result of an effect. SQLite has one writer: while an open transaction of the application, or an

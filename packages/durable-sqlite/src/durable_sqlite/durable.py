@@ -65,8 +65,9 @@ _MINUTE = 60.0
 
 @reveals
 class SqliteDurable(ClientHalf, Opened):
-    """A `Durable[SqliteEffect]` and a `Catalog`: the clauses of `durable_core.contract` hold, and
-    each transition is one commit.
+    """A `Durable[SqliteEffect]` and a `Catalog` that makes each transition in one commit.
+
+    The clauses of `durable_core.contract` hold.
 
     `async with` prepares the file and closes it. Both halves must have been given one and the same
     `SqliteConnection`, since two on one file would be two transactions. Every method may raise
@@ -102,8 +103,9 @@ class SqliteDurable(ClientHalf, Opened):
         busy_timeout: timedelta = BUSY_TIMEOUT,
         create: bool = True,
     ) -> Self:
-        """Returns a store on the file at a path; its options are those of connection, checkpointer
-        and scheduler.
+        """Returns a store on the file at a path.
+
+        It takes the options of the connection, the checkpointer and the scheduler.
         """
         connection = SqliteConnection(
             path, synchronous=synchronous, busy_timeout=busy_timeout, create=create
@@ -385,8 +387,9 @@ class SqliteDurable(ClientHalf, Opened):
         return await self._connection.read(_catalog.failure, workflow)
 
     async def sweep(self, finished_before: datetime, /) -> int:
-        """Discards workflows that finished before an instant of the store's clock, a few hundred in
-        a commit.
+        """Discards workflows that finished before an instant of the store's clock.
+
+        One commit discards a few hundred.
 
         Clauses: [CAT-SWEEP]
         """

@@ -1,6 +1,4 @@
-"""What `transact` commits beside a record: an ordinary function, handed a cursor in the open
-transaction.
-"""
+"""What `transact` commits with a record: a function that gets a cursor in the transaction."""
 
 from __future__ import annotations
 

@@ -1,6 +1,4 @@
-"""The numbered schema files, and how they are applied: in one immediate transaction, once, by
-whoever comes first.
-"""
+"""The numbered schema files, which the first process applies in one immediate transaction."""
 
 from __future__ import annotations
 
@@ -22,9 +20,7 @@ class Unmigrated(SchemaMismatch):
 
 
 def unmigrated(path: str, obstacle: str, remedy: str) -> Unmigrated:
-    """Returns the error that says what prevents the migration from format 1, what to do about it,
-    and the command to run.
-    """
+    """Returns the error that says what prevents migrating from format 1, and how to fix it."""
     command = f"python -m durable_sqlite migrate {shlex.quote(path)}"
     return Unmigrated(f"{path!r} has data format 1, and {obstacle}: {remedy}, then run `{command}`")
 
@@ -121,9 +117,7 @@ def _version(connection: sqlite3.Connection, path: str) -> int:
 
 
 def _foreign(path: str, error: sqlite3.OperationalError) -> Exception:
-    """Returns the error to raise: `SchemaMismatch` if another application uses one of our table
-    names.
-    """
+    """Returns the error to raise: `SchemaMismatch` if another application has our table names."""
     if error.sqlite_errorcode != sqlite3.SQLITE_ERROR:
         return error
     return SchemaMismatch(

@@ -64,9 +64,7 @@ ORDER BY lease.ends DESC
 
 
 def around(migration: str, name: str, partitions: int) -> str:
-    """Returns a statement that runs `migration`, which makes the current schema, and moves the data
-    of format 1 into it.
-    """
+    """Wraps `migration`, which makes the current schema, so that it moves format 1 data too."""
     template = (resources.files("durable_postgres._compat") / "format1.sql").read_text("utf-8")
     marks = {
         "@leases@": _LEASES,

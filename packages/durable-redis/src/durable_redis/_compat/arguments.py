@@ -9,8 +9,9 @@ from durable_redis.checkpointer import RedisCheckpointer
 
 
 class AmbiguousKey(str):
-    """The key of `hash_key(name, workflow)`, which the first release read as
-    `hash_key(workflow, name)`.
+    """The key of `hash_key(name, workflow)`.
+
+    The first release read these arguments as `hash_key(workflow, name)`.
 
     Only an effect shows which was meant, because its workflow is known. So the key carries the
     arguments there.
@@ -39,8 +40,9 @@ def _log_argument_order() -> None:
 
 
 def refuse_workflow_first(workflow: str, key: object) -> None:
-    """Raises: `Misconfigured` if the key is named after the effect's workflow, and placed with
-    another one.
+    """Refuses a key that is named after the effect's workflow and placed with another one.
+
+    Raises: `Misconfigured`.
     """
     if isinstance(key, AmbiguousKey) and key.name == workflow and key.workflow != workflow:
         raise Misconfigured(
@@ -60,9 +62,7 @@ def warn_of_declared() -> None:
 
 
 def partitions_of_half(half: str) -> int:
-    """Returns the number of partitions for a checkpointer or scheduler on a cluster that was given
-    none.
-    """
+    """Returns the default number of partitions of a checkpointer or scheduler on a cluster."""
     warn(
         f"{half} on a cluster without partitions=",
         "partitions=1 for one slot, or more to spread workflows over nodes",

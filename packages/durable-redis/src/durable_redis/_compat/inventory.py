@@ -142,9 +142,7 @@ class Inventory:
         return found
 
     def _workflow_of(self, tag: str) -> str | None:
-        """Returns the workflow of this namespace that had this tag for itself, if there can be
-        one.
-        """
+        """Returns the workflow of this namespace that had this tag to itself, if any."""
         namespace = self._layout.namespace
         workflow = unquote(tag[len(namespace) + 2 : -1])
         return workflow if own_tag(namespace, workflow) == tag else None

@@ -127,9 +127,7 @@ class Migration:
     # What there is
 
     async def _own_old_tags(self) -> dict[str, Found]:
-        """Returns what is under the namespace's tags of format 1, without those that belong to
-        another namespace.
-        """
+        """Returns what is under the namespace's format 1 tags, except other namespaces' keys."""
         found = dict(
             zip(self._old_tags, await self._check.probe(list(self._old_tags)), strict=True)
         )
@@ -198,9 +196,7 @@ class Migration:
         return not was_one_store
 
     async def _idle_queues(self, old: dict[str, Found]) -> set[OldQueue]:
-        """Returns the queues that may have workers but no keys: those that were prepared, and this
-        store's.
-        """
+        """Returns the queues that may have workers but no keys: prepared ones, and our own."""
         names = {self._layout.queue}
         for tag in old:
             with suppress(ResponseError):  # format 2 has a hash here

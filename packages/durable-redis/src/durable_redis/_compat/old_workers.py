@@ -47,9 +47,7 @@ async def are_old_workers_running(
 async def _held_claims(
     session: Session, workflows: Collection[OldWorkflow]
 ) -> tuple[list[bytes], float]:
-    """Returns the claims of format 1 that have not lapsed, and in how many seconds the last of them
-    does.
-    """
+    """Returns the unexpired claims of format 1, and the seconds until the last expires."""
     now = number(await session.server.run_unchecked("now", session.layout.of_partition(0)))
     left = dict[bytes, float]()
 

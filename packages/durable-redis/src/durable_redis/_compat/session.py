@@ -46,9 +46,7 @@ class Session:
 
     @asynccontextmanager
     async def locked(self) -> AsyncGenerator[None]:
-        """Waits for as long as another process is alive and migrating, and holds the lock for the
-        block.
-        """
+        """Holds the lock for the block, after waiting for any live process that is migrating."""
         while not await self._lock(_LOCK_MILLISECONDS):
             self.report("waiting for another process that is migrating it")
             await asyncio.sleep(_POLLING)
@@ -108,9 +106,7 @@ class Session:
         await together([work() for _ in range(min(_AT_ONCE, len(items)))])
 
     def report(self, progress: str) -> None:
-        """Logs the progress every two seconds, as a warning: Python shows those without any
-        setup.
-        """
+        """Logs the progress every two seconds, as a warning, which needs no logging setup."""
         now = time.monotonic()
         if now - self._reported >= _REPORTING:
             self._reported = now

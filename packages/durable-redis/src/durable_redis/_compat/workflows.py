@@ -210,9 +210,7 @@ def _converted_claim(
 
 
 def _last_moved(claim: Mapping[bytes, bytes], records: Sequence[Record]) -> int | str:
-    """Returns the workflow's score among the recent ones, or nothing where no pass has left a
-    trace.
-    """
+    """Returns the workflow's score among the recent ones, or nothing without a pass's trace."""
     if b"g" not in claim:
         return ""
     granted = int(claim[b"g"])

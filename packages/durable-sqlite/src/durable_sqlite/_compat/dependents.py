@@ -1,6 +1,4 @@
-"""The application's indexes, triggers, views and foreign keys that depend on the tables of data
-format 1.
-"""
+"""The application's indexes, triggers, views and foreign keys on the tables of format 1."""
 
 from __future__ import annotations
 
@@ -32,8 +30,7 @@ class SchemaObject(NamedTuple):
 
 
 class Dependents:
-    """Carries the application's objects across the replacement of the store's tables, or names
-    those that cannot be kept.
+    """Keeps the application's objects while tables are replaced, or names those it cannot keep.
 
     `columns` has the columns of each table of the store. The store's own indexes must be dropped
     already.
@@ -91,8 +88,9 @@ class Dependents:
         self._refuse([f"{name} ({error})" for name, error in broken.items()])
 
     def _uses(self) -> list[tuple[str, str]]:
-        """Returns statements that compile each view and trigger without running it: SQLite checks
-        them only then.
+        """Returns statements that compile each view and trigger without running it.
+
+        SQLite checks them only then.
         """
         uses: list[tuple[str, str]] = []
         for one in self._objects:

@@ -143,9 +143,7 @@ def _run_alone(path: str, statement: str) -> bool:
 
 
 def _wait_for_leases(path: str, progress: Progress) -> set[Lease]:
-    """Waits until no worker can be inside a step, and returns the leases that stopped workers have
-    left.
-    """
+    """Waits until no worker can be inside a step; returns the leases of stopped workers."""
     deadline = time.monotonic() + LEASES
     leases = first = _read_leases(path)
     while leases and not _run_alone(path, sql.SCHEMA_EXISTS):
@@ -242,8 +240,9 @@ def _convert(connection: sqlite3.Connection, path: str, progress: Progress) -> N
 
 
 def _copy_records(connection: sqlite3.Connection, progress: Progress) -> None:
-    """Copies each history in order, and marks its end: before the mark, sleeps, clocks and reads
-    have their plain names.
+    """Copies each history in order, and marks its end.
+
+    Before the mark, sleeps, clocks and reads have their plain names.
     """
     total: int = connection.execute(_COUNT).fetchall()[0][0]
     copied = 0
