@@ -285,10 +285,14 @@ async def test_an_approval_takes_yes_no_or_a_text_and_refuses_the_rest_where_it_
 @pytest.mark.parametrize("word", ["Yes", "true"])
 async def test_an_approval_takes_the_word_yes_for_a_yes(word: str) -> None:
     """Nobody means it as the reason of a refusal."""
-    survived = await crash_everywhere(
-        asking(support()), {"support-2ac15c32/1/refund/c/approval": word}, value="help"
-    )
-    assert survived.value == "order 1, order 2, refunded 1"
+    body = asking(support())
+    async with MemoryDurable() as store:
+        await start(store, "support/1", "help")
+        await Worker(store).settle({"support": body})
+        (question,) = await questions(store, "support/1")
+        await answer(store, "support/1", question.key, word)
+        await Worker(store).settle({"support": body})
+        assert await result(store, "support/1", str) == Finished("order 1, order 2, refunded 1")
 
 
 async def test_no_time_at_all_for_an_approval_is_refused() -> None:

@@ -384,8 +384,7 @@ class SplitDurable(Generic[E_contra]):
         )
 
     async def _check_finish(self, turn: Turn, value: object, seen: str | None) -> None:
-        """Refuses what cannot be encoded, unread messages, and a turn that ended otherwise than by
-        this same `finish`.
+        """Refuses an unencodable result, unread messages, and a turn that ended in another way.
 
         `extend` says whether the pass still has the claim, even a lapsed one. If not, `record` will
         say whether it is superseded.
