@@ -148,7 +148,7 @@ def names(program: Program, at: str = "0") -> list[str]:
 EVERYTHING = [Do(kind) for kind in KINDS]
 PROGRAMS = [
     InTurn(EVERYTHING),
-    AtOnce(EVERYTHING),
+    pytest.param(AtOnce(EVERYTHING), marks=pytest.mark.slow),
     pytest.param(AtOnce([InTurn(EVERYTHING), InTurn(EVERYTHING[::-1])]), marks=pytest.mark.slow),
     InTurn(
         [

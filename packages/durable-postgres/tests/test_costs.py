@@ -175,6 +175,7 @@ async def measured(meter: Meter) -> dict[str, Cost]:
     return table
 
 
+@pytest.mark.slow
 async def test_costs_of_each_transition(
     own: servers.PostgresServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:

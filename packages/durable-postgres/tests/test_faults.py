@@ -125,14 +125,15 @@ async def test_restart_in_the_middle_of_many_workflows(
     assert rows == (2 * count, 2 * count)
 
 
+@pytest.mark.slow  # test_commit_points.py kills it at each point by default
 @pytest.mark.timeout(180)
-@pytest.mark.parametrize("kills", [4, pytest.param(20, marks=pytest.mark.slow)])
 async def test_transact_atomic_the_server_is_killed_around_the_commit(
-    own: servers.PostgresServer, kills: int
+    own: servers.PostgresServer,
 ) -> None:
     """[CKP-TRANSACT-ATOMIC] [CKP-TRANSACT-ONCE] SIGKILL at any moment of transacts, fsync on:
     effect and record are both there or both not, and none is there twice.
     """
+    kills = 20
     chance = random.Random(20)
     with psycopg.connect(own.url, autocommit=True) as operator:
         counter(operator)

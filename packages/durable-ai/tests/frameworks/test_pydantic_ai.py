@@ -642,6 +642,7 @@ async def test_a_function_that_reads_the_output_can_have_steps() -> None:
     assert (survived.value, survived.keys[-1]) == ("booked Oslo", "book")
 
 
+@pytest.mark.slow
 async def test_an_agent_may_summarise_before_each_request_of_another() -> None:
     """It is asked the same again and again, each time in another task that Pydantic AI makes."""
     summary = Agent(FunctionModel(echo), name="summary", capabilities=[Durability()])
