@@ -12,11 +12,11 @@ import pytest
 from durable_conformance.memory import MemoryDurable, MemoryEffect
 from durable_conformance.passes import Completed, resume
 from durable_core._engine.claim import Claim
-from durable_core._engine.passes import ActivePass
 from durable_core._engine.records import Records
 from durable_core.contract import Pass
 from durable_core.errors import DurableError, Fenced, Misconfigured, NotEncodable, Suspended
 from durable_core.events import Event, StepBegan, StepRaised, StepRecorded, StepReplayed
+from durable_core.execution import ActivePass, execute_pass
 from durable_core.run import Run
 from probe import Effect, Held, Probe
 
@@ -300,7 +300,7 @@ async def test_resume_outcome_of_a_claim_that_is_lost_from_outside_is_fenced(pro
             cleaned.set()
 
     with advancing(probe, await probe.take()) as advance:
-        task = asyncio.create_task(advance.outcome(body))
+        task = asyncio.create_task(execute_pass(advance, body))
         await effect.began.wait()
         assert list(advance.calls.effects) == ["a"]
         advance.calls.lose(Fenced("w", 1))
@@ -326,7 +326,7 @@ async def test_resume_outcome_of_a_claim_that_is_lost_while_the_body_is_elsewher
         return "done"
 
     with advancing(probe, await probe.take()) as advance:
-        task = asyncio.create_task(advance.outcome(body))
+        task = asyncio.create_task(execute_pass(advance, body))
         await began.wait()
         advance.calls.lose(Fenced("w", 1))
         with pytest.raises(Fenced):

@@ -9,12 +9,12 @@ import pytest
 
 from durable_conformance.passes import Completed, Sleeping, Waiting
 from durable_core._engine.claim import Claim
-from durable_core._engine.passes import ActivePass
 from durable_core._engine.records import Records
 from durable_core.contract import Entry
 from durable_core.errors import (
     NotParsed,
 )
+from durable_core.execution import ActivePass, execute_pass
 from durable_core.run import Run
 from probe import Effect, Held, Probe
 
@@ -218,9 +218,9 @@ async def test_receive_none_tells_the_worker_what_was_seen(probe: Probe) -> None
             probe.clock.monotonic(),
         )
         advance = ActivePass(Records(probe, claim, await probe.inner.load("w"), None))
-        await advance.outcome(partial(body, looks=looks))
+        result = await execute_pass(advance, partial(body, looks=looks))
         await probe.inner.release(holder)
-        seen.append((advance.run.seen, bool(advance.run.empty_looks)))
+        seen.append((result.seen, advance.has_unrecorded_reads))
     assert seen == [(None, False), (first.key, False), (inbox(2), True)]
 
 

@@ -1,6 +1,4 @@
-"""Which run the calling code belongs to: for libraries that a body calls without handing them its
-`Run`.
-"""
+"""Finds the `Run` of the calling workflow: for libraries that are not given it."""
 
 from __future__ import annotations
 
@@ -23,6 +21,7 @@ def current_run() -> Run[Never] | None:
     """
     held = running.get()
     run = None if held is None else cast("Run[Never] | None", held())  # as the pass has set it
-    if run is None or scope.get() is not run._calls.mark:  # pyright: ignore[reportPrivateUsage] # no body has to know of it
+    if run is None:
         return None
-    return run
+    calls = run._pass.calls  # pyright: ignore[reportPrivateUsage]
+    return run if scope.get() is calls.mark else None

@@ -178,18 +178,11 @@ async def execute_pass(
         NotEncodable: The store cannot hold what the body returned.
         BaseException: Whatever the body raises.
     """
-    outcome = await active.outcome(body)
-    return PassResult(
-        outcome,
-        active.hidden,
-        active.run.unasked if isinstance(outcome, Finished) else (),
-        active.run.seen,
-    )
+    return await active.execute(body, Run(active))
 
 
 def folded(waits: Iterable[Wait]) -> Sleeping | Blocked:
-    """Returns the outcome of a pass that suspended: the earliest deadline wins, ties go to the
-    least key.
+    """Returns the outcome of a suspended pass: the earliest deadline wins, then the least key.
 
     Clauses: [RUN-RESUME-OUTCOME]
     """

@@ -121,7 +121,6 @@ async def replay(
     outcome = history.pop(keys.OUTCOME, None)
     dry_run = _DryRun[E]()
     active = ActivePass(_copy_records(checkpointer, workflow, history), interceptor=dry_run)
-    run = active.run
     ending: object = None
     problems: list[str] = []
     deadline = asyncio.timeout(timeout.total_seconds())
@@ -142,7 +141,7 @@ async def replay(
     new = tuple(key for key in dict.fromkeys([*dry_run.stopped, *unanswered]) if key not in begun)
     if keys.CANCEL in history and keys.CANCELLED not in history:  # it begins none of them
         new = ()
-    unread = tuple(await unreached_calls(active.records, run.reached))
+    unread = tuple(await unreached_calls(active.records, active.replay.reached))
     if unread and new:
         problems.append(
             f"it makes the call {new[0]!r}, which has no record, and has not reached "
@@ -151,7 +150,7 @@ async def replay(
         )
     elif outcome is not None and not problems and keys.CANCEL not in history:
         problems += _differences_from(outcome, ending, checkpointer)
-    return Replayed(workflow, new, unread, tuple(run.order.log.skipped), tuple(problems))
+    return Replayed(workflow, new, unread, tuple(active.replay.order.log.skipped), tuple(problems))
 
 
 def _differences_from(outcome: Written, ending: object, checkpointer: Checkpointer[E]) -> list[str]:
@@ -159,7 +158,7 @@ def _differences_from(outcome: Written, ending: object, checkpointer: Checkpoint
     finished.
     """
     if not isinstance(ending, Finished):
-        waits = cast("tuple[Wait, ...]", ending or ())  # as `ActivePass.outcome` says
+        waits = cast("tuple[Wait, ...]", ending or ())  # as `PassResult.outcome` says
         return [
             (
                 "the workflow has finished, and this function goes on to "

@@ -85,7 +85,7 @@ async def _(real: Real, run: Any, key: str, *rest: object, **options: object) ->
 
 @breaks(
     "RUN-STEP-NAME",
-    "durable_core._engine.replay:RunSteps._take",
+    "durable_core._engine.replay:Replay.reserve",
     "a step for the next item gets the result of the last one",
 )
 def _(
@@ -126,7 +126,7 @@ async def _(real: Real, *arguments: object, **options: object) -> object:
 
 @breaks(
     "RUN-STEP-RETRY",
-    "durable_core._engine.records:next_attempt",
+    "durable_core._engine.steps:Steps._backoff",
     "the next attempt follows at once",
 )
 def _(real: Callable[..., object], *arguments: object) -> None:
@@ -135,7 +135,7 @@ def _(real: Callable[..., object], *arguments: object) -> None:
 
 @breaks(
     "RUN-STEP-RETRY",
-    "durable_core.run:Run.allow_attempts",
+    "durable_core._engine.replay:Replay.reset_attempts",
     "who revives a workflow gives its step no attempt",
 )
 async def _(real: Real, run: object) -> None:
@@ -200,15 +200,17 @@ async def _(real: Real, *arguments: object, **options: object) -> object:
 
 
 @breaks(
-    "RUN-AWAIT", "durable_core.run:Run.refuse_forgotten", "a call that nobody awaited is not missed"
+    "RUN-AWAIT",
+    "durable_core._engine.unawaited:check_all_awaited",
+    "a call that nobody awaited is not missed",
 )
-def _(_real: object, _run: object) -> None:
+def _(_real: object, *_arguments: object) -> None:
     pass
 
 
 @breaks(
     "RUN-AWAIT",
-    "durable_core._engine.replay:Unawaited.__bool__",
+    "durable_core._engine.unawaited:Unawaited.__bool__",
     "a call that nobody awaited is true",
 )
 def _(_real: object, _call: object) -> bool:
@@ -463,7 +465,7 @@ def _(_real: object, *_arguments: object) -> list[str]:
 
 @breaks(
     "RUN-RECEIVE-NONE",
-    "durable_core.run:Run.record_looks",
+    "durable_core._engine.replay:Replay.record_empty_reads",
     "that nothing was found is never recorded",
 )
 async def _(_real: object, _run: object) -> None:
@@ -506,7 +508,7 @@ def _(_real: object, _others: object) -> None:
 
 @breaks(
     "RUN-CANCEL",
-    "durable_core._engine.cancellation:Cancellation.holds",
+    "durable_core._engine.cancellation:Cancellation.must_wait",
     "a cancelled body goes on as if nothing were",
 )
 def _(_real: object, _cancellation: object, _key: str) -> bool:
@@ -515,10 +517,10 @@ def _(_real: object, _cancellation: object, _key: str) -> bool:
 
 @breaks(
     "RUN-CANCEL",
-    "durable_core._engine.passes:ActivePass._dead_ends",
+    "durable_core._engine.cancellation:Cancellation.failed_calls",
     "a body that cannot read its answer is never told",
 )
-def _(real: Callable[..., object], *arguments: object) -> tuple[()]:
+def _(real: Callable[..., object], *arguments: object, **options: object) -> tuple[()]:
     return ()
 
 

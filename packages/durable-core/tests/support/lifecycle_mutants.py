@@ -67,7 +67,7 @@ def _(_real, _workflow, _answers):
 
 @breaks(
     "RUN-CANCEL-FAILED",
-    "durable_core._engine.passes:ActivePass._dead_ends",
+    "durable_core._engine.passes:ActivePass._failed_calls",
     "a body that fails at a call does not clean up",
 )
 def _(_real, _pass, _task):
@@ -76,7 +76,7 @@ def _(_real, _pass, _task):
 
 @breaks(
     "RUN-CANCEL-FAILED",
-    "durable_core._engine.children:revive_failed",
+    "durable_core._engine.cancellation:revive_failed",
     "a failed child stays failed",
 )
 async def _(_real, _durable, _workflow):

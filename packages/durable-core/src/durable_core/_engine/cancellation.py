@@ -1,108 +1,304 @@
-"""What becomes of the calls of a body whose workflow was cancelled. [RUN-CANCEL]"""
+"""How a cancellation reaches the workflow: as `Cancelled`, from the same call in every replay.
 
-from collections.abc import Mapping
+Clauses: [RUN-CANCEL] [RUN-CANCEL-FAILED]
+
+`cancel()` only writes the record `cancel:`. The engine does the rest, in three stages:
+
+1. **Notice.** A pass finds that record when it begins, or later in `check`. From then on it begins
+   nothing: each new call waits at the *gate*.
+2. **Choose.** When all branches wait, the pass suspends. `choose_call` cancels the children, and
+   once they have ended records `cancelled:`, which names the call that will raise.
+3. **Deliver.** Each later pass replays the history. `must_wait` sends the chosen call to the gate,
+   and all that had no result at the time of the choice. When the body is idle, `release` raises
+   `Cancelled` in the chosen call. The next time it is idle, the other calls go on.
+
+The first pass does not raise, because its branches may have got further than they will in a replay.
+
+[RUN-CANCEL-RACE] If `Cancelled` ends a task in `asyncio.wait`, and the body does not look at the
+    result of that task, its next call raises `Cancelled`, or its `return` does. So a cancelled call
+    is never taken for the winner of a race.
+"""
+
+from collections.abc import Collection
 from datetime import datetime
 from typing import Generic, cast
 
-from durable_core import keys
-from durable_core._engine.children import cancel_children, how_it_ended
+from durable_core import history, keys
+from durable_core._engine.branches import Task
+from durable_core._engine.overlooked import Overlooked
 from durable_core._engine.records import Records
 from durable_core._engine.suspension import Call, Calls
-from durable_core.contract import Durable, E_contra, Wait
-from durable_core.errors import Cancelled
+from durable_core._failure_report import leaves, step_of
+from durable_core._store_calls import revive_failed, send_to_engine
+from durable_core.contract import Durable, E_contra, Failed, Wait
+from durable_core.errors import Cancelled, NotParsed, StepFailed
 
-_RESULTS = ("", keys.CLOCK, keys.READ)  # prefixes of the keys that may hold the result of a call
+_RESULT_PREFIXES = ("", keys.CLOCK, keys.READ)  # of the keys that may hold the result of a call
 
 
-def is_unknown(records: Records[E_contra], key: str) -> bool:
-    """Says whether nobody knows how an `at_most_once` step ended.
-
-    The body then gets `OutcomeUnknown`. With `Cancelled` it would assume that the step did not run,
-    and not undo it.
-    """
-    return keys.START + key in records and key not in records and records.failure_of(key) is None
+def _gate(key: str) -> Wait:
+    """Returns what a call waits for at the gate: no deadline, and nothing from outside."""
+    return Wait("time", key, None)
 
 
 class Cancellation(Generic[E_contra]):
-    """Holds the calls of a cancelled workflow until one of them can tell the body.
+    """What one pass knows of its workflow's cancellation. It is the `Gate` of the pass's calls."""
 
-    The first pass that knows of the cancellation begins nothing more. When all its branches wait,
-    it records which call will raise `Cancelled`, and ends. Each later pass blocks that call, and
-    all calls that came after this record, until all branches wait. Why not raise in the first pass:
-    its branches may have got further than they will in a replay.
-    """
-
-    def __init__(self, calls: Calls, records: Records[E_contra]) -> None:
-        self._calls, self._records = calls, records
-        self._workflow, self._at = records.claim.holder.workflow, records.claim.now()
-        self._name, self._later = "", set[str]()
-        # ids of children that this pass was to start, by the names of the calls
-        self.asked_for: dict[str, str] = {}
-        if keys.CANCELLED in records:
-            chosen = cast("Mapping[str, str]", records[keys.CANCELLED])  # as `choose` wrote it
-            self._name, self._at = chosen["call"], datetime.fromisoformat(chosen["at"])
-            self._later = records.after(keys.CANCELLED)
-            calls.cancelled = Cancelled(self._workflow, self._name, self.reason)
+    def __init__(
+        self, calls: Calls, records: Records[E_contra], durable: Durable[E_contra] | None
+    ) -> None:
+        self._calls = calls
+        self._records = records
+        self._durable = durable
+        self._workflow = records.claim.holder.workflow
+        self.is_noticed = False
+        self.is_delivered = False  # whether this pass has raised `Cancelled` in the body
+        self._chosen_call: str | None = None  # if an earlier pass has chosen it
+        self._chosen_at = records.claim.holder.at
+        self._after_choice: set[str] = set()  # the keys that were recorded later
+        self._expected_children: dict[str, str] = {}  # ids, by the names of calls at the gate
+        self._overlooked = Overlooked()
+        self.notice()
 
     @property
-    def reason(self) -> str:
-        """The reason that was given to `cancel`."""
+    def _reason(self) -> str:
         return str(self._records[keys.CANCEL])
 
-    def holds(self, key: str) -> bool:
-        """Says whether a call has to wait: it had no result when the body was to be told, or is the
-        one that tells it.
+    # 1. Notice
+
+    def notice(self) -> None:
+        """Takes note of a cancellation, if the records that the pass knows have one."""
+        if self.is_noticed or keys.CANCEL not in self._records:
+            return
+        self.is_noticed = True
+        self._calls.gate = self
+        point = history.cancellation_point(self._records)
+        if point is None:
+            self._chosen_at = self._records.claim.now()
+        else:
+            self._chosen_call = point.call
+            self._chosen_at = point.at
+            self._after_choice = self._records.after(keys.CANCELLED)
+
+    async def check(self, call: Call) -> Wait | None:
+        """Returns the gate if a call may not begin anything. A long pass polls the store here."""
+        if not self.is_noticed:
+            if not self._records.is_stale:
+                return None
+            self._calls.raise_if_over()
+            await self._records.refresh()
+            self.notice()
+        return self.gate_for(call)
+
+    def gate_for(self, call: Call) -> Wait | None:
+        """Returns the gate if a call may not begin anything before the choice is recorded."""
+        if not self.is_noticed or keys.CANCELLED in self._records:
+            return None
+        if self._is_in_effect(call) or self._is_outcome_unknown(call.key):
+            return None
+        return _gate(call.key)
+
+    def _is_in_effect(self, call: Call) -> bool:
+        """Says whether an effect has made the call. An effect goes on to its end."""
+        return call.made_in is not self._calls.mark
+
+    def _is_outcome_unknown(self, key: str) -> bool:
+        """Says whether a step raises `OutcomeUnknown`, which takes precedence.
+
+        With `Cancelled` the body would assume that the step did not run, and not undo it.
         """
-        if self._calls.is_told or key == keys.INPUT or is_unknown(self._records, key):
+        return history.is_outcome_unknown(self._records, key)
+
+    # 2. Choose
+
+    def failed_calls(
+        self,
+        error: BaseException,
+        called: Collection[str],
+        just_failed: Collection[str],
+        *,
+        may_be_outdated: bool,
+    ) -> tuple[Wait, ...]:
+        """Returns the calls whose errors ended a cancelled body, as if they waited at the gate.
+
+        The body never gets past them, so one of them has to raise `Cancelled`. With
+        `may_be_outdated`, a record that this body cannot parse is left to another version.
+        """
+        if self.is_delivered or not history.is_cancellation_pending(self._records):
+            return ()
+        names: list[str] = []
+        for leaf in leaves(error):
+            if isinstance(leaf, StepFailed) and leaf.key in just_failed:
+                names.append(leaf.key)
+            elif isinstance(leaf, NotParsed) and not may_be_outdated:
+                names.append(step_of(leaf) or leaf.key)
+        return tuple(_gate(name) for name in names if name != keys.INPUT and name in called)
+
+    def expect_child(self, key: str, child: str) -> None:
+        """Notes the child of a call at the gate: a pass that died may have started it."""
+        self._expected_children[key] = child
+
+    async def choose_call(self) -> None:
+        """Records which call of a suspended pass raises `Cancelled`, and makes the next pass due.
+
+        It records no choice until the children have ended: one may finish work that the body has
+        to undo.
+        """
+        if self.is_noticed:
+            await self._records.claim.insist(keys.CANCELLED, self._record_choice)
+
+    async def _record_choice(self) -> None:
+        if keys.CANCELLED in self._records:
+            return
+        if self._durable is not None:
+            await self._record_expected_children(self._durable)
+            if await cancel_children(self._durable, self._records, self._reason):
+                return
+        now = self._records.claim.now()
+        point = history.CancellationPoint(self._calls.suspended[0].key, now)
+        await self._records.record(keys.CANCELLED, point.as_record())
+        self._calls.suspended = (Wait("time", keys.CANCEL, now),)
+
+    async def _record_expected_children(self, durable: Durable[E_contra]) -> None:
+        """Records the children that a pass started just before it died."""
+        recorded = self._records.children()
+        for key, child in self._expected_children.items():
+            if key in recorded:
+                continue
+            child_records = await durable.checkpointer.load(child)
+            if child_records.get(keys.PARENT) == self._records.parent_record(key):
+                await self._records.record(keys.CHILD + key, child)
+
+    # 3. Deliver
+
+    def must_wait(self, key: str) -> bool:
+        """Says whether a call waits at the gate: it is the chosen one, or had no result then."""
+        if not self.is_noticed or self.is_delivered:
             return False
-        if key == self._name:
+        if key == keys.INPUT or self._is_outcome_unknown(key):
+            return False
+        if key == self._chosen_call:
             return True
-        records, sleep = self._records, keys.SLEEP + key
-        if sleep in records and sleep not in self._later:
-            return datetime.fromisoformat(str(records[sleep])) > self._at
-        end = records.end_of_child(key)
-        if (
-            end is not None
-            and how_it_ended(records.get(end)) == "Cancelled"
-            and end in records.after(keys.CANCEL)
-        ):
-            # it was cancelled because this workflow is; before that the body was told in another
-            # way
+        records = self._records
+        if self._precedes_choice(keys.SLEEP + key):
+            return datetime.fromisoformat(str(records[keys.SLEEP + key])) > self._chosen_at
+        child_end = history.child_end_key(records, key)
+        if child_end is not None and self._was_cancelled_with_parent(child_end):
             return True
-        results = (records.failure_of(key), end, *(prefix + key for prefix in _RESULTS))
-        return not any(
-            result in records and result not in self._later
-            for result in results
-            if result is not None
-        )
+        results = [prefix + key for prefix in _RESULT_PREFIXES]
+        return not any(map(self._precedes_choice, [records.failure_of(key), child_end, *results]))
 
-    def stops(self, call: Call) -> bool:
-        """Says whether a call may not begin anything, because the body is still to be told."""
-        is_told = keys.CANCELLED in self._records or is_unknown(self._records, call.key)
-        # others belong to an effect, which goes on to its end
-        return not is_told and call.made_in is self._calls.mark
+    def _precedes_choice(self, record: str | None) -> bool:
+        return record is not None and record in self._records and record not in self._after_choice
 
-    async def choose(self, durable: Durable[E_contra] | None) -> None:
-        """Records which call is to tell the body, now that the pass is suspended; the next pass
-        begins at once.
+    def _was_cancelled_with_parent(self, child_end: str) -> bool:
+        """Says whether a child ended because of this cancellation: that is no result."""
+        is_cancelled = history.child_failure_kind(self._records.get(child_end)) == "Cancelled"
+        return is_cancelled and child_end in self._records.after(keys.CANCEL)
 
-        First it cancels the children, and records no choice until they have ended: one may finish
-        work that the body has to undo.
+    async def wait_at_gate(self, call: Call) -> None:
+        """Raises `Cancelled` in the chosen call, and returns in the others after that."""
+        if not self._is_in_effect(call):
+            await self._calls.hold(call, _gate(call.key))
+
+    def holds(self, call: Call) -> bool:
+        """Says whether a call waits at the gate."""
+        return call.wait == _gate(call.key)
+
+    def next_released(self, held: Collection[Call]) -> list[str]:
+        """Returns the keys of the calls at the gate that go on when the body is next idle."""
+        if self._chosen_call is None:
+            return []
+        names = [call.key for call in held]
+        if not self.is_delivered and self._chosen_call in names:
+            return [self._chosen_call]
+        return names
+
+    def release(self, held: list[Call], branches: Collection[Task]) -> bool:
+        """Lets calls at the gate go on, as the body is idle. Returns whether there were any."""
+        if self._chosen_call is None or not held:
+            return False
+        if self.is_delivered:
+            for call in held:
+                call.go_on()
+        else:
+            self._overlooked.watch(branches)
+            self._deliver(held)
+        return True
+
+    def _deliver(self, held: list[Call]) -> None:
+        """Raises `Cancelled` in the chosen call, and in the other steps of its `each`."""
+        self.is_delivered = True
+        chosen = next((call for call in held if call.key == self._chosen_call), held[0])
+        each_of = self._calls.together
+        group = each_of.get(chosen.key, chosen)
+        for call in held:
+            if each_of.get(call.key, call) is group:
+                call.go_on(Cancelled(self._workflow, call.key, self._reason))
+
+    def deliver_at_input(self, refused: NotParsed) -> None:
+        """Raises `Cancelled` for an input that cannot be parsed: there is nothing to undo yet."""
+        if self.is_noticed and not self.is_delivered:
+            self.is_delivered = True
+            raise Cancelled(self._workflow, keys.INPUT, self._reason) from refused
+
+    def take_overlooked(self, key: str | None = None) -> Cancelled | None:
+        """Returns, once, a `Cancelled` that the body has overlooked in `asyncio.wait`.
+
+        `key` is the body's next call, or `None` if it returns. A recorded call does not raise it.
         """
-        if keys.CANCELLED not in self._records and not (
-            durable is not None and await self._cancel_children(durable)
-        ):
-            now, name = self._records.claim.now(), self._calls.suspended[0].key
-            await self._records.record(keys.CANCELLED, {"call": name, "at": now.isoformat()})
-            self._calls.suspended = (Wait("time", keys.CANCEL, now),)
+        if key is not None and self._records.result_of(key) is not None:
+            return None
+        return self._overlooked.take()
 
-    async def _cancel_children(self, durable: Durable[E_contra]) -> bool:
-        """Cancels the children, and returns whether any of them has not ended yet."""
-        records, children = self._records, self._records.children()
-        # a worker may have died before it recorded that it started one
-        for name, child in self.asked_for.items():
-            if name not in children and (await durable.checkpointer.load(child)).get(
-                keys.PARENT
-            ) == records.caller(name):
-                children[name] = (await records.record(keys.CHILD + name, child)).value
-        return await cancel_children(durable, records, self.reason)
+    def close(self) -> None:
+        """Lets go of the tasks of a pass that is over."""
+        self._overlooked.forget()
+
+
+# Children
+
+
+async def cancel_children(
+    durable: Durable[E_contra], records: Records[E_contra], reason: str
+) -> bool:
+    """Cancels the children that have not ended, and returns whether there are any. [RUN-CHILD]
+
+    If this workflow was cancelled, so are its failed children: they may have children of their own.
+    """
+    workflow = records.claim.holder.workflow
+    are_running = False
+    for key, child in records.children().items():
+        if records.has_former_names and not await _is_child(durable, child, workflow):
+            continue
+        end = f"{keys.ENDED}{child}"
+        if end not in records:
+            are_running |= await _cancel_child(durable, str(child), reason)
+            continue
+        was_revived = history.next_attempt_due(records, key) is not None
+        has_failed = history.child_failure_kind(records[end]) == "Failed"
+        if was_revived or (has_failed and keys.CANCEL in records):
+            # it reports its end only once, so nobody can wait for a second one
+            await _cancel_child(durable, str(child), reason)
+    return are_running
+
+
+async def _is_child(durable: Durable[E_contra], child: object, parent: str) -> bool:
+    """Says whether a `child:` record names a child, and is no step's result. [RUN-OLD-KEYS]"""
+    try:
+        keys.check_workflow(cast("str", child))  # which refuses anything else
+    except (TypeError, ValueError):
+        return False
+    return history.parent_of(await durable.checkpointer.load(str(child))) == parent
+
+
+async def _cancel_child(durable: Durable[E_contra], child: str, reason: str) -> bool:
+    """Cancels a child, and returns whether it exists.
+
+    If it has failed it runs again, unless it failed in its cleanup.
+    """
+    exists = await send_to_engine(durable, child, keys.CANCEL, reason)
+    has_failed = exists and isinstance(await durable.result(child), Failed)
+    if has_failed and keys.CANCELLED not in await durable.checkpointer.load(child):
+        await revive_failed(durable, child)
+    return exists

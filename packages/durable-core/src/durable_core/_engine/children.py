@@ -1,163 +1,178 @@
-"""Workflows that a body starts, and how their end comes back to it. [RUN-CHILD]"""
+"""Child workflows: starting one, awaiting its end, and reviving one that has failed.
 
-from collections.abc import Mapping
-from typing import cast
+[RUN-CHILD] It is started once, and its end reaches this workflow whatever becomes of any worker.
+    When it was given up, cancelled or deleted, `StepFailed` says so, with the kind "Failed",
+    "Cancelled" or "Deleted". When this workflow is cancelled, so is every child that has not ended,
+    and the body is told once they have ended. If a child finished anyway, the body gets its result.
+    A child that has not ended when this workflow returns is cancelled too. When a child's failure
+    makes this workflow fail, whoever revives this one lets the child run again, and its new end
+    counts.
+"""
 
-from durable_core._engine.records import Records, last_attempt
-from durable_core._plain_form import is_list
-from durable_core._store_calls import revive_failed, send_to_engine
+from functools import partial
+from typing import Generic, cast
+
+from durable_core import history, keys
+from durable_core._engine.replay import Replay, step_failed
+from durable_core._engine.suspension import Call
 from durable_core.codec import first_by_value
-from durable_core.contract import Durable, E_contra, Failed, Finished
+from durable_core.contract import Durable, E_contra, Failed, T, Wait
 from durable_core.errors import Misconfigured
-from durable_core.keys import (
-    BEGAN,
-    CANCEL,
-    CANCELLED,
-    ENDED,
-    INBOX,
-    INPUT,
-    ORDER,
-    OUTCOME,
-    PARENT,
-    check_workflow,
-)
+from durable_core.parsing import Parser, check_parser, parsed
 from durable_core.sealing import Sealer
 
 
-async def start_child(
-    durable: Durable[E_contra] | None, caller: list[object], child: str, value: object
-) -> object:
-    """Starts a child, and returns how it ended, or `None` while it has not.
+class Children(Generic[E_contra]):
+    """Implements `Run.child` for one pass. An *end* is the value of an `ended:` record."""
 
-    Repeating this does no harm.
+    def __init__(self, replay: Replay[E_contra], durable: Durable[E_contra] | None) -> None:
+        self._replay = replay
+        self._records = replay.records
+        self._workflow = replay.workflow
+        self._durable = durable
 
-    The child's first record says who waits for it, so that each of its passes knows. A mistake in
-    the call is returned as `Misconfigured`, not raised, so that it is not confused with an error of
-    the store.
-    """
-    parent, key = caller[:2]
-    if durable is None:
-        return Misconfigured(
-            f"only a worker can start {child!r}, and this pass of {parent!r} was given a "
-            "checkpointer alone"
+    async def call(self, key: str, child: str, value: object, returns: Parser[T]) -> T:
+        """Starts a child unless it is started, and returns its result."""
+        keys.check_workflow(child)
+        check_parser(returns)
+        self._records.reserve(keys.CHILD, key)
+        must_wait = self._replay.reserve(key, child, value)
+        return await self._replay.in_order(
+            key, self._resolve(key, must_wait, child, value, returns)
         )
-    linked = first_by_value(
-        durable, caller, await durable.checkpointer.supply(child, PARENT, caller)
-    )
-    records = await durable.checkpointer.load(child)
-    if not linked.first or next(iter(records), None) != PARENT:
-        return Misconfigured(
-            f"{key!r} of workflow {parent!r} cannot be the parent of {child!r}, which was started "
-            "before: take another id for another workflow, also in each turn of `Again`"
-        )
-    given = await (durable.checkpointer.supply if OUTCOME in records else durable.arrive)(
-        child, INPUT, value
-    )
-    given = first_by_value(durable, value, given)
-    # else it has begun again since
-    if not given.first and (await durable.checkpointer.history(child))[INPUT].token is None:
-        return Misconfigured(
-            f"{key!r} of workflow {parent!r} starts {child!r}, which was started before with "
-            "another input: take another id for another workflow"
-        )
-    ended = None if len(records) == 1 else await durable.result(child)
-    return None if ended is None else as_record(Sealer.of(durable).reveal(ended))
 
+    async def _resolve(
+        self, key: str, must_wait: bool, child: str, value: object, returns: Parser[T]
+    ) -> T:
+        replay = self._replay
+        records = self._records
+        if must_wait:
+            replay.cancellation.expect_child(key, child)
+            await replay.wait_at_gate(key)
+        record = history.child_end_key(records, key) or keys.ENDED + child
+        if keys.CHILD + key not in records or record not in records:
+            await replay.execute(key, record, self._start_and_wait, child, value)
+            replay.cancellation.notice()  # it may have come together with the end
+            if replay.cancellation.must_wait(key):
+                await replay.wait_at_gate(key)
+        end = records[record]
+        if history.child_failure_kind(end) == "Failed":
+            if history.attempt_count(records, key):  # this workflow was revived
+                if self._end_since_revival(key) is None:
+                    await replay.execute(key, key, self._revive_and_wait, child)
+                end = self._end_since_revival(key)
+            replay.just_failed.add(key)
+        match end:
+            case {"value": object() as result}:
+                return parsed(self._workflow, key, returns, result)
+            case failure:
+                raise step_failed(self._workflow, key, failure)
 
-def parent_of(records: Mapping[str, object]) -> str | None:
-    """Returns the id of the workflow that waits for this one, if there is one."""
-    return str(caller[0]) if is_list(caller := records.get(PARENT)) and caller else None
+    # Starting
 
+    async def _start_and_wait(self, call: Call, child: str, value: object) -> None:
+        """Starts the child if needed, and waits until its end is recorded."""
+        key = call.key
+        if keys.CHILD + key not in self._records:
+            await self._replay.before_write(call)
+            end = await self._start_once(key, child, value)
+            await self._records.record(keys.CHILD + key, child)
+            if end is not None:
+                return
+        await self._replay.calls.hold(call, Wait("child", key, None))
 
-def last_began(records: Mapping[str, object]) -> object:
-    """Returns the last `began:` record, or `None` if there is none or a pass has recorded something
-    else since.
-    """
-    # none is progress
-    own = (
-        key for key in reversed(list(records)) if not key.startswith((INBOX, CANCEL, ENDED, ORDER))
-    )
-    return records[last] if (last := next(own, "")).startswith(BEGAN) else None
+    async def _start_once(self, key: str, child: str, value: object) -> object:
+        """Starts the child, and records and returns its end if it has one already."""
+        records = self._records
+        # An earlier pass may have started it, and died before it could record that.
+        end = records.get(keys.ENDED + child)
+        if end is not None:
+            self._check_unused(key, child)
+        if history.child_failure_kind(end) == "Deleted":
+            return end
+        start = self._replay.intercept(key, partial(self._start, key, child, value))
+        end = await records.claim.insist(key, start)
+        if isinstance(end, Misconfigured):
+            raise end
+        if end is not None:
+            await records.record(keys.ENDED + child, end)
+        return end
 
+    def _check_unused(self, key: str, child: str) -> None:
+        """Refuses an id that another call of this workflow has started."""
+        for other, started in self._records.children().items():
+            if started == child:
+                raise Misconfigured(
+                    f"{key!r} of workflow {self._workflow!r} starts {child!r}, which "
+                    f"{other!r} has started before: take another id for another workflow"
+                )
 
-def how_it_ended(record: object) -> str:
-    """Returns "Failed", "Cancelled" or "Deleted" where a parent's record says that of its child,
-    and else an empty text.
-    """
-    return (
-        str(cast("Mapping[str, object]", record).get("kind", ""))
-        if isinstance(record, Mapping)
-        else ""
-    )
+    async def _start(self, key: str, child: str, value: object) -> object:
+        """Starts a child, and returns its end, or `None` while it has none. It is idempotent.
 
+        The child's first record says who waits for it, so that each of its passes knows. A mistake
+        in the call is returned as `Misconfigured`, not raised, so that it is not confused with an
+        error of the store.
+        """
+        durable = self._durable
+        parent = self._workflow
+        if durable is None:
+            return Misconfigured(
+                f"only a worker can start {child!r}, and this pass of {parent!r} was given a "
+                "checkpointer alone"
+            )
+        checkpointer = durable.checkpointer
+        link = self._records.parent_record(key)
+        linked = first_by_value(durable, link, await checkpointer.supply(child, keys.PARENT, link))
+        child_records = await checkpointer.load(child)
+        if not linked.first or next(iter(child_records), None) != keys.PARENT:
+            return Misconfigured(
+                f"{key!r} of workflow {parent!r} cannot be the parent of {child!r}, which was "
+                "started before: take another id for another workflow, also in each turn of `Again`"
+            )
+        write = checkpointer.supply if keys.OUTCOME in child_records else durable.arrive
+        given = first_by_value(durable, value, await write(child, keys.INPUT, value))
+        # an input that has a token comes from the child's own `Again`
+        if not given.first and (await checkpointer.history(child))[keys.INPUT].token is None:
+            return Misconfigured(
+                f"{key!r} of workflow {parent!r} starts {child!r}, which was started before with "
+                "another input: take another id for another workflow"
+            )
+        is_new = len(child_records) == 1
+        if is_new or (ended := await durable.result(child)) is None:
+            return None
+        return history.child_end_record(Sealer.of(durable).reveal(ended))
 
-async def cancel_children(
-    durable: Durable[E_contra], records: Records[E_contra], reason: str
-) -> bool:
-    """Cancels the children that have not ended, and returns whether there are any. [RUN-CHILD]
+    # Reviving. A child reports its end only once, so later ends are recorded as attempts.
 
-    If this workflow was cancelled, so are its failed children: they may have children of their
-    own. [RUN-CANCEL-FAILED]
-    """
-    are_running = False
-    for name, child in records.children().items():
-        if records.has_former_names and not await _is_child(
-            durable, child, records.claim.holder.workflow
-        ):
-            continue
-        end = f"{ENDED}{child}"
-        if end not in records:
-            are_running |= await _cancel_child(durable, str(child), reason)
-            continue
-        last = last_attempt(records, name)[1]
-        was_revived = last is not None and last["due"] is not None
-        if was_revived or (CANCEL in records and how_it_ended(records[end]) == "Failed"):
-            # it tells its end only once, so nobody can wait for a second one
-            await _cancel_child(durable, str(child), reason)
-    return are_running
+    def _end_since_revival(self, key: str) -> object:
+        """Returns the child's end since this workflow was revived, or `None` while it has none."""
+        if key in self._records:
+            return {"value": self._records[key]}
+        failure = history.exhausted_key(self._records, key)
+        return None if failure is None else self._records[failure]
 
-
-async def _is_child(durable: Durable[E_contra], child: object, parent: str) -> bool:
-    """Returns whether a record under `child:` names a child, and is not the result of a step with
-    that name.
-
-    Clauses: [RUN-OLD-KEYS]
-    """
-    try:
-        check_workflow(cast("str", child))
-    except (TypeError, ValueError):
-        return False
-    return parent_of(await durable.checkpointer.load(str(child))) == parent
-
-
-async def _cancel_child(durable: Durable[E_contra], child: str, reason: str) -> bool:
-    """Cancels a child, and returns whether it exists.
-
-    If it has failed it runs again, unless it failed in its cleanup.
-    """
-    exists = await send_to_engine(durable, child, CANCEL, reason)
-    has_failed = exists and isinstance(await durable.result(child), Failed)
-    if has_failed and CANCELLED not in await durable.checkpointer.load(child):
-        await revive_failed(durable, child)
-    return exists
-
-
-def as_record(ended: Finished[object] | Failed) -> object:
-    """Returns what a parent's record says of the end of its child."""
-    if isinstance(ended, Finished):
-        ended = ending(ended.value)
-    if isinstance(ended, Finished):
-        return {"value": ended.value}
-    return {"kind": "Cancelled" if ended.cancelled else "Failed", "message": ended.reason}
-
-
-def ending(value: object) -> Finished[object] | Failed:
-    """Turns a stored outcome into `Finished`, or into `Failed` if the workflow was cancelled.
-
-    Clauses: [RUN-CANCEL]
-    """
-    match value:
-        case {"cancelled:": str(reason)}:
-            return Failed(reason, cancelled=True)
-        case _:
-            return Finished(value)
+    async def _revive_and_wait(self, call: Call, child: str) -> None:
+        """Revives a failed child, unless somebody has, and waits until its new end is recorded."""
+        await self._replay.before_write(call)
+        key = call.key
+        records = self._records
+        durable = cast("Durable[E_contra]", self._durable)  # without one, no child was started
+        stored = await records.claim.insist(key, partial(durable.result, child))
+        ended = Sealer.of(durable).reveal(stored)
+        if isinstance(ended, Failed) and history.last_attempt(records, key) is None:
+            await records.claim.insist(key, partial(durable.scheduler.make_due, child, revive=True))
+            attempt = history.Attempt("Failed", ended.reason, 1, records.claim.now())
+            await records.record_attempt(key, attempt)
+            ended = None
+        if ended is None:
+            await self._replay.calls.hold(call, Wait("child", key, None))
+            return
+        end = history.child_end_record(ended)
+        failure = history.read_failure(end)
+        if failure is None:
+            await records.record(key, end["value"])
+        else:
+            await records.record_attempt(
+                key, history.Attempt(failure.kind, failure.message, 2, None)
+            )

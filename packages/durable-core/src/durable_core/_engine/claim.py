@@ -133,7 +133,11 @@ class Claim:
     async def insist(self, key: str | None, ask: Callable[[], Awaitable[T]]) -> T:
         """Asks the store until it answers, for as long as a claim lives without a sign of life.
 
-        Clauses: [RUN-STORE]
+        [RUN-STORE] An unreachable store is not a failure of the body. The pass repeats its request
+            for a whole liveness window. If the store still does not answer, or still refuses a
+            record, the pass ends, and the body gets no error that it could catch. A worker then
+            hands the workflow back, or counts a failed attempt if the store accepts all other
+            requests.
 
         Why not raise what the store raises: the body would take it for a failure of its step, and
         what the effect did should not be done again. Errors of this library, `ValueError` and

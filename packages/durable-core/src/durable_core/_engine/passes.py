@@ -5,22 +5,29 @@ import inspect
 from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import Generic, cast
+from typing import Generic, TypeVar, cast
 from weakref import ref
 
-from durable_core._engine.branches import scope
-from durable_core._engine.children import ending
+from durable_core import history
+from durable_core._engine.again import Again
+from durable_core._engine.branches import running, scope
+from durable_core._engine.cancellation import Cancellation
+from durable_core._engine.children import Children
 from durable_core._engine.early_answers import EarlyAnswers
 from durable_core._engine.interception import StepInterceptor
 from durable_core._engine.introspection import until_done
 from durable_core._engine.quiet import begin_body
-from durable_core._engine.records import Records, last_attempt
+from durable_core._engine.records import Records
 from durable_core._engine.rejections import Rejections
+from durable_core._engine.replay import Replay
+from durable_core._engine.steps import Steps
 from durable_core._engine.streams import current
 from durable_core._engine.suspension import Calls
+from durable_core._engine.unawaited import check_all_awaited
+from durable_core._engine.versions import Patches
+from durable_core._engine.waits import Waits
 from durable_core._failure_report import is_group, leaves, step_of
 from durable_core.contract import Durable, E_contra, Failed, Finished, T, T_co, Wait
-from durable_core.current import running
 from durable_core.errors import (
     Cancelled,
     DurableError,
@@ -28,12 +35,12 @@ from durable_core.errors import (
     GiveUp,
     Interruption,
     Misconfigured,
-    NotParsed,
     StepFailed,
     Suspended,
 )
-from durable_core.keys import CANCEL, CANCELLED, INPUT, OUTCOME
-from durable_core.run import Again, Run
+from durable_core.keys import INPUT, OUTCOME, check_workflow
+
+R = TypeVar("R")  # `Run`, which is built on this module
 
 BUDGET = timedelta(minutes=15)
 
@@ -67,57 +74,75 @@ class ActivePass(Generic[E_contra]):
         self,
         records: Records[E_contra],
         durable: Durable[E_contra] | None = None,
-        run_type: type[Run[E_contra]] = Run,
         *,
         interceptor: StepInterceptor[E_contra] | None = None,
     ) -> None:
         claim = records.claim
         self._workflow = claim.holder.workflow
-        self.records = records
-        self.calls = Calls(claim.holder, claim.now, claim.alive.total_seconds())
-        self.run = run_type(self.calls, records, durable)
-        self.run.interceptor = interceptor
-        self.early: EarlyAnswers[E_contra] = self.run.early
-        self.rejections: Rejections[E_contra] = self.run.rejections
-        # the keys that the pass waits for, if the body returned all the same
-        self.hidden: tuple[str, ...] = ()
+        check_workflow(self._workflow)
+        self.records: Records[E_contra] = records
+        self.calls: Calls = Calls(claim.holder, claim.now, claim.alive.total_seconds())
+        self._cancellation = Cancellation(self.calls, records, durable)
+        self.replay: Replay[E_contra] = Replay(self.calls, records, self._cancellation, interceptor)
+        self.steps: Steps[E_contra] = Steps(self.replay)
+        self.waits: Waits[E_contra] = Waits(self.replay)
+        self.children: Children[E_contra] = Children(self.replay, durable)
+        self.patches: Patches[E_contra] = Patches(self.replay)
+        self.early: EarlyAnswers[E_contra] = self.waits.early
+        self.rejections: Rejections[E_contra] = self.replay.rejections
+        self._hidden: tuple[str, ...] = ()  # as in `PassResult`
         # whether a cancellation is left to a version of the body that reads more records
-        self.waits_for_other_code = True
+        self.waits_for_other_code: bool = True
 
     @property
     def called(self) -> Collection[str]:
         """The names of the calls that the body has made, in that order."""
-        return self.run.called
+        return self.replay.called
 
     @property
     def has_unrecorded_reads(self) -> bool:
         """Whether a read of the inbox found nothing, and that is not recorded yet."""
-        return bool(self.run.empty_looks)
+        return bool(self.replay.empty_reads)
 
     @property
     def is_cancellation_delivered(self) -> bool:
         """Whether this pass has raised `Cancelled` in the body."""
-        return self.calls.is_told
+        return self._cancellation.is_delivered
 
     async def record_empty_reads(self) -> None:
         """Records the reads of the inbox that found nothing. [RUN-RECEIVE-NONE]"""
-        await self.run.record_looks()
+        await self.replay.record_empty_reads()
 
     async def reset_attempts(self) -> None:
         """Gives the calls that made the workflow fail all their attempts, in case it is revived."""
-        await self.run.allow_attempts()
+        await self.replay.reset_attempts()
 
     @property
     def retrying(self) -> tuple[str, str] | None:
         """A step that this pass waits to try again, and why."""
         for wait in self.calls.suspended:
-            last = last_attempt(self.records, wait.key)[1] if wait.kind == "time" else None
-            if last is not None and last["due"] is not None:
-                return wait.key, f"step {wait.key!r}: {last['kind']}: {last['message']}"
+            last = history.last_attempt(self.records, wait.key) if wait.kind == "time" else None
+            if last is not None and last.due is not None:
+                return wait.key, f"step {wait.key!r}: {last.kind}: {last.message}"
         return None
 
-    async def outcome(
-        self, body: Callable[[Run[E_contra]], Awaitable[T]]
+    @property
+    def may_be_outdated(self) -> bool:
+        """Whether another version of the body got further, and knows better what to undo."""
+        return self.waits_for_other_code and bool(self.replay.unasked)
+
+    def argument_holders(self) -> list[object]:
+        """Returns the dicts that keep the effects and arguments of steps, for `sharing`."""
+        return [vars(self.replay), vars(self.steps)]
+
+    async def execute(self, body: Callable[[R], Awaitable[T]], run: R) -> PassResult[T]:
+        """Implements `execute_pass`."""
+        outcome = await self._run_body(body, run)
+        unasked = self.replay.unasked if isinstance(outcome, Finished) else ()
+        return PassResult(outcome, self._hidden, unasked, self.waits.seen)
+
+    async def _run_body(
+        self, body: Callable[[R], Awaitable[T]], run: R
     ) -> Finished[T] | tuple[Wait, ...]:
         """Calls the body and returns how the pass ended.
 
@@ -138,40 +163,39 @@ class ActivePass(Generic[E_contra]):
         Raises: `Fenced`, `NotEncodable` for the body's value, and whatever the body raises.
         """
         if OUTCOME in self.records:
-            return Finished(cast(T, self.records[OUTCOME]))  # as below
+            return Finished(cast(T, self.records[OUTCOME]))  # as in `_outcome_of`
         calls = self.calls
-        calls.body = task = asyncio.create_task(self._called(body))
+        order = self.replay.order
+        task = asyncio.create_task(self._call_body(body, run))
+        calls.body = task
         try:
             try:
                 await until_done(task, calls.cancel)
                 if _has_returned(task) and not calls.suspended:
-                    await until_done(calls.rest(), calls.cancel)
+                    await until_done(calls.until_idle(), calls.cancel)
             finally:
+                self._cancellation.close()
                 await until_done(calls.close(), calls.cancel)
-            dead_ends = self._dead_ends(task)
-            calls.suspended = calls.suspended or dead_ends
-            if self.run.order.is_unsaved and self._is_ending_final(task):
-                await self.run.order.save()
+            failed_calls = self._failed_calls(task)
+            calls.suspended = calls.suspended or failed_calls
+            if order.is_unsaved and self._is_ending_final(task):
+                await order.save()
             if calls.suspended and not calls.lost:
-                await self.run.end_suspended()
+                await self.record_suspension()
             if self.records.stream.entries:
                 await self.records.stream.publish()
-            return calls.suspended if dead_ends else self._verdict(task)
+            return calls.suspended if failed_calls else self._outcome_of(task)
         finally:
-            if not task.cancelled():
-                # whoever cancelled the pass is told of the cancellation, and the loop need not
-                # complain
-                task.exception()
+            _error_of(task)  # retrieves it: whoever cancelled the pass gets the cancellation
             del task  # avoids a reference cycle: task, exception, this frame
-            if (writer := self.run.order.log.stop_saving()) is not None and not writer.done():
+            writer = order.log.stop_saving()
+            if writer is not None and not writer.done():
                 await until_done(writer, calls.cancel)
 
-    @property
-    def may_be_outdated(self) -> bool:
-        """Whether another version of the body may have got further, and so knows better what a
-        cancellation has to undo.
-        """
-        return self.waits_for_other_code and bool(self.run.unasked)
+    async def record_suspension(self) -> None:
+        """Records what a pass that suspends has to record before it ends."""
+        await self.replay.record_empty_reads()
+        await self._cancellation.choose_call()
 
     def _is_ending_final(self, task: asyncio.Task[T]) -> bool:
         """Says whether a later pass has to end in the same way.
@@ -182,115 +206,98 @@ class ActivePass(Generic[E_contra]):
             return False
         if self.calls.suspended or _has_returned(task):
             return True
-        error = None if task.cancelled() else task.exception()
+        error = _error_of(task)
         return error is not None and all(
             isinstance(leaf, (StepFailed, GiveUp, Cancelled)) for leaf in leaves(error)
         )
 
-    def _dead_ends(self, task: asyncio.Task[T]) -> tuple[Wait, ...]:
-        """Returns the calls that make a cancelled body fail.
-
-        It never gets past them, so it is told there. [RUN-CANCEL-FAILED]
-        """
-        calls = self.calls
-        if (
-            CANCEL not in self.records
-            or CANCELLED in self.records
-            or calls.is_told
-            or calls.suspended
-            or calls.lost
-        ):
+    def _failed_calls(self, task: asyncio.Task[T]) -> tuple[Wait, ...]:
+        """Returns the calls at which a cancelled body has failed. [RUN-CANCEL-FAILED]"""
+        error = _error_of(task)
+        if error is None or self.calls.suspended or self.calls.lost:
             return ()
-        error = None if task.cancelled() else task.exception()
-        names: list[str] = []
-        for leaf in () if error is None else leaves(error):
-            if isinstance(leaf, StepFailed) and self.run.has_just_failed(leaf.key):
-                names.append(leaf.key)
-            elif isinstance(leaf, NotParsed) and not self.may_be_outdated:
-                names.append(step_of(leaf) or leaf.key)
-        return tuple(
-            Wait("time", name, None) for name in names if name != INPUT and name in self.run.called
+        return self._cancellation.failed_calls(
+            error, self.called, self.replay.just_failed, may_be_outdated=self.may_be_outdated
         )
 
-    async def _called(self, body: Callable[[Run[E_contra]], Awaitable[T]]) -> T:
+    async def _call_body(self, body: Callable[[R], Awaitable[T]], run: R) -> T:
         scope.set(self.calls.mark)
         current.set(self.records.stream)
         begin_body()
-        running.set(ref(self.run))
+        running.set(ref(run))
         try:
-            answer = body(self.run)
-            if not inspect.isawaitable(cast("object", answer)):
-                is_generator = inspect.isasyncgen(answer)
-                what = (
-                    "has a `yield`: a body returns its result"
-                    if is_generator
-                    else "is a plain function: write `async def`"
-                )
-                raise Misconfigured(f"the body of workflow {self._workflow!r} {what}")
-            value = await answer
+            returned = body(run)
+            self._check_awaitable(returned)
+            value = await returned
         except (SystemExit, GeneratorExit) as left:
             if isinstance(left, GeneratorExit) and scope.get() is not self.calls.mark:
                 raise  # the coroutine is thrown away, and its task does not run it
             raise DurableError(
                 f"the body of workflow {self._workflow!r} raised {type(left).__name__}({left})"
             ) from left
-        if (overlooked := self.calls.overlooked.take()) is not None:
+        if (overlooked := self._cancellation.take_overlooked()) is not None:
             raise overlooked
-        self.calls.returned()
+        self.calls.note_return()
         return value
 
-    def _verdict(self, task: asyncio.Task[T]) -> Finished[T] | tuple[Wait, ...]:
-        calls, error = self.calls, None
+    def _check_awaitable(self, returned: object) -> None:
+        if inspect.isawaitable(returned):
+            return
+        problem = "is a plain function: write `async def`"
+        if inspect.isasyncgen(returned):
+            problem = "has a `yield`: a body returns its result"
+        raise Misconfigured(f"the body of workflow {self._workflow!r} {problem}")
+
+    def _outcome_of(self, task: asyncio.Task[T]) -> Finished[T] | tuple[Wait, ...]:
+        """Returns what the end of the body's task means for the pass, or raises it."""
+        calls = self.calls
+        error = None
         try:
             if calls.lost is not None:
                 raise Fenced(*calls.lost.args)
             if calls.aborted is not None:
                 raise calls.aborted
             has_returned = _has_returned(task)
-            if not has_returned and not task.cancelled():
-                error = self._failure(task.exception())
-            if (
-                calls.suspended
-                and error is not None
-                and all(map(_follows_hidden_suspension, leaves(error)))
-            ):
-                self.hidden = tuple(sorted(wait.key for wait in calls.suspended))
-                return calls.suspended
-            if calls.suspended and (error is None or isinstance(error, Cancelled)):
-                self.hidden = (
-                    tuple(sorted({wait.key for wait in calls.suspended})) if has_returned else ()
-                )
-                return calls.suspended
-            if (error := error or calls.failure()) is not None:
+            error = self._own_error(_error_of(task))
+            if calls.suspended:
+                waited_for = [wait.key for wait in calls.suspended]
+                if error is not None and all(map(_follows_hidden_suspension, leaves(error))):
+                    self._hidden = tuple(sorted(waited_for))
+                    return calls.suspended
+                if error is None or isinstance(error, Cancelled):
+                    self._hidden = tuple(sorted(set(waited_for))) if has_returned else ()
+                    return calls.suspended
+            error = error or calls.failure()
+            if error is not None:
                 raise error
             if not has_returned:
                 raise DurableError(
                     f"the body of workflow {self._workflow!r} was cancelled, or suspended, by "
                     "itself"
                 )
-            self.run.refuse_forgotten()
-            value: object = task.result()
-            if isinstance(value, Again):  # as below
-                return Finished(
-                    cast(
-                        T, Again(self.records.as_stored(INPUT, cast("Again[object]", value).value))
-                    )
-                )
-            if isinstance(ending(stored := self.records.as_stored(OUTCOME, value)), Failed):
-                raise DurableError(
-                    f"the body of workflow {self._workflow!r} returned a dict with the key "
-                    "'cancelled:', which the library keeps for cancelled workflows"
-                )
+            check_all_awaited(self.replay.not_awaited, self._workflow)
             # only the plain form of a `T`: the reader of the result parses it
-            return Finished(cast(T, stored))
+            return Finished(cast(T, self._as_stored(task.result())))
         finally:
             del task, error
 
-    def _failure(self, error: BaseException | None) -> BaseException | None:
-        """Returns what a body raised without the suspensions that came along, and with no other
-        workflow's interruption in it.
-        """
-        for leaf in () if error is None else leaves(error):
+    def _as_stored(self, value: object) -> object:
+        """Returns what the body returned as it would come back from the store."""
+        if isinstance(value, Again):
+            return Again(self.records.as_stored(INPUT, cast("Again[object]", value).value))
+        stored = self.records.as_stored(OUTCOME, value)
+        if isinstance(history.read_outcome(stored), Failed):
+            raise DurableError(
+                f"the body of workflow {self._workflow!r} returned a dict with the key "
+                "'cancelled:', which the library keeps for cancelled workflows"
+            )
+        return stored
+
+    def _own_error(self, error: BaseException | None) -> BaseException | None:
+        """Returns what a body raised, without suspensions and other workflows' interruptions."""
+        if error is None:
+            return None
+        for leaf in leaves(error):
             if isinstance(leaf, Interruption) and getattr(leaf, "workflow", None) != self._workflow:
                 failure = DurableError(
                     f"the body of workflow {self._workflow!r} met an interruption of another one: "
@@ -300,7 +307,7 @@ class ActivePass(Generic[E_contra]):
                 return failure
             if isinstance(leaf, Fenced):
                 return leaf  # the body asked the store itself
-        if error is not None and is_group(error):
+        if is_group(error):
             error = error.split(Suspended)[1]
             if error is not None and error.split(Cancelled)[1] is None:
                 # a `TaskGroup` has wrapped `Cancelled` in an exception group
@@ -309,19 +316,20 @@ class ActivePass(Generic[E_contra]):
 
 
 def _follows_hidden_suspension(error: BaseException) -> bool:
-    """Says whether the body itself raised this after it took a suspension for a result, as
-    `asyncio.wait` invites it to.
+    """Says whether the body raised this itself, after it took a suspension for a result.
 
-    Not so what a call raised, nor what went wrong while a suspension was passing
-    through. [RUN-SUSPEND-NOTED]
+    `asyncio.wait` invites it to. What a call raised does not count, nor what went wrong while a
+    suspension was passing through. [RUN-SUSPEND-NOTED]
     """
-    is_own = isinstance(error, GiveUp) or (
-        isinstance(error, Exception) and not isinstance(error, DurableError)
-    )
+    is_foreign = isinstance(error, Exception) and not isinstance(error, DurableError)
+    if not (is_foreign or isinstance(error, GiveUp)) or step_of(error) is not None:
+        return False
     context = () if error.__context__ is None else leaves(error.__context__)
-    return (
-        is_own and step_of(error) is None and not any(isinstance(one, Suspended) for one in context)
-    )
+    return not any(isinstance(one, Suspended) for one in context)
+
+
+def _error_of(task: asyncio.Task[T]) -> BaseException | None:
+    return None if task.cancelled() else task.exception()
 
 
 def _has_returned(task: asyncio.Task[T]) -> bool:

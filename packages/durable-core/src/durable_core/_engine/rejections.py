@@ -9,13 +9,13 @@ from __future__ import annotations
 
 from typing import Generic
 
-from durable_core._engine.records import Records, last_attempt, next_record
+from durable_core import history
+from durable_core._engine.records import Records
 from durable_core.contract import E_contra
 
 
 class Rejections(Generic[E_contra]):
-    """Lets a library do a step again, under another name, when the step's result has made a pass
-    fail.
+    """Lets a library repeat a step, under another name, whose result has made a pass fail.
 
     A rejection is recorded only if the pass fails before the body makes another call. A body that
     caught the error and went on has acted on the result, so later passes have to see the same one.
@@ -31,8 +31,7 @@ class Rejections(Generic[E_contra]):
 
     def __contains__(self, key: str) -> bool:
         """Says whether an earlier pass rejected the result of the step."""
-        count, _ = last_attempt(self._records, key)
-        return count > 0
+        return history.attempt_count(self._records, key) > 0
 
     def add(self, key: str, attempt: int) -> None:
         """Rejects the result of a step, which was this attempt to get a usable one."""
@@ -50,4 +49,4 @@ class Rejections(Generic[E_contra]):
         """Records the rejections, because the pass has failed."""
         for key in sorted(self.pending):
             if key not in self:
-                await self._records.record(next_record(self._records, key), None)
+                await self._records.record(history.next_attempt_key(self._records, key), None)

@@ -127,6 +127,7 @@ def _roots(branches: Collection[Task]) -> Iterator[object]:
         reference = context_of(task).get(running)
         if (run := None if reference is None else reference()) is not None:
             yield vars(run)
+            yield from vars(run)["_pass"].argument_holders()
 
 
 def _reachable(roots: dict[int, object]) -> tuple[dict[int, object], dict[int, list[int]]]:

@@ -1,126 +1,313 @@
-"""One attempt of a step: `Step._run` checks the claim, runs the effect, and records its result."""
+"""Steps: `Steps` replays or retries them, and a `StepAttempt` runs an effect and records it."""
 
 import asyncio
-import functools
-import inspect
 import sys
 import time
-import types
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import nullcontext
 from datetime import timedelta
-from typing import Generic, TypeAlias, TypedDict, cast
+from functools import partial
+from typing import Generic, TypeAlias, TypeGuard, TypeVar, TypeVarTuple, cast
 
+from durable_core import history, keys
 from durable_core._backoff import Retry
 from durable_core._engine.branches import scope
 from durable_core._engine.introspection import until_done
+from durable_core._engine.limits import Entrance, Limiting
 from durable_core._engine.quiet import context_for_effect
 from durable_core._engine.records import Records
+from durable_core._engine.replay import NOTHING, Replay, step_failed
+from durable_core._engine.step_options import (
+    EachOptions,
+    Options,
+    Returns,
+    check_options,
+    parser_of,
+)
+from durable_core._engine.streams import tell
 from durable_core._engine.suspension import Call, Calls
 from durable_core._engine.threads import ReturnedLate, is_blocking, slots
 from durable_core._failure_report import log, message_of
-from durable_core._values.classes import is_sequence, is_set
 from durable_core._values.results import record_result
-from durable_core.contract import E_contra, Recorded
+from durable_core.contract import E_contra, Recorded, T, Torn, Wait
 from durable_core.errors import (
     DurableError,
     Interruption,
     Misconfigured,
+    NotParsed,
     OutcomeUnknown,
+    ReservedKey,
     StepFailed,
-    shortened,
+    Suspended,
 )
-from durable_core.keys import FAILED, START, check_duration
-from durable_core.limiting import Limiting
-from durable_core.parsing import Parser, check_parser, function_of, returned_by
+from durable_core.parsing import Parser, check_parser, function_of, parsed
 
-# without one, the annotation of the effect says what it returns
-Returns: TypeAlias = Parser[object] | None
+A = TypeVar("A")
+Ts = TypeVarTuple("Ts")
+Effect: TypeAlias = Callable[[*Ts], Awaitable[T]]
 
+_AT_ONCE = 10
 _STOPPING = 1.0  # seconds that an async effect gets to end after its timeout, before that is logged
+_SAVED = (
+    "The function has run, and what it gave stays saved when you correct it. So let the body read "
+    "that too, with returns=, for instance returns=optional(str) for None, and revive the "
+    "workflow; or fork it before this step, which runs the function again"
+)
 
 
-class Options(TypedDict, total=False):
-    """How a step runs its effect: see `Run.step`."""
+class Steps(Generic[E_contra]):
+    """Implements `step`, `each` and `transact` for one pass."""
 
-    within: timedelta | None
-    """How long the effect may take. The claim covers it before the effect runs."""
-    timeout: timedelta | None
-    """When to end the effect."""
-    at_most_once: bool
-    """Whether the effect must not run again when nobody knows how it ended."""
-    failures: tuple[type[Exception], ...]
-    """The exceptions that are a result: they are recorded, and the effect does not run again."""
-    retry: Retry | None
-    """How often to try the effect, and when."""
-    limit: Limiting | None
-    """How many effects run at once, or begin in a minute, over all processes: a
-    `durable_flow.limit.Limit`.
+    def __init__(self, replay: Replay[E_contra]) -> None:
+        self._replay = replay
+        self._calls = replay.calls
+        self._records = replay.records
+        self._workflow = replay.workflow
+        self._entrances: dict[Limiting, Entrance] = {}
+        # The parser is looked up again only if one of these changes: in a loop they stay the same.
+        self._last_effect: object = NOTHING
+        self._last_returns: Returns = None
+        self._last_parser: Parser[object] = object
+
+    def idempotency_key(self, key: str) -> str:
+        """Implements `Run.idempotency_key`."""
+        import hashlib  # costs more than the rest of this module, and few bodies need it
+
+        try:
+            keys.check_open_key(self._workflow, key)
+        except ReservedKey:
+            if not self._records.allows_reserved(key):
+                raise
+        life = "" if self._records.life is None else f"{self._records.life}/"
+        identity = f"{life}{len(self._workflow)}:{self._workflow}{key}"
+        return hashlib.sha256(identity.encode()).hexdigest()
+
+    async def step(
+        self, key: str, effect: Effect[*Ts, T], args: tuple[*Ts], returns: Returns, options: Options
+    ) -> object:
+        """Implements `Run.step`.
+
+        [RUN-STEP] The effect runs until a result is recorded, never after it.
+        """
+        if effect is not self._last_effect or returns is not self._last_returns:
+            self._last_parser = parser_of(self._workflow, key, effect, returns)
+            self._last_effect = effect
+            self._last_returns = returns
+        parse = self._last_parser
+        replay = self._replay
+        must_wait = replay.reserve(key, effect, args)
+        try:
+            if must_wait or not replay.order.is_alone(key):
+                result = replay.resolve(
+                    key, key, must_wait, parse, self._run_attempts, effect, args, options, parse
+                )
+                return await replay.in_order(key, result)
+            # The same for a step with none beside it, which needs no ticket to be replayed.
+            stored = replay.look_up(key, key)
+            if stored is not NOTHING:
+                return parsed(self._workflow, key, parse, stored)
+            work = replay.execute(key, key, self._run_attempts, effect, args, options, parse)
+            recorded = await replay.with_ticket(replay.order.open_alone(key), key, work)
+            return parsed(self._workflow, key, parse, recorded.value, fresh=recorded.first)
+        except NotParsed as refused:
+            # parsing comes after recording: without a record the effect would run again
+            if refused.workflow == self._workflow and refused.key == key:
+                refused.advice = _SAVED
+            raise
+
+    async def _run_attempts(
+        self,
+        call: Call,
+        function: Effect[*Ts, object],
+        args: tuple[*Ts],
+        options: Options,
+        parse: Parser[object],
+    ) -> Recorded:
+        """Runs an effect until it has a result. While it waits, it holds no slot.
+
+        [RUN-STEP-RETRY] With `retry`, an exception that is neither in `failures` nor a
+            `DurableError` is recorded as a failed attempt, and the effect runs again when the next
+            one is due. The pass sleeps meanwhile, unless another branch is at work. A crash inside
+            the effect does not count. After the last attempt `StepFailed` is raised on this pass
+            and on every later one. If that makes the workflow fail, and the body did nothing else
+            in between, reviving the workflow gives the step all its attempts again.
+        """
+        key = call.key
+        replay = self._replay
+        records = self._records
+        if replay.interceptor is not None and not replay.interceptor.may_run(key):
+            await replay.stop(call)
+        if options:
+            check_options(key, options)
+        effect = replay.intercept(key, partial(function, *args))
+        limit = options.get("limit")
+        entrance = None if limit is None else self._enter_limit(call, limit)
+        each_slots = self._calls.together.get(key)
+        wait = self._backoff(key) if records.has_failures else None
+        while True:
+            if wait is not None:
+                await self._wait_for_attempt(call, wait, entrance)
+            if each_slots is not None:
+                await each_slots.acquire()
+            try:
+                wait = await replay.cancellation.check(call)
+                if wait is not None:
+                    continue
+                attempt = StepAttempt(self._calls, call, records, effect, options, parse).run
+                ended = await (attempt() if entrance is None else entrance.run(call, attempt))
+                if isinstance(ended, Recorded) and key in records:
+                    return ended
+                wait = ended if isinstance(ended, Wait) else self._backoff(key)
+            finally:
+                if each_slots is not None:
+                    each_slots.release()
+
+    def _enter_limit(self, call: Call, limit: Limiting) -> Entrance:
+        call.interrupted = partial(self._replay.order.interrupt, call.key)
+        if limit not in self._entrances:
+            self._entrances[limit] = limit.entrance(self._records.claim, self._records.checkpointer)
+        return self._entrances[limit]
+
+    def _backoff(self, key: str) -> Wait | None:
+        """Returns the wait until a step is retried, or `None` if no attempt has failed."""
+        due = history.next_attempt_due(self._records, key)
+        return None if due is None else Wait("time", key, due)
+
+    async def _wait_for_attempt(self, call: Call, wait: Wait, entrance: Entrance | None) -> None:
+        call.effect = False
+        try:
+            await self._calls.hold(call, wait)
+        except BaseException:
+            if entrance is not None:
+                entrance.stop_waiting(call)
+            raise
+
+    async def each(
+        self,
+        step: Callable[..., Awaitable[object]],
+        key: str,
+        effect: Effect[A, T],
+        items: Iterable[A],
+        return_failures: bool,
+        options: EachOptions,
+    ) -> Sequence[T | StepFailed]:
+        """Implements `Run.each`, given `Run.step`.
+
+        [RUN-EACH] The steps are called `page 0`, `page 1` and so on, after the key `page`: so the
+            items have to be the same on every pass, and a set is refused. A step that fails does
+            not stop the others: its failure is raised when all have ended. If several fail, that of
+            the first item is raised. A step that waits for its next attempt does not count towards
+            `at_once`.
+        [RUN-EACH-FAILURES] With `return_failures` a `StepFailed` is not raised: it is returned in
+            the list.
+        """
+        at_once = options.pop("at_once", _AT_ONCE)
+        keys.check_limit(at_once, "at_once")
+        if isinstance(items, (set, frozenset)):
+            raise Misconfigured(
+                f"run.each({key!r}, ...) was given a set, which has another order in each "
+                "process: after a restart results would belong to other items. Write "
+                "sorted(items)"
+            )
+        by_name = {f"{key} {number}": item for number, item in enumerate(items)}
+        self._calls.together.update(dict.fromkeys(by_name, asyncio.Semaphore(at_once)))
+        # a generator, so that no step is made before the order lets this call begin
+        steps = (step(name, effect, item, **options) for name, item in by_name.items())
+        work = self._gather(steps, return_failures)
+        if by_name:
+            results = await self._replay.in_order(keys.EACH + key, work, list(by_name))
+        else:
+            results = await work
+        return cast("list[T | StepFailed]", results)  # each step has parsed its result
+
+    async def _gather(
+        self, steps: Iterable[Awaitable[object]], return_failures: bool
+    ) -> Sequence[object]:
+        """Awaits all steps of an `each`, and then raises the most urgent error."""
+        ended = await asyncio.gather(*steps, return_exceptions=True)  # noqa: TID251 - one that fails ends no other
+        errors = [one for one in ended if isinstance(one, BaseException)]
+        error = min(errors, key=_rank_error, default=None)
+        try:
+            if error is None or (return_failures and isinstance(error, StepFailed)):
+                return ended
+            self._replay.just_failed.update(
+                one.key for one in errors if isinstance(one, StepFailed)
+            )
+            raise error
+        finally:
+            del ended, errors, error  # avoids a reference cycle through their tracebacks
+
+    async def transact(
+        self, key: str, effect: E_contra, returns: Parser[T], within: timedelta | None
+    ) -> T:
+        """Implements `Run.transact`. [CKP-TRANSACT-ONCE]"""
+        if within is not None:
+            keys.check_duration(within, "within")
+        if self._replay.interceptor is not None:
+            effect = self._replay.interceptor.wrap_transaction(key, effect)
+        parse = check_parser(returns)
+        return await self._replay.call(key, key, parse, self._run_transaction, effect, within)
+
+    async def _run_transaction(
+        self, call: Call, effect: E_contra, within: timedelta | None
+    ) -> Recorded:
+        key = call.key
+        replay = self._replay
+        records = self._records
+        if replay.interceptor is not None and not replay.interceptor.may_run(key):
+            await replay.stop(call)
+        await replay.before_write(call)
+        await records.claim.ready(records.checkpointer, key, within)
+        self._calls.raise_if_over()
+        sent = records.claim.monotonic()
+        call.effect = True
+        try:
+            value = await records.checkpointer.transact(records.claim.holder, key, effect)
+        except Exception:  # perhaps only the reply to the commit was lost
+            await records.refresh()
+            if key not in records or isinstance(records[key], Torn):
+                raise
+            return Recorded(records[key], False)
+        recorded = Recorded(value, True)
+        records.wrote(sent, key, recorded)
+        return recorded
+
+
+async def publish(value: object) -> None:
+    """The effect of `Run.tell`."""
+    tell(value)
+
+
+def _rank_error(error: BaseException) -> int:
+    """Ranks the errors in `each`, which raises the lowest.
+
+    A body may go on after a `StepFailed`, and must not while a sibling has yet to be retried.
     """
+    match error:
+        case StepFailed():
+            return 3
+        case Suspended():
+            return 2
+        case Exception():
+            return 1
+        case _:  # such as a lost claim
+            return 0
 
 
-class EachOptions(Options, total=False):
-    """How `Run.each` runs its steps."""
+class StepAttempt(Generic[E_contra]):
+    """Runs an effect once, then records what came of it.
 
-    at_once: int
-    """How many effects run at the same time: 10 unless you say another number."""
+    Both happen in a task of their own, not in the body's: the record has to outlive a cancellation
+    of the step, and what an effect does to its context variables must not reach the body, which
+    would see it on the first pass only.
 
-
-def check_options(key: str, options: Options) -> None:
-    """Refuses unknown options, options that exclude each other, wrong types and invalid
-    durations.
-    """
-    if unknown := options.keys() - Options.__annotations__.keys():
-        name = sorted(unknown)[0]
-        raise TypeError(
-            f"step {key!r} was given {name!r}, which is no option of a step: if it is for the "
-            f"function, write `run.step({key!r}, functools.partial(function, {name}=...))`"
-        )
-    retry, limit = options.get("retry"), options.get("limit")
-    if retry is not None and not hasattr(retry, "again_in"):
-        raise Misconfigured(
-            f"step {key!r} was given retry={shortened(retry)}: write retry=Retry(attempts=5)"
-        )
-    if limit is not None and not hasattr(limit, "entrance"):
-        raise Misconfigured(
-            f"step {key!r} has limit={shortened(limit)}: write "
-            'limit=durable_flow.limit.Limit("name", at_once=5)'
-        )
-    options["failures"] = _exception_types(key, options.get("failures") or ())
-    for what in "within", "timeout":
-        if (duration := options.get(what)) is not None:
-            check_duration(cast("timedelta", duration), what)  # which refuses anything else
-    if options.get("at_most_once") and retry is not None:
-        raise Misconfigured(
-            f"step {key!r} is to run at most once, and has a `retry`: leave one of them out"
-        )
-
-
-def _exception_types(key: str, given: object) -> tuple[type[Exception], ...]:
-    """Returns `failures` as a tuple.
-
-    A list or a set works too; anything else is refused before the effect runs.
-    """
-    failures = tuple(given) if is_sequence(given) or is_set(given) else (given,)
-    try:
-        # which raises for what it cannot take
-        isinstance(Exception, cast("tuple[type, ...]", failures))
-    except TypeError:
-        raise Misconfigured(
-            f"step {key!r} was given failures={shortened(given)}: write failures=(Declined,), "
-            "with classes"
-        ) from None
-    return cast("tuple[type[Exception], ...]", failures)
-
-
-class Step(Generic[E_contra]):
-    """Runs an effect, then records what came of it.
-
-    Clauses: [RUN-STEP-KEPT] [RUN-STEP-FAILURES] [RUN-STEP-TIMEOUT] [RUN-STEP-EXIT]
-
-    Both happen in a task of their own. Why not in the body's: the record has to outlive a
-    cancellation of the step, and what an effect does to its context variables must not reach the
-    body, which would see it on the first pass only.
+    [RUN-STEP-KEPT] Once the effect has returned, its record is written, even if the step is
+        cancelled meanwhile, any number of times. If the store refuses the write, it is repeated for
+        a whole liveness window. An error of this library is the exception: it would only come
+        again.
+    [RUN-STEP-TIMEOUT] `timeout` ends the effect, not its record, and counts as `TimeoutError` for
+        `failures`. If it fires after the effect returned, the step returns the value; a
+        cancellation from outside is raised once the record has landed.
     """
 
     def __init__(
@@ -132,36 +319,35 @@ class Step(Generic[E_contra]):
         options: Options,
         parse: Parser[object],
     ) -> None:
-        self._calls, self._call, self._records, self._effect, self._options = (
-            calls,
-            call,
-            records,
-            effect,
-            options,
-        )
-        self._workflow, self._key = records.claim.holder.workflow, call.key
+        self._calls = calls
+        self._call = call
+        self._records = records
+        self._effect = effect
+        self._options = options
         self._parse = parse
+        self._workflow = records.claim.holder.workflow
+        self._key = call.key
         self._task: asyncio.Task[object] | None = None
         self._blocks = is_blocking(function_of(effect))
-        # it belongs to another step, which has begun
-        self._is_nested = call.made_in is not calls.mark
-        self._has_returned = self._is_late = self._is_cancelled = False
+        self._is_nested = call.made_in is not calls.mark  # in another step, which has begun
+        self._has_returned = False
+        self._is_timed_out = False
+        self._is_cancelled = False
 
     def __repr__(self) -> str:
         return f"step {self._key!r} of workflow {self._workflow!r}"
 
-    async def done(self) -> Recorded:
-        """Returns what is recorded; raises what the effect raised, `StepFailed`, or
-        `OutcomeUnknown`.
-        """
+    async def run(self) -> Recorded:
+        """Returns the record. Raises the effect's error, `StepFailed`, or `OutcomeUnknown`."""
         order = self._calls.order
         # the next call need not wait for it
         context = context_for_effect() if order is not None and order.is_moving else None
         work = self._run_in_slot() if self._blocks else self._run()
-        task = self._task = _start_task(work, loop=self._call.task.get_loop(), context=context)
+        task = _start_task(work, loop=self._call.task.get_loop(), context=context)
+        self._task = task
         try:
             try:
-                await until_done(task, functools.partial(self._cancel, task))
+                await until_done(task, partial(self._cancel, task))
             except asyncio.CancelledError:
                 if task.cancelled() or not isinstance(task.exception(), Interruption):
                     raise  # otherwise the claim was lost, and that error is more important
@@ -184,8 +370,7 @@ class Step(Generic[E_contra]):
             task.cancel()
 
     async def _run_in_slot(self) -> Recorded:
-        """Waits for a free thread before the step begins: until then it can be left to another
-        worker.
+        """Waits for a free thread first: until then the step can be left to another worker.
 
         Clauses: [RUN-WORK-THREADS]
         """
@@ -195,24 +380,22 @@ class Step(Generic[E_contra]):
     async def _run(self) -> Recorded:
         records = self._records
         await self._begin()
-        began, timeout = records.claim.monotonic(), self._options.get("timeout")
+        began = records.claim.monotonic()
         really_began = time.monotonic()  # a test may move the clock of the claim
-        if records.observer is not None:
-            records.tell("StepBegan", self._key)
-        timer = (
-            None
-            if timeout is None
-            else self._call.task.get_loop().call_later(timeout.total_seconds(), self._expire)
-        )
+        if records.events is not None:
+            records.events.emit_began(self._key)
+        timer = None
+        if (timeout := self._options.get("timeout")) is not None:
+            timer = self._call.task.get_loop().call_later(timeout.total_seconds(), self._expire)
         try:
             value = await self._effect()
         except BaseException as raised:
-            if not (
-                isinstance(raised, ReturnedLate) and raised.effect is function_of(self._effect)
-            ):
-                records.tell("StepRaised", self._key, type(raised).__name__)
+            if isinstance(raised, ReturnedLate) and raised.effect is function_of(self._effect):
+                value = raised.value
+            else:
+                if records.events is not None:
+                    records.events.emit_raised(self._key, raised)
                 return await self._fail(raised, began)
-            value = raised.value
         finally:
             self._has_returned = True
             if timer is not None:
@@ -221,13 +404,12 @@ class Step(Generic[E_contra]):
             records.claim.gate.note(really_began)
         if self._calls.order is not None:
             self._calls.order.writes(self._key)
-        return await record_result(
-            records, self._key, value, self._parse, records.claim.since(began)
-        )
+        took = records.claim.since(began)
+        return await record_result(records, self._key, value, self._parse, took)
 
     def _expire(self) -> None:
         if self._task is not None and not self._task.cancelling():
-            self._is_late = True
+            self._is_timed_out = True
             self._task.cancel()
             if self._blocks:
                 self._report_overrun()
@@ -237,21 +419,33 @@ class Step(Generic[E_contra]):
     def _report_overrun(self) -> None:
         """Logs a step that its timeout cannot stop. [RUN-WORK-THREADS]"""
         if not self._has_returned:
-            said = (
+            log.warning(
                 "%s: step %r has passed its timeout of %s and cannot be stopped: the worker waits "
-                "for it. %s"
+                "for it. Give the blocking call a timeout of its own",
+                self._workflow,
+                self._key,
+                self._options.get("timeout"),
             )
-            advice = "Give the blocking call a timeout of its own"
-            log.warning(said, self._workflow, self._key, self._options.get("timeout"), advice)
 
     async def _begin(self) -> None:
         """Checks that the effect may run now.
 
         No other task runs between the last check and the effect.
+
+        [RUN-STEP-MAYBE] `at_most_once` records that the effect is about to run. A pass that finds
+            this without value or failure raises `OutcomeUnknown`; so does an exception outside
+            `failures`, on the same pass. From that record on a failing sibling does not cancel the
+            step, which goes on to its end; only the end of the pass does, and `timeout`.
+        [RUN-STEP-BUDGET] Before the effect runs the claim covers all of `within`, or at least half
+            of the budget where none is given; a worker then extends it while the effect runs, to
+            the whole budget.
+        [RUN-STEP-FRESH] A pass whose last confirmed sign of life is older than its window renews
+            before it starts an effect.
         """
-        records, within = self._records, self._options.get("within")
-        self._calls.refuse()
-        if START + self._key in records:
+        records = self._records
+        within = self._options.get("within")
+        self._calls.raise_if_over()
+        if keys.START + self._key in records:
             raise OutcomeUnknown(self._workflow, self._key)
         if self._calls.order is not None and self._calls.order.delays_effects:
             await self._calls.order.admit()
@@ -260,56 +454,76 @@ class Step(Generic[E_contra]):
         if gate is not None and not self._is_nested and not gate.admits(within):
             await gate.stop()
         if self._options.get("at_most_once"):
-            self._calls.refuse()
+            self._calls.raise_if_over()
             self._call.once = True  # from now on a cancellation lets it go on to its end
-            if not (await records.record(START + self._key, records.claim.holder.token)).first:
+            start = await records.record(keys.START + self._key, records.claim.holder.token)
+            if not start.first:
                 raise OutcomeUnknown(self._workflow, self._key)
             await records.claim.ready(records.checkpointer, self._key, within)
         if not self._calls.spares(self._call):
-            self._calls.refuse()
+            self._calls.raise_if_over()
         self._call.effect = True
 
     async def _fail(self, raised: BaseException, began: float) -> Recorded:
-        """Records that the effect failed, and raises what the step raises.
+        """Records that the effect failed. Returns the record if a retry follows, or else raises.
 
-        If another attempt follows, returns the record.
+        [RUN-STEP-FAILURES] An exception of the types in `failures` is recorded, its type name and
+            message, and `StepFailed` is raised on this pass and on every later one. Any other
+            records nothing and propagates as it is.
         """
-        error, key, records, retry = (
-            self._failure(raised),
-            self._key,
-            self._records,
-            self._options.get("retry"),
-        )
+        key = self._key
+        records = self._records
+        retry = self._options.get("retry")
+        error = self._translate(raised)
+        took = records.claim.since(began)
         try:
             if isinstance(error, self._options.get("failures", ())):
                 self._has_returned = True
-                failure = {"kind": type(error).__name__, "message": message_of(error)}
-                recorded = await records.record(FAILED + key, failure, records.claim.since(began))
-            elif (
-                retry is not None
-                and isinstance(error, Exception)
-                and not isinstance(error, DurableError)
-            ):
+                failure = history.RecordedFailure(type(error).__name__, message_of(error))
+                recorded = await records.record(keys.FAILED + key, failure.as_record(), took)
+            elif retry is not None and _is_retryable(error):
                 self._has_returned = True
-                recorded = await records.record_attempt(
-                    key, retry, error, message_of(error), records.claim.since(began)
-                )
+                recorded = await self._record_failed_attempt(retry, error, took)
             elif error is raised:
                 raise error
             else:
                 raise error from raised
             if records.failure_of(key) is not None:
-                raise failed(self._workflow, key, recorded.value) from error
+                raise step_failed(self._workflow, key, recorded.value) from error
             return recorded
         finally:
             del raised, error  # avoids a reference cycle through their tracebacks
 
-    def _failure(self, raised: BaseException) -> BaseException:
-        """Returns what an exception of the effect means for the step. [RUN-STEP-EXIT]"""
+    async def _record_failed_attempt(
+        self, retry: Retry, error: Exception, took: timedelta
+    ) -> Recorded:
+        """Records a failure with the time of the retry, so that its jitter is drawn only once."""
+        key = self._key
+        records = self._records
+        last = history.last_attempt(records, key)
+        number = 1 if last is None else last.number + 1
+        again_in = retry.again_in(number, error)
+        due = None if again_in is None else records.claim.now() + again_in
+        attempt = history.Attempt(type(error).__name__, message_of(error), number, due)
+        recorded = await records.record_attempt(key, attempt, took)
+        records.stream.names[key] = f"{key}, attempt {number + 1}"
+        if records.on_failure is not None:
+            label = f"attempt {number} of {retry.attempts} of step {key!r}"
+            records.on_failure(key, label, error, again_in)
+        return recorded
+
+    def _translate(self, raised: BaseException) -> BaseException:
+        """Returns what an exception of the effect means for the step.
+
+        [RUN-STEP-EXIT] `SystemExit` and `GeneratorExit` out of the effect are a failure of the
+            step; `KeyboardInterrupt` passes. In a task that the effect made, asyncio lets
+            `SystemExit` end the process. The workflow then counts as one that kills its process,
+            see RUN-WORK-SUSPECT.
+        """
         match raised:
             case Exception():
                 error = raised
-            case asyncio.CancelledError() if self._is_late:
+            case asyncio.CancelledError() if self._is_timed_out:
                 error = TimeoutError(f"{self!r} took longer than {self._options.get('timeout')}")
             case asyncio.CancelledError() if not self._is_cancelled:
                 error = DurableError(
@@ -331,62 +545,13 @@ class Step(Generic[E_contra]):
         return OutcomeUnknown(self._workflow, self._key) if is_unknown else error
 
 
-def failed(workflow: str, key: str, stored: object) -> StepFailed:
-    """Returns the `StepFailed` for a recorded failure."""
-    match stored:
-        case {"kind": str(kind), "message": str(message)}:
-            return StepFailed(workflow, key, kind, message)
-        case _:
-            return StepFailed(workflow, key, "unknown", repr(stored))
-
-
-def parser_of(workflow: str, key: str, effect: object, returns: Returns) -> Parser[object]:
-    """Returns the parser for the result of a step.
-
-    Raises: `Misconfigured` for a wrong effect or parser.
-    """
-    if (
-        type(effect) is not types.FunctionType
-        or not effect.__code__.co_flags & inspect.CO_COROUTINE
-    ):
-        _refuse_effect(key, effect)
-    try:
-        return returned_by(effect) if returns is None else check_parser(returns)
-    except Misconfigured as refused:
-        raise Misconfigured(f"step {key!r} of workflow {workflow!r}: {refused}") from None
-
-
-def _refuse_effect(key: str, effect: object) -> None:
-    """Refuses an effect that is not an async function, such as a coroutine or a plain function."""
-    advice = f"pass the function and its arguments, as in `run.step({key!r}, function, argument)`"
-    if inspect.isawaitable(effect):
-        if isinstance(effect, Coroutine):
-            effect.close()
-        raise Misconfigured(f"step {key!r} was given a function that is already called: {advice}")
-    if callable(key):
-        raise Misconfigured(
-            "a step has a name, which comes first: write `run.step('name', function, argument)`"
-        )
-    if not callable(effect):
-        raise Misconfigured(
-            f"step {key!r} was given {type(effect).__name__}, and an effect is an async function"
-        )
-    function = function_of(effect)
-    # A decorator may wrap a plain function in an async one, as in_thread does, or the other way
-    # round.
-    if inspect.isroutine(function) and not any(
-        map(inspect.iscoroutinefunction, (function, inspect.unwrap(function)))
-    ):
-        instead = (
-            "write `async def`, or pass in_thread(function) if it blocks; instead of a lambda "
-            f"{advice}"
-        )
-        raise Misconfigured(f"step {key!r} was given a plain function: {instead}")
+def _is_retryable(error: BaseException) -> TypeGuard[Exception]:
+    return isinstance(error, Exception) and not isinstance(error, DurableError)
 
 
 # Not through the loop's task factory, which costs more. An eager task runs to its first real wait
 # at once.
 if sys.version_info >= (3, 12):
-    _start_task = functools.partial(asyncio.Task, eager_start=True)
+    _start_task = partial(asyncio.Task, eager_start=True)
 else:
     _start_task = asyncio.Task

@@ -1,5 +1,27 @@
-"""The calls of one pass, and when the pass ends: as soon as no branch of its body can make
-progress.
+"""The calls of one pass, and when the pass ends: as soon as no branch can make progress.
+
+[RUN-CLOSED] A pass ends only when none of its calls is working. If the body returns, calls that are
+    still working are waited for, and their failure counts as the body's; calls that are still
+    waiting are cancelled. In every other ending the tasks inside its calls are cancelled and waited
+    for. A pass that is cancelled, as at a deploy, begins nothing more: no effect, no record, no
+    wait, not in a `finally` either. Afterwards every call of the run ends its task quietly
+    (`Ended`) and writes nothing.
+[RUN-SUSPEND-SETTLE] A wait that cannot be answered holds its branch until every other branch of the
+    body has ended, waits in the run too, or waits for another branch; then the pass suspends at
+    once, and every held wait raises. From then on a call that would begin something raises the
+    suspension. A wait cancelled while held is withdrawn.
+[RUN-SUSPEND-OUTSIDE] A branch that awaits anything else (a timer, a thread, an answer from the
+    network) is waited for, up to a window after the last call of the run; then it is cut off, and
+    the log names its line. To wait for a branch is to await its task, a `TaskGroup`, `gather`,
+    `wait`, `wait_for` or `shield` of tasks, or a lock, semaphore, event, condition or queue of
+    asyncio that nothing outside the pass refers to.
+[RUN-SUSPEND-SHARED] A branch at a lock, semaphore, event, condition or queue that other workflows
+    may use is never dropped. It is waited for; if the pass has to suspend all the same, it logs
+    that line, and the workflow runs again after a window. A replay that needs a slot of a lock or
+    semaphore which others hold does the same: it never changes the recorded order.
+[RUN-SUSPEND-TIMED] A pass that would suspend inside an `asyncio.timeout` or `wait_for` raises
+    `Misconfigured` in that wait instead. Such a timeout ends with the pass, and the workflow would
+    wait for ever: give `timeout=` to the wait.
 """
 
 from __future__ import annotations
@@ -14,7 +36,6 @@ from typing import Protocol, cast
 from durable_core._engine.branches import Task, branches_of, scope
 from durable_core._engine.introspection import awaited_by, line_of, reference_count
 from durable_core._engine.outside import Outside, Waiters
-from durable_core._engine.overlooked import Overlooked
 from durable_core._engine.timers import in_timeout
 from durable_core._failure_report import log
 from durable_core.contract import Pass, Wait
@@ -34,6 +55,8 @@ from durable_core.keys import EACH
 _QUIET_TURNS = 10
 # seconds that branches get to end, once the body has returned or the pass is suspended or lost
 _HANGING = 1.0
+_SHORTEST_POLL = 0.001  # seconds between checks of a branch that waits outside the run
+_LONGEST_POLL = 0.25
 _UNWINDING = 0.01  # seconds that most bodies need to let a suspension through
 _SHARED = "a shared lock or queue"  # what operators see that the workflow waits for
 
@@ -92,12 +115,20 @@ class Ordering(Protocol):
     async def admit(self) -> None: ...
 
 
+class Gate(Protocol):
+    """Holds calls until the body is idle, then releases them. `Cancellation` has the details."""
+
+    def holds(self, call: Call) -> bool: ...
+    def next_released(self, held: Collection[Call]) -> list[str]: ...
+    def release(self, held: list[Call], branches: Collection[Task]) -> bool: ...
+
+
 class Calls:
     """Knows the calls of one pass, and when the pass ends.
 
     Clauses: [RUN-SUSPEND-SETTLE] [RUN-SUSPEND-NOTED] [RUN-CLOSED]
 
-    The branches of a body are its own task and all that were made in it. The body is *at rest* when
+    The branches of a body are its own task and all that were made in it. The body is *idle* when
     no call is at work, and each branch has ended, waits in the run, or waits for another branch.
     What follows depends on how far the body is:
 
@@ -105,38 +136,39 @@ class Calls:
     - suspended, lost or cancelled, but not ended: it hangs, and is cancelled (again);
     - returned: the pass is over.
 
-    Python tells nobody when a task comes to rest. So `_look` looks at the branches when no call is
-    at work, and again as long as one of them can move.
+    asyncio does not report that a task is idle. So `_check_idle` inspects the branches when no call
+    is at work, and again as long as one of them can move.
     """
 
     def __init__(self, holder: Pass, clock: Callable[[], datetime], patience: float) -> None:
-        self._loop, self._thread, self._workflow = (
-            asyncio.get_running_loop(),
-            get_ident(),
-            holder.workflow,
-        )
-        self._clock, self._patience = clock, patience
+        self._loop = asyncio.get_running_loop()
+        self._thread = get_ident()
+        self._workflow = holder.workflow
+        self._clock = clock
+        self._patience = patience
         self._calls: dict[Call, None] = {}
         self._at_work = 0
         self.has_returned: bool = False
-        self._is_cancelled = self._is_closed = self._is_draining = False
+        self._is_cancelled = False
+        self._is_closed = False
+        self._is_draining = False
         self._over: asyncio.Future[None] | None = None
         self._failures: dict[str, BaseException] = {}
-        self._next_look: asyncio.Handle | None = None
-        self._since: float | None = None  # when the body was first seen to do nothing in the run
+        self._next_check: asyncio.Handle | None = None
+        self._idle_since: float | None = (
+            None  # when the body was first seen to do nothing in the run
+        )
         self._waiters = Waiters(patience)
-        self._told_tasks: list[Task] = []  # whose exceptions the body is to retrieve, not the pass
-        self.overlooked: Overlooked = Overlooked()
+        # their exceptions are for the body to retrieve, until the pass is closed
+        self._retrieve_at_close: list[Task] = []
         self.order: Ordering | None = None  # until the pass is closed
+        self.gate: Gate | None = None  # likewise
         self.is_over: bool = False  # whether it is suspended, lost, cancelled, aborted or closed
         self.aborted: Nondeterministic | None = None
         self.body: Task | None = None
         self.mark: object = object()
         self.suspended: tuple[Wait, ...] = ()
         self.lost: Fenced | None = None
-        # the exception to raise in the body, if the workflow was cancelled
-        self.cancelled: Cancelled | None = None
-        self.is_told: bool = False
         # by step name; the steps of one `each` share a semaphore
         self.together: dict[str, asyncio.Semaphore] = {}
 
@@ -157,20 +189,16 @@ class Calls:
         return any(call.key == key for call in self._calls)
 
     def is_gated(self, key: str) -> bool:
-        """Says whether a call, or a step of an `each`, goes on when the body is at rest, because
-        the workflow is cancelled.
-        """
-        if self.cancelled is None:
+        """Says whether the gate releases a call, or a step of an `each`, when the body is idle."""
+        if self.gate is None:
             return False
-        gated = [call.key for call in self._calls if call.wait == gate(call)]
-        if not self.is_told and self.cancelled.key in gated:
-            gated = [self.cancelled.key]
-        return key in map(self.whole_of, gated)
+        return key in map(self.whole_of, self.gate.next_released(self._at_gate()))
+
+    def _at_gate(self) -> list[Call]:
+        return [] if self.gate is None else list(filter(self.gate.holds, self._calls))
 
     def whole_of(self, key: str) -> str:
-        """Returns the name under which a call is ordered: its own, or that of the `each` that it
-        belongs to.
-        """
+        """Returns the name under which a call is ordered: its own, or that of its `each`."""
         return EACH + key.rpartition(" ")[0] if key in self.together else key
 
     def current_task(self) -> Task:
@@ -180,10 +208,8 @@ class Calls:
 
     # What the body does
 
-    def reached(self) -> None:
-        """Notes that the body came to a call, recorded or not; ends the task of a caller that came
-        after the end of the pass.
-        """
+    def check_caller(self) -> None:
+        """Notes that the body has come to a call. Refuses a foreign caller, and ends a late one."""
         if type(caller := scope.get()) is object and caller is not self.mark:
             raise Misconfigured(
                 f"the body of another pass called the run of workflow {self._workflow!r}: use the "
@@ -198,12 +224,10 @@ class Calls:
                 f"the run of workflow {self._workflow!r} belongs to another event loop: use that "
                 "of the body"
             )
-        self._since = None
+        self._idle_since = None
 
-    def refuse(self) -> None:
-        """Refuses to begin anything, be it an effect, a record or a wait, in a pass that is
-        suspended, lost or cancelled.
-        """
+    def raise_if_over(self) -> None:
+        """Refuses to begin an effect, a record or a wait once the pass is over."""
         if not self.is_over:
             return
         if self.lost is not None:
@@ -235,25 +259,25 @@ class Calls:
     def _remove(self, call: Call, error: BaseException | None) -> None:
         del self._calls[call]
         self._at_work -= 1
-        self._since = None
+        self._idle_since = None
         # a coroutine that is thrown away may be closed in somebody else's context
         if not isinstance(error, GeneratorExit):
             scope.set(call.made_in)
         if error is not None:
-            self._failed(call, error)
+            self._note_failure(call, error)
         if not self._is_closed:
             # otherwise the body simply goes on
             if self._calls or self.has_returned or self.is_over:
-                self._look_soon()
+                self._check_soon()
         elif not self._calls and self._over is not None:
             self._over.set_result(None)
 
-    def _failed(self, call: Call, error: BaseException) -> None:
+    def _note_failure(self, call: Call, error: BaseException) -> None:
         is_of_pass = isinstance(error, (Interruption, Cancelled))
         if isinstance(error, Cancelled) and not self._is_closed:
-            self._told_tasks.append(call.task)
+            self._retrieve_at_close.append(call.task)
         elif is_of_pass or self.has_returned:
-            call.task.add_done_callback(_retrieved)
+            call.task.add_done_callback(_retrieve_error)
             if not is_of_pass and not isinstance(error, asyncio.CancelledError):
                 self._failures[call.key] = error
         del call.task  # its exception holds the frames that hold the call
@@ -261,31 +285,29 @@ class Calls:
             self.lose(error)
 
     async def hold(self, call: Call, wait: Wait) -> None:
-        """Holds the branch until the deadline of its wait, if that is still to come; raises when
-        the pass suspends.
-        """
+        """Holds a branch until the deadline of its wait. Raises when the pass suspends."""
         if wait.due is not None and wait.due <= self._clock():
             if self.order is not None:
                 self.order.note_overdue(call.key, wait.due)
             return
-        self.refuse()
+        self.raise_if_over()
         if call.made_in is not self.mark:
-            where = (
-                f"the effect of step {call.made_in!r}"
-                if call.made_in
-                else "a task that the body did not make"
-            )
+            where = "a task that the body did not make"
+            if call.made_in:
+                where = f"the effect of step {call.made_in!r}"
             raise Misconfigured(
                 f"{where} of workflow {self._workflow!r} waits for {wait.key!r}, which only the "
                 "body can do: wait there, and pass the effect what came"
             )
-        call.wait, call.answer, timer = wait, self._loop.create_future(), None
+        call.wait = wait
+        call.answer = self._loop.create_future()
+        timer = None
         if wait.due is not None:
             timer = self._loop.call_later((wait.due - self._clock()).total_seconds(), call.go_on)
         self._at_work -= 1
         if self.order is not None:
             self.order.waits(call.key)
-        self._look_soon()
+        self._check_soon()
         try:
             await call.answer
         finally:
@@ -316,32 +338,27 @@ class Calls:
         self._remove(call, None)
 
     def look_soon(self) -> None:
-        """Looks whether the body is at rest, now that `Order` has nothing to do."""
+        """Checks whether the body is idle, now that `Order` has nothing to do."""
         if not self._is_closed:
-            self._look_soon()
+            self._check_soon()
 
-    # How a pass is broken off
+    # How a pass is interrupted
 
     def abort(self, error: Nondeterministic) -> None:
         """Cancels the body, because it has left the recorded path.
 
         The pass fails with the error, which the body cannot catch.
         """
-        self.aborted, self.is_over = error, True
-        self._break_off()
+        self.aborted = error
+        self.is_over = True
+        self._cancel_tasks()
 
     def drain(self) -> None:
-        """Makes the next cancellation of the pass spare the `at_most_once` steps that are under
-        way.
-
-        Clauses: [RUN-WORK-DRAIN]
-        """
+        """Makes the next `cancel` spare running `at_most_once` steps. [RUN-WORK-DRAIN]"""
         self._is_draining = True
 
     def spares(self, call: Call) -> bool:
-        """Says whether a cancelled step's effect may finish: stopping an `at_most_once` effect
-        leaves its outcome unknown.
-        """
+        """Says whether a cancelled effect may finish, so that its outcome is not unknown."""
         return call.once and self.lost is None and (self._is_draining or not self._is_cancelled)
 
     def cancel(self) -> None:
@@ -352,11 +369,12 @@ class Calls:
         Otherwise a `finally` in the body would undo work that the next pass does again.
         """
         self._is_draining = self._is_draining and not self._is_cancelled
-        self._is_cancelled = self.is_over = True
-        self._break_off()
+        self._is_cancelled = True
+        self.is_over = True
+        self._cancel_tasks()
         if not self._is_closed:
-            self._since = None
-            self._look_soon()
+            self._idle_since = None
+            self._check_soon()
 
     def lose(self, lost: Fenced) -> None:
         """Cancels the body, because another pass may have the workflow."""
@@ -366,9 +384,9 @@ class Calls:
             self.lost = Fenced(*lost.args)
             # otherwise `Fenced` is already being raised in the body
             if self.body is not asyncio.current_task():
-                self._break_off()
+                self._cancel_tasks()
 
-    def _break_off(self) -> None:
+    def _cancel_tasks(self) -> None:
         """Cancels the body, or what it has left behind when it has ended."""
         if self.body is not None and not self.body.done():
             self.body.cancel()
@@ -381,36 +399,35 @@ class Calls:
 
     # How a pass ends
 
-    def returned(self) -> None:
-        """Notes that the body returned: from now on, the failure of a call counts as a failure of
-        the body.
-        """
+    def note_return(self) -> None:
+        """Notes that the body has returned. A call that fails later makes the body fail."""
         self.has_returned = True
         scope.set(None)  # so that nothing refers to the mark but other branches
 
-    def rest(self) -> asyncio.Future[None]:
-        """Returns a future that is done when a body that returned is at rest."""
+    def until_idle(self) -> asyncio.Future[None]:
+        """Returns a future that is done when a body that returned is idle."""
         self._over = self._loop.create_future()
-        if self._next_look is None:
+        if self._next_check is None:
             # most bodies leave nothing behind, and then this takes no turn of the event loop
-            self._look()
+            self._check_idle()
         return self._over
 
     def close(self) -> asyncio.Future[None]:
         """Cancels what is left, and gives a future that is done when the last call has ended."""
-        self._is_closed, self.body, self._over = True, None, self._loop.create_future()
-        self.is_over, self.order = True, None
+        self._is_closed = True
+        self.is_over = True
+        self._over = self._loop.create_future()
+        self.body = self.order = self.gate = None  # each of them refers to this object
         self._waiters.forget()
-        self.overlooked.forget()
-        while self._told_tasks:
-            task = self._told_tasks.pop()
+        while self._retrieve_at_close:
+            task = self._retrieve_at_close.pop()
             if task.done():
-                _retrieved(task)
+                _retrieve_error(task)
             else:
-                task.add_done_callback(_retrieved)
-        if self._next_look is not None:
-            self._next_look.cancel()
-        self._break_off()
+                task.add_done_callback(_retrieve_error)
+        if self._next_check is not None:
+            self._next_check.cancel()
+        self._cancel_tasks()
         if not self._calls:
             self._over.set_result(None)
         return self._over
@@ -418,25 +435,19 @@ class Calls:
     def failure(self) -> BaseException | None:
         """Returns what calls raised after the body had returned."""
         failures = list(self._failures.values())
-        several = "several calls failed after the body had returned"
-        return (
-            BaseExceptionGroup(several, failures)
-            if len(failures) > 1
-            else next(iter(failures), None)
-        )
+        if len(failures) > 1:
+            return BaseExceptionGroup("several calls failed after the body had returned", failures)
+        return next(iter(failures), None)
 
-    # When the body is at rest
+    # When the body is idle
 
-    def _look_soon(self) -> None:
-        if self._next_look is None and self._can_rest():
-            self._next_look = self._loop.call_later(
-                _UNWINDING if self._is_ending() else 0, self._look
-            )
+    def _check_soon(self) -> None:
+        if self._next_check is None and self._can_be_idle():
+            delay = _UNWINDING if self._is_ending() else 0
+            self._next_check = self._loop.call_later(delay, self._check_idle)
 
-    def _can_rest(self) -> bool:
-        """Says whether `_look` has anything to do: no call is working, and the pass may have to
-        suspend or end.
-        """
+    def _can_be_idle(self) -> bool:
+        """Says whether no call is working, and the pass may have to suspend or end."""
         if self._at_work or (self.order is not None and self.order.is_moving):
             return False
         return bool(self._calls or self.has_returned or self._is_ending() or self._is_cancelled)
@@ -445,80 +456,75 @@ class Calls:
         """Says whether the pass is suspended, lost or aborted, so that the body should end."""
         return bool(self.suspended) or self.lost is not None or self.aborted is not None
 
-    def _look(self, before: Mapping[Task, object] | None = None, turns: int = 0) -> None:
-        """Looks whether the body is at rest, and again later if not.
+    def _check_idle(self, before: Mapping[Task, object] | None = None, turns: int = 0) -> None:
+        """Checks whether the body is idle, and again later if not.
 
         `before` is what its branches awaited ten turns ago.
         """
-        self._next_look = None
-        if not self._can_rest():
+        self._next_check = None
+        if not self._can_be_idle():
             return  # the check runs again when a call waits or ends
         if turns:
-            self._next_look = self._loop.call_soon(self._look, before, turns - 1)
+            self._next_check = self._loop.call_soon(self._check_idle, before, turns - 1)
             return
         now = self._loop.time()
-        if self._since is None:
-            self._since, before = now, None
-        left = (
-            self._since
-            + (_HANGING if self.has_returned or self._is_ending() else self._patience)
-            - now
-        )
-        branches = (
-            {task: awaited_by(task) for task in branches_of(self.mark)}
-            if self._has_branches()
-            else {}
-        )
+        if self._idle_since is None:
+            self._idle_since = now
+            before = None
+        patience = _HANGING if self.has_returned or self._is_ending() else self._patience
+        left = self._idle_since + patience - now
+        branches: dict[Task, object] = {}
+        if self._has_branches():
+            branches = {task: awaited_by(task) for task in branches_of(self.mark)}
         if branches and left > 0 and (branches != before or None in branches.values()):
-            self._next_look = self._loop.call_soon(self._look, branches, _QUIET_TURNS)
+            self._next_check = self._loop.call_soon(self._check_idle, branches, _QUIET_TURNS)
             return
         known = {*branches, *(call.task for call in self._calls)}
         order = None if self.is_over else self.order
         is_blocked = order is not None and order.is_blocked() and not self.has_returned
-        outside = self._waiters.outside(branches, known, self._since, is_blocked=is_blocked)
+        outside = self._waiters.outside(branches, known, self._idle_since, is_blocked=is_blocked)
         is_waited_for = bool(outside.tasks) and not self.has_returned
         if order is not None and order.fire_timer(known, waits_outside=is_waited_for):
             return
         if left > 0 and (is_waited_for or (order is not None and order.awaits_interruption)):
-            self._next_look = self._loop.call_later(
-                min(left, max(now - self._since, 0.001), 0.25), self._look
-            )
+            backoff = min(max(now - self._idle_since, _SHORTEST_POLL), _LONGEST_POLL)
+            self._next_check = self._loop.call_later(min(left, backoff), self._check_idle)
             return
         # to skip the call that is missing would change the path [RUN-SUSPEND-SHARED]
         if outside.is_contended:
             self._raise_suspension(self._waits(), outside)
-            self._break_off()  # the parked calls may not return
+            self._cancel_tasks()  # the parked calls may not return
         elif order is None or not order.unblock(known, waits_outside=is_waited_for):
-            self._come_to_rest(branches, outside)
+            self._handle_idle(branches, outside)
         elif not self.is_over and (late := {*outside.tasks, *outside.at_shared}):
-            said = (
+            message = (
                 "workflow %r: its replay goes on without a branch that awaits something outside "
                 "the run, and may diverge: %s"
             )
-            log.warning(said, self._workflow, _lines_of(late))
+            log.warning(message, self._workflow, _lines_of(late))
 
-    def _come_to_rest(self, branches: Collection[Task], outside: Outside) -> None:
+    def _handle_idle(self, branches: Collection[Task], outside: Outside) -> None:
         """Ends or suspends the pass, or cancels a body that hangs."""
         if self.has_returned:
             if outside.at_shared:
-                said = (
+                message = (
                     "workflow %r returned, and leaves a branch behind that waits at a shared lock "
                     "or queue: %s"
                 )
-                log.warning(said, self._workflow, _lines_of(outside.at_shared))
+                log.warning(message, self._workflow, _lines_of(outside.at_shared))
             if self._over is not None and not self._over.done():
                 self._over.set_result(None)
             return
         if outside.tasks:
-            said = (
+            message = (
                 "workflow %r: a branch of its body awaited something outside the run for too "
                 "long, and is cut off: %s"
             )
-            log.warning(said, self._workflow, _lines_of(outside.tasks))
+            log.warning(message, self._workflow, _lines_of(outside.tasks))
         if self._is_ending() or not self._calls:
-            self._since = None
-            self._break_off()
-            self._look_soon()
+            self._idle_since = None
+            self._cancel_tasks()
+            self._check_soon()
         else:
             self._suspend(() if outside.tasks else branches, outside)
 
@@ -535,98 +541,66 @@ class Calls:
         return is_answered or reference_count(self.mark) > 2 + len(self._calls)
 
     def _suspend(self, branches: Collection[Task], outside: Outside) -> None:
-        """Suspends the pass, unless a wait has its answer, or is in a timeout that would never
-        fire.
-
-        Clauses: [RUN-SUSPEND-TIMED]
-        """
+        """Suspends the pass, unless a call that waits can go on."""
         now = self._clock()
         waits = self._waits()
-        if over := [
-            call for call, wait in waits.items() if wait.due is not None and wait.due <= now
-        ]:
-            for call in over:
+        overdue = [call for call, wait in waits.items() if wait.due is not None and wait.due <= now]
+        if overdue:
+            for call in overdue:
                 call.go_on()
-        elif self.cancelled is not None and (
-            gated := [call for call, wait in waits.items() if wait == gate(call)]
-        ):
-            if not self.is_told:
-                self.overlooked.watch(branches)
-            self._open(self.cancelled, gated)
-        elif timed := in_timeout(
-            [call.task for call, wait in waits.items() if wait != gate(call)], branches
-        ):
-            for call in [call for call in waits if call.task in timed]:
-                what = (
-                    f"workflow {self._workflow!r} waits for {call.key!r} inside an asyncio "
-                    "timeout, which would never fire"
-                )
-                why = (
-                    "as nothing of the workflow runs while it waits: give `timeout=` to the call "
-                    "itself"
-                )
-                call.go_on(Misconfigured(f"{what}, {why}"))
-        else:
+            return
+        at_gate = self._at_gate()
+        if self.gate is not None and self.gate.release(at_gate, branches):
+            return
+        exempt = set(at_gate)
+        timed = in_timeout([call.task for call in waits if call not in exempt], branches)
+        if not timed:
             self._raise_suspension(waits, outside)
+            return
+        for call in waits:
+            if call.task in timed:
+                call.go_on(self._timeout_error(call))
+
+    def _timeout_error(self, call: Call) -> Misconfigured:
+        return Misconfigured(
+            f"workflow {self._workflow!r} waits for {call.key!r} inside an asyncio timeout, which "
+            "would never fire, as nothing of the workflow runs while it waits: give `timeout=` to "
+            "the call itself"
+        )
 
     def _waits(self) -> dict[Call, Wait]:
         return {call: call.wait for call in self._calls if call.wait is not None}
 
     def _raise_suspension(self, waits: Mapping[Call, Wait], outside: Outside) -> None:
         """Makes the waits of the pass final, and raises the suspension in each."""
-        self.suspended, self.is_over = tuple(waits.values()), True
+        self.suspended = tuple(waits.values())
+        self.is_over = True
         if outside.timed:
-            said = (
+            message = (
                 "workflow %r suspends inside `asyncio.wait`, whose timeout will never fire: race "
                 "against `run.sleep` at %s"
             )
-            log.warning(said, self._workflow, _lines_of(outside.timed))
+            log.warning(message, self._workflow, _lines_of(outside.timed))
         if outside.at_shared:  # no wakeup comes when it is free [RUN-SUSPEND-SHARED]
-            said = (
+            message = (
                 "workflow %r: a branch waits at a lock or queue that other workflows share, and "
                 "tries again in %.0f s: %s"
             )
-            log.warning(said, self._workflow, self._patience, _lines_of(outside.at_shared))
-            self.suspended += (
-                Wait("time", _SHARED, self._clock() + timedelta(seconds=self._patience)),
-            )
+            log.warning(message, self._workflow, self._patience, _lines_of(outside.at_shared))
+            retry_at = self._clock() + timedelta(seconds=self._patience)
+            self.suspended += (Wait("time", _SHARED, retry_at),)
         if self.order is not None:
             self.order.suspending()
         for call, wait in waits.items():
             call.go_on(suspension(self._workflow, wait))
-        self._look_soon()
-
-    def _open(self, cancelled: Cancelled, gated: list[Call]) -> None:
-        """Tells one branch that the workflow was cancelled, and once it is through with that, lets
-        the others go on.
-        """
-        if self.is_told:
-            for call in gated:
-                call.go_on()
-        else:
-            self.is_told = True
-            told = next((call for call in gated if call.key == cancelled.key), gated[0])
-            group = self.together.get(told.key, told)
-            for call in gated:
-                if self.together.get(call.key, call) is group:
-                    call.go_on(Cancelled(self._workflow, call.key, cancelled.reason))
-
-
-def gate(call: Call) -> Wait:
-    """Returns what a call of a cancelled workflow waits for: that another one has told the body.
-
-    Clauses: [RUN-CANCEL]
-    """
-    return Wait("time", call.key, None)
+        self._check_soon()
 
 
 def _lines_of(tasks: Collection[Task]) -> str:
     return ", ".join(sorted(set(map(line_of, tasks)))[:5])
 
 
-def _retrieved(task: Task) -> None:
-    """Marks the task's exception as retrieved, so that asyncio does not log it: the pass reports
-    it.
-    """
+def _retrieve_error(task: Task) -> None:
+    """Keeps asyncio from logging the exception of a task: the pass reports it."""
     if not task.cancelled():
         task.exception()

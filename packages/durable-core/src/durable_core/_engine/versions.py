@@ -1,18 +1,56 @@
 """How far another version of a workflow's function has got. [RUN-PATCHED] [RUN-REPLAY]"""
 
+from collections import Counter
 from collections.abc import Collection
 from functools import partial
 from itertools import takewhile
+from typing import Generic
 
 from durable_core import keys
 from durable_core._engine.records import Records
+from durable_core._engine.replay import Replay
+from durable_core._engine.suspension import Call
 from durable_core._plain_form import is_list
-from durable_core.contract import E_contra
+from durable_core.contract import E_contra, Recorded
+
+
+class Patches(Generic[E_contra]):
+    """Implements `Run.patched` for one pass.
+
+    [RUN-PATCHED] The answer is recorded, and is the same for every call with that name. It is
+        `False` if a pass has recorded something for a call that this pass has not reached yet.
+        Answers and messages do not count: they may come early.
+    """
+
+    def __init__(self, replay: Replay[E_contra]) -> None:
+        self._replay = replay
+        self._counts = Counter[str]()  # how often the body has asked, by the name of the patch
+
+    async def is_patched(self, name: str) -> bool:
+        """Returns the recorded answer, and decides it the first time."""
+        replay = self._replay
+        replay.calls.check_caller()
+        keys.check_name(name, "the name of a patch", workflow=replay.workflow)
+        replay.not_awaited.pop(name, None)
+        record = keys.PATCH + name
+        self._counts[name] += 1
+        count = self._counts[name]
+        key = record if count == 1 else f"{record} {count}"  # the order needs a key for each call
+        result = replay.resolve(key, record, False, bool, self._decide, record)
+        return await replay.in_order(key, result, [record])
+
+    async def _decide(self, call: Call, record: str) -> Recorded:
+        replay = self._replay
+        # a cancelled body has to get as far as before, to undo what it did there
+        if not replay.cancellation.is_noticed:
+            await replay.before_write(call)
+        replay.calls.raise_if_over()
+        is_past = bool(await unreached_calls(replay.records, replay.reached))
+        return await replay.records.record(record, not is_past)
 
 
 async def unreached_calls(records: Records[E_contra], reached: Collection[str]) -> list[str]:
-    """Returns the calls for which an earlier pass recorded something, and which this pass has not
-    reached.
+    """Returns the calls that an earlier pass has recorded, and this pass has not reached.
 
     An answer shows nothing of the kind, because it may come early. Only `history` tells it from
     a step: it has no token. Neither has anything that a fork copied, so a fork lists the answers
@@ -23,12 +61,10 @@ async def unreached_calls(records: Records[E_contra], reached: Collection[str]) 
         key for key, name in names.items() if not keys.is_reserved(name) and name not in reached
     ]
     if not all(map(keys.is_reserved, unreached)):
-        history = await records.claim.insist(
-            None, partial(records.checkpointer.history, records.claim.holder.workflow)
-        )
-        written_by_pass = {
-            key for key, written in history.items() if written.token is not None
-        } | copied_from_pass(records)
+        load_history = partial(records.checkpointer.history, records.claim.holder.workflow)
+        history = await records.claim.insist(None, load_history)
+        written_by_pass = {key for key, written in history.items() if written.token is not None}
+        written_by_pass |= copied_from_pass(records)
         unreached = [key for key in unreached if keys.is_reserved(key) or key in written_by_pass]
     return list(dict.fromkeys(names[key] for key in unreached))
 

@@ -6,7 +6,7 @@ Each part is safe to repeat, because it runs before every attempt to send the de
 from dataclasses import replace
 from typing import Generic
 
-from durable_core._engine.children import cancel_children
+from durable_core._engine.cancellation import cancel_children
 from durable_core._engine.records import Records
 from durable_core._store_calls import revive_failed
 from durable_core._worker.decisions import Decision, Fail, Finish, HandBack

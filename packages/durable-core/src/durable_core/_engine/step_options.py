@@ -1,0 +1,131 @@
+"""The arguments of a step, and the errors for wrong ones."""
+
+import inspect
+import types
+from collections.abc import Coroutine
+from datetime import timedelta
+from typing import TypeAlias, TypedDict, cast
+
+from durable_core._backoff import Retry
+from durable_core._engine.limits import Limiting
+from durable_core._values.classes import is_sequence, is_set
+from durable_core.errors import Misconfigured, shortened
+from durable_core.keys import check_duration
+from durable_core.parsing import Parser, check_parser, function_of, returned_by
+
+# without one, the annotation of the effect says what it returns
+Returns: TypeAlias = Parser[object] | None
+
+
+class Options(TypedDict, total=False):
+    """How a step runs its effect: see `Run.step`."""
+
+    within: timedelta | None
+    """How long the effect may take. The claim covers it before the effect runs."""
+    timeout: timedelta | None
+    """When to end the effect."""
+    at_most_once: bool
+    """Whether the effect must not run again when nobody knows how it ended."""
+    failures: tuple[type[Exception], ...]
+    """The exceptions that are a result: they are recorded, and the effect does not run again."""
+    retry: Retry | None
+    """How often to try the effect, and when."""
+    limit: Limiting | None
+    """A concurrency or rate limit over all processes: a `durable_flow.limit.Limit`."""
+
+
+class EachOptions(Options, total=False):
+    """How `Run.each` runs its steps."""
+
+    at_once: int
+    """How many effects run at the same time: 10 unless you say another number."""
+
+
+def check_options(key: str, options: Options) -> None:
+    """Refuses options that are unknown, invalid, or exclude each other."""
+    if unknown := options.keys() - Options.__annotations__.keys():
+        name = sorted(unknown)[0]
+        raise TypeError(
+            f"step {key!r} was given {name!r}, which is no option of a step: if it is for the "
+            f"function, write `run.step({key!r}, functools.partial(function, {name}=...))`"
+        )
+    retry = options.get("retry")
+    limit = options.get("limit")
+    if retry is not None and not hasattr(retry, "again_in"):
+        raise Misconfigured(
+            f"step {key!r} was given retry={shortened(retry)}: write retry=Retry(attempts=5)"
+        )
+    if limit is not None and not hasattr(limit, "entrance"):
+        raise Misconfigured(
+            f"step {key!r} has limit={shortened(limit)}: write "
+            'limit=durable_flow.limit.Limit("name", at_once=5)'
+        )
+    options["failures"] = _exception_types(key, options.get("failures") or ())
+    for what in "within", "timeout":
+        if (duration := options.get(what)) is not None:
+            check_duration(cast("timedelta", duration), what)  # which refuses anything else
+    if options.get("at_most_once") and retry is not None:
+        raise Misconfigured(
+            f"step {key!r} is to run at most once, and has a `retry`: leave one of them out"
+        )
+
+
+def _exception_types(key: str, given: object) -> tuple[type[Exception], ...]:
+    """Returns `failures` as a tuple.
+
+    A list or a set works too; anything else is refused before the effect runs.
+    """
+    failures = tuple(given) if is_sequence(given) or is_set(given) else (given,)
+    try:
+        # which raises for what it cannot take
+        isinstance(Exception, cast("tuple[type, ...]", failures))
+    except TypeError:
+        raise Misconfigured(
+            f"step {key!r} was given failures={shortened(given)}: write failures=(Declined,), "
+            "with classes"
+        ) from None
+    return cast("tuple[type[Exception], ...]", failures)
+
+
+def parser_of(workflow: str, key: str, effect: object, returns: Returns) -> Parser[object]:
+    """Returns the parser for the result of a step.
+
+    Raises: `Misconfigured` for a wrong effect or parser.
+    """
+    is_async = (
+        type(effect) is types.FunctionType and effect.__code__.co_flags & inspect.CO_COROUTINE
+    )
+    if not is_async:
+        _check_effect(key, effect)
+    try:
+        return returned_by(effect) if returns is None else check_parser(returns)
+    except Misconfigured as refused:
+        raise Misconfigured(f"step {key!r} of workflow {workflow!r}: {refused}") from None
+
+
+def _check_effect(key: str, effect: object) -> None:
+    """Refuses an effect that is not an async function, such as a coroutine or a plain function."""
+    advice = f"pass the function and its arguments, as in `run.step({key!r}, function, argument)`"
+    if inspect.isawaitable(effect):
+        if isinstance(effect, Coroutine):
+            effect.close()
+        raise Misconfigured(f"step {key!r} was given a function that is already called: {advice}")
+    if callable(key):
+        raise Misconfigured(
+            "a step has a name, which comes first: write `run.step('name', function, argument)`"
+        )
+    if not callable(effect):
+        raise Misconfigured(
+            f"step {key!r} was given {type(effect).__name__}, and an effect is an async function"
+        )
+    function = function_of(effect)
+    # A decorator may wrap a plain function in an async one, as in_thread does, or the other way
+    # round.
+    if not inspect.isroutine(function):
+        return
+    if not any(map(inspect.iscoroutinefunction, (function, inspect.unwrap(function)))):
+        instead = (
+            "write `async def`, or pass in_thread(function) if it blocks; instead of a lambda "
+            f"{advice}"
+        )
+        raise Misconfigured(f"step {key!r} was given a plain function: {instead}")

@@ -1,0 +1,108 @@
+"""Detects a call of the run that the body forgot to await.
+
+[RUN-AWAIT] A body fails if it returns and never awaited a call that it made: that call did nothing.
+    It also fails if it uses such a call as a bool or a str before it awaits it. The error names the
+    call.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine, Generator
+from functools import wraps
+from inspect import CORO_CREATED, getcoroutinelocals, getcoroutinestate
+from operator import attrgetter
+from typing import Protocol, TypeAlias, TypeVar, cast
+
+from durable_core import keys
+from durable_core._engine.introspection import is_called_by_asyncio
+from durable_core.deprecation import rename_argument
+from durable_core.errors import Misconfigured
+
+Method = TypeVar("Method", bound=Callable[..., Coroutine[object, object, object]])
+
+NotAwaited: TypeAlias = "dict[str, Unawaited]"
+"""The calls that were made and have not begun, by their keys."""
+
+
+class Unawaited(Coroutine[object, object, object]):
+    """A call of the run: a coroutine that raises when it is used as a bool or a str.
+
+    Without that, `if run.awaiting("approved", bool):` would always be true, and the body would go
+    on to the payment.
+    """
+
+    __slots__ = ("coroutine",)
+
+    def __init__(
+        self, not_awaited: NotAwaited, key: object, coroutine: Coroutine[object, object, object]
+    ) -> None:
+        self.coroutine = coroutine
+        not_awaited[key if type(key) is str else keys.INPUT] = self
+
+    # The coroutine's own method, without a Python frame in between.
+    __await__ = cast(
+        "Callable[..., Generator[object, None, object]]",
+        property(attrgetter("coroutine.__await__")),
+    )
+
+    def send(self, value: object) -> object:
+        """As a coroutine; a task of its own calls this."""
+        return self.coroutine.send(value)
+
+    # The old form, `throw(type, value, traceback)`, is not supported.
+    def throw(self, error: BaseException, /) -> object:  # type: ignore[override] # pyright: ignore[reportIncompatibleMethodOverride]
+        """As a coroutine."""
+        return self.coroutine.throw(error)
+
+    def close(self) -> None:
+        """As a coroutine."""
+        self.coroutine.close()
+
+    def __getattr__(self, name: str) -> object:
+        """Forwards to the coroutine, for tools that show what a task runs."""
+        return getattr(self.coroutine, name)
+
+    def __bool__(self) -> bool:
+        # Since Python 3.12 asyncio asks this before it shows a task.
+        if is_called_by_asyncio():
+            return True
+        raise self.abandon("used the result of")
+
+    def __str__(self) -> str:
+        return str(bool(self))
+
+    def abandon(self, action: str) -> Misconfigured:
+        """Closes the call, and returns the error for a body that did `action` without an await."""
+        key = getcoroutinelocals(self.coroutine).get("key")
+        arguments = "..." if key is None else f"{key!r}, ..."
+        call = f"run.{self.__name__}({arguments})"
+        self.close()
+        return Misconfigured(
+            f"the body {action} {call}, and never awaited it: write `await {call}`"
+        )
+
+
+class _Run(Protocol):
+    _not_awaited: NotAwaited
+
+
+def must_be_awaited(method: Method) -> Method:
+    """Makes a method of `Run` return an `Unawaited`."""
+
+    @wraps(method)
+    def call(run: _Run, *args: object, **options: object) -> object:
+        if "parse" in options:
+            rename_argument(options, "parse", "returns")
+        key = args[0] if args else options.get("key")
+        not_awaited = run._not_awaited  # pyright: ignore[reportPrivateUsage]
+        return Unawaited(not_awaited, key, method(run, *args, **options))
+
+    return cast("Method", call)  # it has the same signature
+
+
+def check_all_awaited(not_awaited: NotAwaited, workflow: str) -> None:
+    """Raises `Misconfigured` if a body that has returned forgot to await a call."""
+    for call in not_awaited.values():
+        # One whose task was cancelled before it began is closed, and nobody forgot it.
+        if getcoroutinestate(call.coroutine) == CORO_CREATED:
+            raise call.abandon(f"of workflow {workflow!r} called")
