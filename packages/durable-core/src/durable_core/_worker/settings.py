@@ -5,7 +5,7 @@ from datetime import timedelta
 from typing import Protocol, TypeAlias
 
 from durable_core._backoff import Retry
-from durable_core.contract import Durable, E
+from durable_core.contract import Durable, E, E_contra
 from durable_core.events import Observer
 from durable_core.run import Run
 from durable_core.sealing import Sealer
@@ -17,10 +17,9 @@ Bodies: TypeAlias = Mapping[str, Body[E]] | Body[E]
 """Workflow functions by name, or one function for all ids."""
 
 
-class WorkerSettings(Protocol[E]):
+class WorkerSettings(Protocol[E_contra]):
     """The arguments of `Worker`, which documents them, and what it derives from its store."""
 
-    durable: Durable[E]
     limit: int
     budget: timedelta
     retry: Retry
@@ -34,6 +33,11 @@ class WorkerSettings(Protocol[E]):
     lease: timedelta
     monotonic: Callable[[], float]
     sealer: Sealer
+
+    @property
+    def durable(self) -> Durable[E_contra]:
+        """The store."""
+        ...
 
 
 def heartbeat_interval(settings: WorkerSettings[E]) -> float:

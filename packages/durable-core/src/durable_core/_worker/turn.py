@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 from datetime import timedelta
-from typing import Generic, Protocol
+from typing import Generic, Protocol, cast
 
 from durable_core._backoff import SOON
 from durable_core._engine.early_answers import log_discarded
@@ -274,8 +274,7 @@ class ActiveTurn(Generic[E]):
         Clauses: [RUN-SIGNAL] [RUN-EARLY]
         """
         early = active.early
-        continues_as_new = isinstance(value, Again)
-        if not continues_as_new:
+        if not isinstance(value, Again):
             log_unasked(self.workflow, result.unasked)
             early.log_unread_signals()
             return Finish(value, early.skip_signals(result.seen))
@@ -283,7 +282,8 @@ class ActiveTurn(Generic[E]):
         self._discarded = await early.discarded(active.called)
         unasked = tuple(key for key in result.unasked if key not in self._discarded)
         log_unasked(self.workflow, unasked)
-        return Finish(value, await early.carry_over(result.seen), "began again")
+        again = cast("Again[object]", value)  # its value may be anything
+        return Finish(again, await early.carry_over(result.seen), "began again")
 
     def _decide_pause(self, active: ActivePass[E], waits: tuple[Wait, ...]) -> Pause:
         due = min((wait.due for wait in waits if wait.due is not None), default=None)
