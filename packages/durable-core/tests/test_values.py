@@ -361,11 +361,13 @@ async def test_a_harmless_difference_is_not_refused(value, declared, caplog):
     assert not caplog.records
 
 
-async def test_a_field_that_can_be_read_only_once_is_recorded_whole():
+@pytest.mark.parametrize("in_union", [False, True])
+async def test_a_field_that_can_be_read_only_once_comes_back_whole(in_union):
     """RUN-VALUE-STEP"""
     lazy = pydantic.create_model("Lazy", numbers=(Iterable[int], ...))
     store = MemoryDurable()
-    await run_step(returning(lazy(numbers=[1, 2]), lazy), store)
+    seen = await run_step(returning(lazy(numbers=[1, 2]), lazy | int if in_union else lazy), store)
+    assert [list(read.numbers) for read in seen] == [[1, 2], [1, 2]]
     assert (await store.checkpointer.load("w"))["step"] == {"numbers": [1, 2]}
 
 

@@ -358,7 +358,12 @@ def _member_of_union(members: Sequence[Form], has_choice: bool, stored: object) 
         except Exception as refused:
             refusals.append(refused)
         else:
-            if not has_choice or _is_stored_as(read, stored):
+            if not has_choice:
+                return read
+            is_same_record = _is_stored_as(read, stored)
+            if classes.is_model(type(read)):
+                read = member.read(stored)  # the comparison has used up any iterator in it
+            if is_same_record:
                 return read
             candidates.append(read)
     if not candidates:
