@@ -44,6 +44,7 @@ nav:
       - How it works, and why: explanation/how-it-works.md
       - Reliability: reference/reliability.md
       - Why each rule is as it is: explanation/why-the-clauses.md
+      - Architecture: explanation/architecture.md
       - Glossary: glossary.md
   - Reference:
       - Workflows: reference/workflows.md

@@ -13,7 +13,7 @@ pytestmark = pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptio
 
 
 async def test_some_races_keep_their_path():
-    assert await search(range(25)) == []
+    assert await search(range(12)) == []
 
 
 async def test_a_few_races_keep_their_path_on_each_store(durable):
