@@ -253,7 +253,7 @@ def parent_of(records: History) -> str | None:
     if keys.PARENT not in records:
         return None
     match records[keys.PARENT]:
-        case [str(parent), str()] | [str(parent), str(), _]:
+        case [str(parent), str()] | [str(parent), str(), object()]:
             return parent
         case _:
             return None

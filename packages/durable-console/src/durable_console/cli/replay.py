@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from dataclasses import asdict, dataclass
-from typing import TYPE_CHECKING, Never, TypeAlias, cast, get_args
+from typing import TYPE_CHECKING, Never, TypeAlias, TypeGuard, cast, get_args
 
 import click
 
@@ -102,18 +102,20 @@ def _load_functions(code: str, *, serves_all: bool) -> Functions:
     A single one serves the ids that `serve` would give it, or with `serves_all` every id.
     """
     found = application.imported(code, "replay", "shop.workflows:order")
-    if isinstance(found, Mapping) and all(
-        map(callable, cast("Mapping[str, object]", found).values())
-    ):
-        # the replay refuses what is no workflow function
-        return Functions(cast("Mapping[str, Function]", found))
+    if _is_dict_of_functions(found):
+        return Functions(found)
     if not callable(found):
         raise Trouble(f"{code} is neither a workflow function nor a dict of them")
-    function = cast("Function", found)
-    return Functions(
-        {getattr(function, "__name__", ""): function, "": function},
-        function if serves_all else None,
-    )
+    function = cast("Function", found)  # the replay refuses what is no workflow function
+    named = {getattr(function, "__name__", ""): function, "": function}
+    return Functions(named, fallback=function if serves_all else None)
+
+
+def _is_dict_of_functions(found: object) -> TypeGuard[Mapping[str, Function]]:
+    if not isinstance(found, Mapping):
+        return False
+    values = cast("Mapping[object, object]", found).values()  # as in any mapping
+    return all(map(callable, values))
 
 
 async def _ids_to_check(store: Store, prefix: str, *, finished: bool) -> AsyncIterator[str]:
