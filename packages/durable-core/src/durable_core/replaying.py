@@ -1,6 +1,4 @@
-"""Checks a workflow function against a real history, without running a step or writing to the
-store.
-"""
+"""Checks a workflow function against a real history, without running a step or writing."""
 
 from __future__ import annotations
 
@@ -154,22 +152,14 @@ async def replay(
 
 
 def _differences_from(outcome: Written, ending: object, checkpointer: Checkpointer[E]) -> list[str]:
-    """Returns what is wrong with how the function ends on the history of a workflow that has
-    finished.
-    """
+    """Returns how the function's end differs from the outcome of a workflow that has finished."""
     if not isinstance(ending, Finished):
         waits = cast("tuple[Wait, ...]", ending or ())  # as `PassResult.outcome` says
-        return [
-            (
-                "the workflow has finished, and this function goes on to "
-                f"{_listed(tuple(wait.key for wait in waits))}"
-            )
-        ]
+        names = _listed(tuple(wait.key for wait in waits))
+        return [f"the workflow has finished, and this function goes on to {names}"]
     value = cast("Finished[object]", ending).value
-    if (
-        isinstance(value, Again)
-        or not first_by_value(checkpointer, value, Recorded(outcome.value, False)).first
-    ):
+    recorded = Recorded(outcome.value, False)
+    if isinstance(value, Again) or not first_by_value(checkpointer, value, recorded).first:
         return ["it returns something else than the workflow did"]
     return []
 

@@ -1,6 +1,4 @@
-"""What a pass knows of its own claim without asking the store: how long it surely lasts, by
-monotonic time alone.
-"""
+"""How long the claim of a pass surely lasts, by monotonic time and without asking the store."""
 
 import asyncio
 import math
@@ -31,7 +29,7 @@ class Gate(Protocol):
 
 
 class Claim:
-    """The last confirmed sign of life and the granted budget of one pass.
+    """The last confirmed heartbeat and the granted budget of one pass.
 
     Clauses: [RUN-STEP-BUDGET] [RUN-STEP-FRESH] [RUN-CLOCK]
 
@@ -57,7 +55,8 @@ class Claim:
         self._arrived = arrived
         self._last = sent
         self._end = sent + budget.total_seconds()
-        self._window, self._half = alive.total_seconds(), budget.total_seconds() / 2
+        self._window = alive.total_seconds()
+        self._half_budget = budget.total_seconds() / 2
         self._promised = self._end  # when the step that began last has had the whole budget
         self._asking = asyncio.Lock()
         # of the worker that holds the claim, which may be shutting down
@@ -70,9 +69,7 @@ class Claim:
 
     @property
     def window_left(self) -> float:
-        """Seconds until the last confirmed sign of life is a whole window old; negative
-        afterwards.
-        """
+        """Seconds until the last confirmed heartbeat is a window old; negative afterwards."""
         return self._last + self._window - self.monotonic()
 
     def since(self, began: float) -> timedelta:
@@ -90,31 +87,29 @@ class Claim:
     def wrote(self, sent: float) -> None:
         """Notes an accepted write.
 
-        The store need not update a sign of life that is younger than a third of the window.
+        The store need not update a heartbeat that is younger than a third of the window.
         """
         self.confirm(sent - self._window / 3)
 
     async def ready(self, checkpointer: Checkpointer, key: str, within: timedelta | None) -> None:
-        """Extends the claim if needed: on return it is held, and lasts long enough for the effect
-        that is about to run.
-        """
+        """Extends the claim if needed, so that it covers the effect that is about to run."""
         while self._is_short(within):
             async with self._asking:  # many branches at once need one answer
                 if self._is_short(within):
-                    # A window more than `within`, because the effect starts after the reply and is
-                    # covered from the request.
-                    granted = (
-                        self.budget if within is None else max(self.budget, within + self.alive)
-                    )
-                    sent = self.monotonic()
-                    if not await self.insist(
-                        key, partial(checkpointer.extend, self.holder, granted, self.alive)
-                    ):
-                        raise Fenced(self.holder.workflow, self.holder.token, key)
-                    self.confirm(sent)
-                    self._end = max(self._end, sent + granted.total_seconds())
+                    await self._extend(checkpointer, key, within)
         if within is None:
             self._promised = self.monotonic() + self.budget.total_seconds()
+
+    async def _extend(self, checkpointer: Checkpointer, key: str, within: timedelta | None) -> None:
+        # A window more than `within`, because the effect starts after the reply and is covered
+        # from the request.
+        granted = self.budget if within is None else max(self.budget, within + self.alive)
+        sent = self.monotonic()
+        extend = partial(checkpointer.extend, self.holder, granted, self.alive)
+        if not await self.insist(key, extend):
+            raise Fenced(self.holder.workflow, self.holder.token, key)
+        self.confirm(sent)
+        self._end = max(self._end, sent + granted.total_seconds())
 
     async def top_up(self, checkpointer: Checkpointer) -> None:
         """Extends a claim that is about to end before its last step has had the whole budget.
@@ -123,15 +118,17 @@ class Claim:
 
         The heartbeat calls this, so that only slow steps cost a store call, and none waits for it.
         """
-        sent, promised = self.monotonic(), self._promised
+        sent = self.monotonic()
+        promised = self._promised
         is_needed = self._end - self._window < sent < promised and self._end < promised
-        if is_needed and await checkpointer.extend(
-            self.holder, timedelta(seconds=promised - sent) + _TICK, self.alive
-        ):
+        if not is_needed:
+            return
+        missing = timedelta(seconds=promised - sent) + _TICK
+        if await checkpointer.extend(self.holder, missing, self.alive):
             self._end = max(self._end, promised)
 
     async def insist(self, key: str | None, ask: Callable[[], Awaitable[T]]) -> T:
-        """Asks the store until it answers, for as long as a claim lives without a sign of life.
+        """Asks the store until it answers, for as long as a claim lives without a heartbeat.
 
         [RUN-STORE] An unreachable store is not a failure of the body. The pass repeats its request
             for a whole liveness window. If the store still does not answer, or still refuses a
@@ -143,7 +140,8 @@ class Claim:
         what the effect did should not be done again. Errors of this library, `ValueError` and
         `TypeError` are not retried: they would only come again.
         """
-        failures, until = 0, math.inf
+        failures = 0
+        until = math.inf
         while True:
             try:
                 return await ask()
@@ -153,7 +151,8 @@ class Claim:
                 if isinstance(error, (DurableError, ValueError, TypeError)) and not is_closed:
                     raise
                 now = asyncio.get_running_loop().time()  # a test may have stopped the store's clock
-                failures, until = failures + 1, min(until, now + self._window)
+                failures += 1
+                until = min(until, now + self._window)
                 pause = while_store_is_away(self.alive).delay(failures).total_seconds()
                 if is_closed or now + pause >= until:
                     reason = f"{type(error).__name__}: {error}"[:500]
@@ -161,5 +160,5 @@ class Claim:
             await asyncio.sleep(pause)
 
     def _is_short(self, within: timedelta | None) -> bool:
-        needed = self._half if within is None else within.total_seconds()
+        needed = self._half_budget if within is None else within.total_seconds()
         return self.monotonic() > min(self._end - needed, self._last + self._window)

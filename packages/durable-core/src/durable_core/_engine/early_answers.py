@@ -21,8 +21,7 @@ from durable_core.signalling import (
 
 
 class EarlyAnswers(Generic[E_contra]):
-    """Knows which answers the body has read, delivers signals, and carries the unread ones across
-    `Again`.
+    """Tracks the answers that the body has read, delivers signals, and keeps them for `Again`.
 
     Clauses: [RUN-SIGNAL]
     """
@@ -63,9 +62,7 @@ class EarlyAnswers(Generic[E_contra]):
         return None
 
     def skip_signals(self, seen: str | None, *, until: Collection[Signal] = ()) -> str | None:
-        """Returns how far the inbox is read, counting the signals that directly follow, up to the
-        first of those in `until`.
-        """
+        """Moves `seen` past the signals that directly follow it, up to the first in `until`."""
         if seen is None or not self._records.has_signals:
             return seen
         stops = {signal.entry for signal in until}
@@ -173,8 +170,8 @@ class EarlyAnswers(Generic[E_contra]):
 def log_discarded(workflow: str, answers: list[str]) -> None:
     """Logs the answers that a restart has removed unread. [RUN-EARLY]"""
     if answers:
-        said = (
+        message = (
             "%s: Again discarded the unread answer %s. To keep an answer for a later iteration, "
             "send it with signal()"
         )
-        log.warning(said, workflow, ", ".join(map(repr, answers)))
+        log.warning(message, workflow, ", ".join(map(repr, answers)))

@@ -1,6 +1,9 @@
-"""What effects tell while they run: gathered for a moment, and then published together.
+"""The stream of a workflow: what its effects publish with `tell`, buffered and sent in batches.
 
-Clauses: [RUN-TELL]
+[RUN-TELL] Entries are published together several times a second, in their order, under the name
+    of the step, and before its result is recorded. An effect that runs again tells again: its
+    entries have a higher token, and from the second attempt of a `retry` on they say so in
+    the name: `answer, attempt 2`. While the store is unreachable they are kept, and sent later.
 """
 
 import asyncio
@@ -31,11 +34,9 @@ class Stream(Generic[E_contra]):
     """
 
     def __init__(self, checkpointer: Checkpointer[E_contra], holder: Pass) -> None:
-        self._checkpointer, self._holder, self._loop = (
-            checkpointer,
-            holder,
-            asyncio.get_running_loop(),
-        )
+        self._checkpointer = checkpointer
+        self._holder = holder
+        self._loop = asyncio.get_running_loop()
         self.entries: deque[tuple[str, object]] = deque()
         # names with the attempt's number, for retries within this pass and its token
         self.names: dict[str, str] = {}
@@ -46,9 +47,9 @@ class Stream(Generic[E_contra]):
     def add(self, step: str, value: object) -> None:
         """Adds a value, which is published soon."""
         streams_of(self._checkpointer)
-        # What is kept is a copy: the effect may go on to change what it told.
-        # readers have no parser
-        copy = without_notes(plain_form_in(self._checkpointer, self._holder.workflow, step, value))
+        # A copy, because the effect may go on to change the value.
+        stored = plain_form_in(self._checkpointer, self._holder.workflow, step, value)
+        copy = without_notes(stored)  # readers have no parser
         self.entries.append((self.names.get(step, step), copy))
         if len(self.entries) > _KEPT:
             self.entries.popleft()
@@ -85,21 +86,29 @@ current: ContextVar[Stream[Never] | None] = ContextVar("durable_stream", default
 
 
 def tell(value: object, /) -> None:
-    """Publishes a value to whoever watches the workflow: the progress of an effect, the next word,
-    a line.
+    """Publishes a value to the workflow's stream: progress, or the next token of an answer.
 
-    It is for effects, and for functions in their threads; a body has `run.tell`. Outside of a
+    Call it in a step's effect, also from its thread; a workflow itself has `run.tell`. Outside a
     workflow it does nothing, so that an effect can be called by itself. `durable_core.told` reads
-    what was told.
+    the stream. An effect that runs again publishes again.
 
-    [RUN-TELL] Entries are published together several times a second, in their order, under the name
-        of the step, and before its result is recorded. An effect that runs again tells again: its
-        entries have a higher token, and from the second attempt of a `retry` on they say so in
-        the name: `answer, attempt 2`. While the store is unreachable they are kept, and sent later.
+    Args:
+        value: What to publish.
 
-    Raises: `NotEncodable`, and `Misconfigured` in a body and on a store without streams.
+    Raises:
+        NotEncodable: The store cannot hold the value.
+        Misconfigured: It is called in the workflow itself, or the store has no streams.
+
+    Example:
+        ```python
+        async def resize(paths: list[str]) -> None:
+            for path in paths:
+                await shrink(path)
+                tell(f"resized {path}")
+        ```
     """
-    stream, step = current.get(), scope.get()
+    stream = current.get()
+    step = scope.get()
     if stream is None:
         return
     if not isinstance(step, str):

@@ -30,7 +30,8 @@ class ReturnedLate(asyncio.CancelledError):
 
     def __init__(self, effect: object, value: object) -> None:
         super().__init__()
-        self.effect, self.value = effect, value
+        self.effect = effect
+        self.value = value
 
 
 def is_blocking(function: object) -> bool:
