@@ -74,15 +74,15 @@ class Replay(Generic[E_contra]):
         if self.interceptor is not None:
             self.interceptor.on_call(key)
         self.calls.check_caller()
-        self.just_failed.clear()
-        self.rejections.pending.clear()
+        if self.just_failed or self.rejections.pending:
+            self.just_failed.clear()
+            self.rejections.pending.clear()
         try:
             keys.check_own_key(self.workflow, key, allow_input)
         except ReservedKey:
             if not self.records.allows_reserved(key):
                 raise
-        earlier = self._names.get(key)
-        if earlier is not None and not self._may_repeat(key, earlier, what, given):
+        if key in self._names and not self._may_reuse(key, what, given):
             raise DuplicateStep(self.workflow, key)
         self._names[key] = (self._freed, what, given)
         self.not_awaited.pop(key, None)
@@ -93,8 +93,11 @@ class Replay(Generic[E_contra]):
             raise overlooked
         return self.cancellation.must_wait(key)
 
-    def _may_repeat(self, key: str, earlier: _Reservation, what: object, given: object) -> bool:
-        """Says whether a call is the same as one that has ended, and another has failed since."""
+    def _may_reuse(self, key: str, what: object, given: object) -> bool:
+        """Says whether a name is free again, or a call repeats an ended one after a failure."""
+        earlier = self._names[key]
+        if earlier is None:
+            return True
         freed_then, what_then, given_then = earlier
         if freed_then == self._freed:
             return False
