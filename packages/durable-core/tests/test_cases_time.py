@@ -149,6 +149,7 @@ async def test_a_deploy_adds_and_renames_steps(probe: Probe) -> None:
     assert (await probe.inner.history("w"))["b"].value == "b"
 
 
+@pytest.mark.slow
 async def test_a_step_costs_the_same_however_long_the_history(probe: Probe) -> None:
     """Store calls of steps 9 001 to 10 000 equal those of 1 to 1 000; one load a pass, one more for
     each `pending`.

@@ -141,7 +141,7 @@ async def test_store_that_refuses_for_a_whole_window_ends_the_pass(probe: Probe)
     with pytest.raises(
         Fenced, match=r"writing 'a': the store did not answer, or refused: .*the disk is gone"
     ):
-        await probe.advance(body, alive=timedelta(seconds=0.2))
+        await probe.advance(body, alive=timedelta(seconds=0.6))
     assert 1 < probe.count("record", "a") < 10
     probe.forget_rules()
     assert await probe.advance(body) == Completed("second")

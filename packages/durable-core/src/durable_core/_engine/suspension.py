@@ -178,6 +178,11 @@ class Calls:
         return tuple(call.key for call in self._calls if call.effect)
 
     @property
+    def is_steady(self) -> bool:
+        """Whether the pass goes on, and the body is not in the middle of reacting to a result."""
+        return not self.is_over and self.order is not None and not self.order.is_moving
+
+    @property
     def questions(self) -> tuple[Wait, ...]:
         """The values that the body waits for now, beside steps that are at work."""
         return tuple(

@@ -173,6 +173,8 @@ class ActiveTurn(Generic[E]):
         """Returns the values that the workflow waits for, if a heartbeat is to publish them."""
         waits: tuple[Wait, ...] = ()
         if self._pass is not None and self.decision is None:
+            if not self._pass.calls.is_steady:
+                return None
             waits = self._pass.calls.questions
         if waits == self.lease.published_waits or self.lease.is_unconfirmed:
             return None
