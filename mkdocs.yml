@@ -54,7 +54,7 @@ nav:
       - Schedules, limits, graphs and forks: reference/flow.md
       - The record format: reference/history.md
       - Stores: reference/stores.md
-      - Guarantees of the worker and the client: reference/guarantees.md
+      - Guarantees of the engine: reference/guarantees.md
       - The contract: reference/contract.md
 
 theme:
