@@ -27,6 +27,7 @@ __all__ = [
     "Sleeping",
     "StepInterceptor",
     "execute_pass",
+    "folded",
     "resume",
 ]
 
