@@ -127,6 +127,7 @@ def _wait_until_nothing_is_left(pids: Iterable[int], folders: Iterable[Path]) ->
     wait_until(lambda: not any(folder.exists() for folder in folders), "folders that are gone", 20)
 
 
+@pytest.mark.slow
 def test_servers_of_every_kind_go_when_the_tests_are_killed() -> None:
     """SIGKILL to the process that tests: every server's every process ends, and their folders
     go.

@@ -211,3 +211,22 @@ async def test_timers_that_fired_at_the_same_moment_all_fire_again(probe, limite
         lambda run: body(run, quick, [SHORT, 3 * SHORT, 5 * SHORT])
     ) == Completed(["TimeoutError"] * 3)
     assert quick.runs == 0
+
+
+@pytest.mark.parametrize("limited", [by_timeout, by_wait_for])
+async def test_a_timeout_that_fires_while_the_branches_start_fires_again(probe, limited):
+    """RUN-ORDER-TIMER: the event loop stalls before the pass has ever been quiet."""
+
+    async def stall():
+        for _ in range(6):
+            await asyncio.sleep(0)
+            time.sleep(SHORT / 2)  # noqa: ASYNC251
+
+    async def body(run, seconds, quote):
+        _, price = await asyncio.gather(stall(), quoting(limited, seconds, quote)(run))
+        return price
+
+    await probe.advance(lambda run: body(run, SHORT, Held("quote")))
+    probe.clock.advance(HOUR)
+    again = await probe.advance(lambda run: body(run, NEVER, Effect("quote")))
+    assert again == Completed("list price")

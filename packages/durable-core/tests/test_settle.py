@@ -105,7 +105,7 @@ async def test_suspend_settle_lets_a_body_compensate_for_a_sibling_that_failed(
     assert (effect.runs, refund.runs) == (1, 1)
 
 
-async def test_suspend_settle_does_not_wait_for_branches_behind_a_semaphore_that_is_held_across_a_wait(
+async def test_suspend_settle_does_not_wait_for_branches_behind_a_semaphore_held_across_a_wait(
     probe: Probe,
 ) -> None:
     """RUN-SUSPEND-SETTLE: they are not reached, on every pass alike, and nothing of theirs runs."""

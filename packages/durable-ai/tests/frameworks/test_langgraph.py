@@ -152,6 +152,7 @@ async def test_a_yes_or_no_decides_where_a_graph_goes_on() -> None:
         assert await result(durable, "money/1", str) == Finished("refused")
 
 
+@pytest.mark.slow
 async def test_the_steps_of_an_entrypoint_are_its_tasks() -> None:
     """LangGraph's functional interface: tasks at the same time, one that asks, and a function that
     asks.

@@ -369,6 +369,7 @@ async def test_an_approval_takes_yes_no_or_a_text_and_refuses_the_rest_where_it_
         assert [one.key for one in await questions(durable, "support/1")] == [APPROVAL]
 
 
+@pytest.mark.slow
 async def test_an_approval_that_nobody_gives_in_time_is_refused() -> None:
     """The model is told, and the workflow goes on."""
 

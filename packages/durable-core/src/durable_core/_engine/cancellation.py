@@ -51,8 +51,8 @@ class Cancellation(Generic[E_contra]):
         self._records = records
         self._durable = durable
         self._workflow = records.claim.holder.workflow
-        self.is_noticed = False
-        self.is_delivered = False  # whether this pass has raised `Cancelled` in the body
+        self.is_noticed: bool = False
+        self.is_delivered: bool = False  # whether this pass has raised `Cancelled` in the body
         self._chosen_call: str | None = None  # if an earlier pass has chosen it
         self._chosen_at = records.claim.holder.at
         self._after_choice: set[str] = set()  # the keys that were recorded later

@@ -85,6 +85,7 @@ class Order(Generic[E_contra]):
         self._ranking = Ranking(records)
         self._outside = OutsideEvents(records.claim.holder.workflow, self.log, self._by_key)
         self._is_inline = not self.log.exists  # [RUN-ORDER-OLD]
+        self._has_inline_return = False
         self._has_new_wait = False
         self._is_interleaved = False  # other branches run between calls that do not overlap
         self._last_caller: ref[Task] | None = None
@@ -253,11 +254,9 @@ class Order(Generic[E_contra]):
                 await asyncio.sleep(0)
         if self.log.repeat_inline_cancellation(event):
             return
-        if (
-            self._is_inline
-            and ticket.turns <= _MOST_INLINE_TURNS
-            and not self._outside.is_spontaneous
-        ):
+        # Without an inline return as its cause it may come from a timer, which has to be found.
+        follows_inline = self._has_inline_return and not self._outside.is_spontaneous
+        if self._is_inline and follows_inline and ticket.turns <= _MOST_INLINE_TURNS:
             self.log.insert(Entry(event, is_inline=True, turns=ticket.turns))
         else:
             parked = self._park(ticket, event, CANCELLATION)
@@ -305,6 +304,7 @@ class Order(Generic[E_contra]):
         elif not self.is_alone(key):
             self.log.insert(Entry(event, is_inline=True))
             self.log.require_open_calls()
+            self._has_inline_return = True
         self.move()
         return True
 

@@ -51,7 +51,7 @@ class Replay(Generic[E_contra]):
         self.records = records
         self.cancellation = cancellation
         self.interceptor = interceptor
-        self.workflow = records.claim.holder.workflow
+        self.workflow: str = records.claim.holder.workflow
         self.order: Order[E_contra] = Order(calls, records)
         calls.order = self.order
         self.rejections: Rejections[E_contra] = Rejections(records)
