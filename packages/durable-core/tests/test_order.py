@@ -4,6 +4,7 @@ path.
 
 import asyncio
 import sys
+from dataclasses import replace
 from datetime import timedelta
 
 import pytest
@@ -392,3 +393,47 @@ async def test_an_unreadable_order_is_refused(probe, stored):
     await probe.supply_now(f"{keys.ORDER}1", stored)
     with pytest.raises(NotParsed, match="life:order:1"):
         await probe.advance(racing([]))
+
+
+async def test_a_timer_that_won_stays_the_winner_when_the_clock_goes_back(probe):
+    """RUN-ORDER: the order says that the sleep is over."""
+    body = racing(done := [])
+    await probe.advance(body)
+    probe.clock.advance(2 * HOUR)
+    await probe.advance(body)
+    await probe.supply_now("paid", True)
+    holder = await probe.take()
+    await probe.advance(body, holder=replace(holder, at=holder.at - 2 * HOUR))
+    assert done == ["release"]
+
+
+async def test_a_transaction_that_ends_late_was_not_cancelled_by_a_timer(probe, caplog):
+    """RUN-ORDER-CHANGED: a sibling's failure cancelled it, and the retry runs it."""
+    charge, began = Effect(ConnectionError("away"), "charged"), asyncio.Event()
+    transact = probe.transact
+
+    async def slow_to_roll_back(*arguments):
+        probe.transact = transact
+        began.set()
+        try:
+            await asyncio.Future()
+        finally:
+            await asyncio.sleep(0.01)
+
+    async def charged_later() -> str:
+        await began.wait()
+        return await charge()
+
+    async def body(run):
+        try:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(run.transact("book", lambda data: 1, int))
+                group.create_task(run.step("charge", charged_later))
+        finally:
+            await run.step("fee", Effect(None), returns=object)
+
+    probe.transact = slow_to_roll_back
+    with pytest.raises(ExceptionGroup):
+        await probe.advance(body)
+    assert await probe.advance(body, alive=timedelta(seconds=2)) == Completed(None)
+    assert "timer" not in caplog.text

@@ -82,7 +82,7 @@ class Order(Generic[E_contra]):
         self._writing: list[Ticket] = []
         self._unrecorded: set[str] = set()  # calls that failed, and left no record of that
         self._arrivals = count()
-        self._ranking = Ranking(records)
+        self._ranking = Ranking(records, self.log)
         self._outside = OutsideEvents(records.claim.holder.workflow, self.log, self._by_key)
         self._is_inline = not self.log.exists  # [RUN-ORDER-OLD]
         self._has_inline_return = False
@@ -98,6 +98,10 @@ class Order(Generic[E_contra]):
         if not self._open and key not in self.log.known and self._quiet.now():
             return True
         return key in self._calls.together  # only the whole `each` has a place in the order
+
+    def has_returned_before(self, key: str) -> bool:
+        """Says whether an earlier pass has recorded the return of a call that is still to come."""
+        return self.log.expects(Event("returned", key))
 
     def open_alone(self, key: str) -> Ticket | None:
         """A shorter `open`, for a step without a record of which `is_alone` has just said yes."""
@@ -166,6 +170,9 @@ class Order(Generic[E_contra]):
         self.move()
         try:
             await self._calls.park(ticket.key, released)
+        except asyncio.CancelledError:
+            self._interrupt(ticket)
+            raise
         finally:
             self._held.pop(ticket, None)
 
@@ -220,6 +227,7 @@ class Order(Generic[E_contra]):
         try:
             await self._calls.park(ticket.key, parked.released)
         except asyncio.CancelledError:
+            self._interrupt(ticket)
             if self._listed.get(parked.event) is parked:
                 del self._listed[parked.event]
             elif not parked.released.cancelled() and not self._calls.is_over:
@@ -227,7 +235,7 @@ class Order(Generic[E_contra]):
             raise
 
     def interrupt(self, key: str) -> None:
-        """Notes that the body has cancelled a step, which may take a while to end."""
+        """Notes that the body has just cancelled a call, which may take a while to end."""
         if (ticket := self._by_key.get(self._calls.whole_of(key))) is not None:
             if self._is_inline and not ticket.is_interrupted:
                 self._loop.call_soon(self._count_turns, ticket)
@@ -246,6 +254,7 @@ class Order(Generic[E_contra]):
         if self._calls.is_over:
             return
         self._looking.pop(ticket, None)
+        self.move()  # a write to the store may end long after its cancellation: that is no timer
         self._interrupt(ticket)
         event = Event("cancelled", ticket.key)
         entry = self.log.find(event)

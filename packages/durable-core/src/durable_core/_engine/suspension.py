@@ -315,6 +315,10 @@ class Calls:
         self._check_soon()
         try:
             await call.answer
+        except asyncio.CancelledError:
+            if self.order is not None:
+                self.order.interrupt(call.key)
+            raise
         finally:
             self._at_work += 1  # until `end`
             if timer is not None:

@@ -11,7 +11,7 @@ from typing import Generic, NamedTuple
 
 from durable_core import keys
 from durable_core._engine.branches import Task
-from durable_core._engine.order_log import Event
+from durable_core._engine.order_log import Event, OrderLog
 from durable_core._engine.records import Records
 from durable_core.contract import E_contra
 
@@ -77,9 +77,13 @@ def first_parked(heap: list[Parked]) -> Parked | None:
 
 
 class Ranking(Generic[E_contra]):
-    """Ranks calls by what is recorded for them."""
+    """Ranks calls by what is recorded for them.
 
-    def __init__(self, records: Records[E_contra]) -> None:
+    A sleep whose return is in the order is over, whatever the clock says.
+    """
+
+    def __init__(self, records: Records[E_contra], order: OrderLog[E_contra]) -> None:
+        self._order = order
         self._records = records
         self._positions: dict[str, int] | None = None
 
@@ -87,7 +91,7 @@ class Ranking(Generic[E_contra]):
         """Returns the rank of a call. It is `LIVE` itself for one that has work to do."""
         records = self._records
         if (due := records.get(keys.SLEEP + key)) is not None:
-            return self._of_sleep(due)
+            return self._of_sleep(key, due)
         record = records.result_of(key)
         if record is None:
             return LIVE
@@ -95,10 +99,12 @@ class Ranking(Generic[E_contra]):
             self._positions = {name: position for position, name in enumerate(records.loaded)}
         return Rank(Source.LOADED, self._positions.get(record, len(self._positions)))
 
-    def _of_sleep(self, due: object) -> Rank:
+    def _of_sleep(self, key: str, due: object) -> Rank:
         try:
             deadline = datetime.fromisoformat(str(due))
             is_over = deadline <= self._records.claim.now()
         except (TypeError, ValueError):  # the sleep itself reports that
             return LIVE
-        return Rank(Source.DUE, deadline.timestamp()) if is_over else LIVE
+        if is_over or self._order.expects(Event("returned", key)):
+            return Rank(Source.DUE, deadline.timestamp())
+        return LIVE

@@ -57,7 +57,8 @@ class Waits(Generic[E_contra]):
 
     async def _wait_for_deadline(self, call: Call, duration: timedelta) -> None:
         due = await self._fix_deadline(call, keys.SLEEP + call.key, duration)
-        await self._calls.hold(call, Wait("time", call.key, due))
+        if not self._replay.order.has_returned_before(call.key):  # the clock may have gone back
+            await self._calls.hold(call, Wait("time", call.key, due))
 
     async def _fix_deadline(self, call: Call, record: str, duration: timedelta) -> datetime:
         """Returns the recorded deadline. The first time, it records `duration` from now."""
