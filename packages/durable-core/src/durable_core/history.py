@@ -8,6 +8,10 @@ records have a prefix from `durable_core.keys`:
 | --- | --- |
 | `failed:<step>` | `{kind, message}`: an exception that the step lists in `failures` |
 | `again:<n>:<call>` | `{kind, message, attempt, due}`: a failed attempt; `None`: a new round |
+| `start:<step>` | a token: an `at_most_once` step is about to run |
+| `sleep:<call>`, `until:<call>`, `clock:<call>` | a deadline or the time, in ISO 8601 |
+| `inbox:<n>`; `read:<call>` | a message; the key of the last one that the call has read |
+| `life:`; `life:<note>` | the run's id after an `Again`; notes, which `keys` lists |
 | `child:<call>` | the id of the child workflow |
 | `ended:<child id>` | `{value}`, or `{kind, message}`: "Failed", "Cancelled" or "Deleted" |
 | `parent:` | `[workflow, call]`, followed by the parent's life after its first `Again` |

@@ -100,7 +100,7 @@ class Entrance:
             )
         self._limit = limit
         self._claim = claim
-        self._places = checkpointer
+        self._store = checkpointer
         self._concurrency_name = f"{limit.name}, at once"
         self._rate_name = f"{limit.name}, a minute"
         paces = _paces.setdefault(checkpointer, {})
@@ -148,7 +148,7 @@ class Entrance:
     async def _acquire(self, call: Call) -> timedelta | None:
         """Takes the places, or returns after how long to ask again."""
         limit = self._limit
-        places = self._places
+        places = self._store
         holder = self._claim.holder
         now = self._claim.monotonic()
         if limit.at_once is not None:
@@ -197,7 +197,7 @@ class Entrance:
         if self._limit.at_once is None:
             return
         try:
-            await self._places.leave(self._claim.holder, self._concurrency_name, call.key)
+            await self._store.leave(self._claim.holder, self._concurrency_name, call.key)
         except Exception:  # the step has its record, and the place ends with the pass
             return
         if self._first is not None:

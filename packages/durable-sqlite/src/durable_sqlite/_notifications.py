@@ -31,7 +31,9 @@ class LogWatcher:
     def begin(self) -> None:
         """Notes the state before a look at the database; what changes from now on is seen."""
         self._state = self._stat()
-        self._looked(changed=self._state is not None and time.time_ns() - self._state[0] < _RECENT)
+        self._schedule_next_poll(
+            changed=self._state is not None and time.time_ns() - self._state[0] < _RECENT
+        )
 
     def should_query(self) -> bool:
         """Says whether to look at the database now."""
@@ -39,7 +41,7 @@ class LogWatcher:
         changed, self._state = state != self._state, state
         if not changed and time.monotonic() < self._next_look:
             return False
-        self._looked(changed=changed)
+        self._schedule_next_poll(changed=changed)
         return True
 
     def should_check_processes(self) -> bool:
@@ -53,7 +55,7 @@ class LogWatcher:
         self._next_dead = now + _AT_LEAST_EVERY / 2
         return True
 
-    def _looked(self, *, changed: bool) -> None:
+    def _schedule_next_poll(self, *, changed: bool) -> None:
         if changed:
             self._pauses = list(_PAUSES)
         self._next_look = time.monotonic() + (

@@ -41,7 +41,7 @@ class Memory:
         self._watchers: dict[str, set[Sleeper]] = {}
         self._token = 0
         self._receipt = 0
-        self._places: dict[str, Sequence[Place]] = {}
+        self._slots: dict[str, Sequence[Place]] = {}
         self.heard: dict[str, datetime] = {}
         self._effects = threading.Lock()
         self._effect_thread: int | None = None
@@ -143,7 +143,7 @@ class Memory:
     ) -> Sequence[Published[object]]:
         """Returns entries of a stream, waiting for the first. [STR-READ]"""
         return (
-            await self._told(
+            await self._wait_for_change(
                 workflow, None, wait, lambda state: reference.published(state, after, limit) or None
             )
             or ()
@@ -170,17 +170,17 @@ class Memory:
             )
             if lapses_at(place) is None:
                 return reference.FENCED
-            self._places[name], wait = reference.enter(
-                self._places.get(name, ()), now, place, most, lapses_at
+            self._slots[name], wait = reference.enter(
+                self._slots.get(name, ()), now, place, most, lapses_at
             )
             return wait
 
     def leave(self, holder: Pass, name: str, step: str) -> None:
         """Gives a place back. [PLC-END]"""
         with self._lock:
-            places = reference.leave(self._places.pop(name, ()), holder, step)
+            places = reference.leave(self._slots.pop(name, ()), holder, step)
             if places:
-                self._places[name] = places
+                self._slots[name] = places
 
     # -------------------------------------------------------------------------------------- a queue
 
@@ -227,9 +227,9 @@ class Memory:
 
     async def watch(self, workflow: str, queue: str, wait: timedelta) -> None:
         """Returns once the workflow has a result, or after `wait`. [DUR-RESULT]"""
-        await self._told(workflow, queue, wait, reference.result)
+        await self._wait_for_change(workflow, queue, wait, reference.result)
 
-    async def _told(
+    async def _wait_for_change(
         self, workflow: str, queue: str | None, wait: timedelta, look: Callable[[State], T | None]
     ) -> T | None:
         """Checks a workflow at each change, until there is something or the wait is over."""
