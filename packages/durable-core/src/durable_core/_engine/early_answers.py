@@ -1,6 +1,7 @@
 """What a pass does with answers and signals that came before the body asked for them."""
 
 from collections.abc import Collection, Iterable
+from itertools import count
 from typing import Generic
 
 from durable_core import keys
@@ -117,16 +118,16 @@ class EarlyAnswers(Generic[E_contra]):
         }
         if not answers:
             return
-        ranks = {name: rank for rank, name in enumerate(calls)}
-        ranks |= {
-            f"{keys.ENDED}{child}": ranks[name]
-            for name, child in records.children().items()
-            if name in ranks
-        }
         # This pass does not know where the store has an answer that came meanwhile: perhaps before
         # all that the pass wrote.
-        newer = [key for key in records if key not in records.loaded]
-        ordered = [*records.loaded, *sorted(newer, key=lambda key: key not in answers)]
+        newer = sorted(records.newer, key=lambda key: key not in answers)
+        ordered = [*records.loaded, *newer]
+        first_answer = next(filter(answers.__contains__, ordered))
+        del ordered[: ordered.index(first_answer)]  # what precedes it cannot follow an answer
+        ranks = dict(zip(calls, count()))
+        for name, child in records.children().items():
+            if name in ranks:
+                ranks[f"{keys.ENDED}{child}"] = ranks[name]
         later: dict[str, int] = {}
         lowest = len(ranks)
         for key in reversed(ordered):

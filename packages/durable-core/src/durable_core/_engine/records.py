@@ -15,7 +15,7 @@ from durable_core._engine.streams import Stream
 from durable_core._store_calls import as_stored
 from durable_core.codec import first_by_value
 from durable_core.contract import Checkpointer, E_contra, Recorded
-from durable_core.keys import AGAIN, CLOCK, FAILED, FORMAT, INBOX, LIFE, READ
+from durable_core.keys import AGAIN, CHILD, CLOCK, FAILED, FORMAT, INBOX, LIFE, READ
 from durable_core.signalling import holds_signals
 
 if TYPE_CHECKING:
@@ -145,9 +145,15 @@ class Records(Generic[E_contra]):
         known = [*self.loaded, *self._since]
         return set(known[known.index(key) + 1 :])
 
+    @property
+    def newer(self) -> list[str]:
+        """The keys of the records that were not there when the pass began."""
+        return [key for key in self._since if key not in self.loaded]
+
     def children(self) -> dict[str, object]:
         """Returns the ids of the children, by the names of the calls that started them."""
-        return history.children(self)
+        names = "\n".join([*self.loaded, *self._since])  # as in `__init__`: most have no children
+        return history.children(self) if CHILD in names else {}
 
     def failure_of(self, key: str) -> str | None:
         """Returns the key of the record that says that the step has failed for good, or `None`."""
