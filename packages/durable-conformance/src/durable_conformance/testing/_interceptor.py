@@ -21,6 +21,8 @@ _branch: ContextVar[Branch | None] = ContextVar("durable_branch", default=None)
 class EffectsInterceptor(StepInterceptor[MemoryEffect]):
     """Lets `effects` decide what the steps of a pass do."""
 
+    sleeps_by_clock = True  # after a crash it has the whole order, so that races end as they did
+
     def __init__(self, effects: Effects) -> None:
         self._effects = effects
 

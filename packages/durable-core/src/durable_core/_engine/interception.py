@@ -24,6 +24,12 @@ class StepInterceptor(Generic[E]):
         ```
     """
 
+    sleeps_by_clock: bool = False
+    """Whether a sleep waits for its deadline even if the recorded order says that it has ended.
+
+    For a tool that gives a pass the order of a later time.
+    """
+
     def on_call(self, key: str) -> None:
         """Is called in the calling task when the workflow makes a call, recorded or not."""
 

@@ -99,10 +99,6 @@ class Order(Generic[E_contra]):
             return True
         return key in self._calls.together  # only the whole `each` has a place in the order
 
-    def has_returned_before(self, key: str) -> bool:
-        """Says whether an earlier pass has recorded the return of a call that is still to come."""
-        return self.log.expects(Event("returned", key))
-
     def open_alone(self, key: str) -> Ticket | None:
         """A shorter `open`, for a step without a record of which `is_alone` has just said yes."""
         calls = self._calls

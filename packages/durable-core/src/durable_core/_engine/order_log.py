@@ -80,6 +80,7 @@ class OrderLog(Generic[E_contra]):
         self.unnoted: dict[str, None] = {}
         self.known: set[str] = set()
         self.skipped: list[str] = []
+        self.ends_sleeps: bool = True
         if f"{keys.ORDER}1" in records:
             self._load()
 
@@ -105,6 +106,13 @@ class OrderLog(Generic[E_contra]):
     def expects(self, event: Event) -> bool:
         """Says whether an event is still to come."""
         return event in self._pending
+
+    def has_ended_sleep(self, key: str) -> bool:
+        """Says whether an earlier pass saw a sleep end.
+
+        It is over then, whatever the clock says.
+        """
+        return self.ends_sleeps and Event("returned", key) in self._pending
 
     def find(self, event: Event) -> Entry | None:
         """Returns the next occurrence of an event, if it is still to come."""

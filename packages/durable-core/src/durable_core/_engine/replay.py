@@ -53,6 +53,7 @@ class Replay(Generic[E_contra]):
         self.interceptor = interceptor
         self.workflow: str = records.claim.holder.workflow
         self.order: Order[E_contra] = Order(calls, records)
+        self.order.log.ends_sleeps = interceptor is None or not interceptor.sleeps_by_clock
         calls.order = self.order
         self.rejections: Rejections[E_contra] = Rejections(records)
         self.not_awaited: NotAwaited = {}

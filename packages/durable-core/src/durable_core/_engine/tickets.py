@@ -105,6 +105,6 @@ class Ranking(Generic[E_contra]):
             is_over = deadline <= self._records.claim.now()
         except (TypeError, ValueError):  # the sleep itself reports that
             return LIVE
-        if is_over or self._order.expects(Event("returned", key)):
+        if is_over or self._order.has_ended_sleep(key):
             return Rank(Source.DUE, deadline.timestamp())
         return LIVE

@@ -57,7 +57,7 @@ class Waits(Generic[E_contra]):
 
     async def _wait_for_deadline(self, call: Call, duration: timedelta) -> None:
         due = await self._fix_deadline(call, keys.SLEEP + call.key, duration)
-        if not self._replay.order.has_returned_before(call.key):  # the clock may have gone back
+        if not self._replay.order.log.has_ended_sleep(call.key):  # the clock may have gone back
             await self._calls.hold(call, Wait("time", call.key, due))
 
     async def _fix_deadline(self, call: Call, record: str, duration: timedelta) -> datetime:
