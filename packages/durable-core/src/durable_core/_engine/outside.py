@@ -76,7 +76,8 @@ class Waiters:
             elif any(timer.when == deadline for timer in timers_in(task)):
                 tasks.append(task)
         at_shared = self._at_shared(branches, known, waited)
-        tasks += [task for task, has_slot in at_shared.items() if not has_slot or waited < _SLOT]
+        is_early = waited < _SLOT or self._doubted_since is not None
+        tasks += [task for task, has_slot in at_shared.items() if not has_slot or is_early]
         contended = _contended(at_shared, known) if is_blocked and at_shared else {}
         tasks += [task for task, will_be_free in contended.items() if will_be_free]
         return Outside(tasks, at_shared, timed, bool(contended))

@@ -132,8 +132,11 @@ class ActivePass(Generic[E_contra]):
         return self.waits_for_other_code and bool(self.replay.unasked)
 
     def argument_holders(self) -> list[object]:
-        """Returns the dicts that keep the effects and arguments of steps, for `sharing`."""
-        return [vars(self.replay), vars(self.steps)]
+        """Returns what keeps the effects and arguments of steps, for `sharing`.
+
+        An object refers to its attributes through its dict, or since Python 3.13 directly.
+        """
+        return [self.replay, vars(self.replay), self.steps, vars(self.steps)]
 
     async def execute(self, body: Callable[[R], Awaitable[T]], run: R) -> PassResult[T]:
         """Implements `execute_pass`."""

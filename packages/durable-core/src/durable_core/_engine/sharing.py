@@ -34,7 +34,7 @@ from durable_core._engine.introspection import (
 )
 
 _MOST_OBJECTS = 50_000
-_COLLECT_EVERY = 10.0  # seconds; a collection stops the whole process for a moment
+_COLLECT_EVERY = 3.0  # seconds; a collection stops the whole process for a moment
 _NOT_FOLLOWED = (type, ModuleType, CodeType, asyncio.AbstractEventLoop)
 # the event loop holds these, and lends nothing out of them
 _NEVER_HELD = (asyncio.Future, FrameType)
