@@ -1,6 +1,7 @@
 """Imports every module of an installed package, and refuses one that comes from the source tree."""
 
 import importlib
+import importlib.util
 import pkgutil
 import sys
 from pathlib import Path
@@ -14,8 +15,16 @@ def import_all(name: str) -> int:
         raise SystemExit(f"{name} is imported from {places}, not from {sys.prefix}")
     below = [found.name for found in pkgutil.walk_packages(package.__path__, f"{name}.")]
     for module in below:
-        if not module.endswith(".__main__"):
+        if module.endswith(".__main__"):
+            continue
+        try:
             importlib.import_module(module)
+        except ModuleNotFoundError as missing:
+            # An old path may forward to another of our distributions, which need not be installed.
+            is_sibling = str(missing.name).startswith("durable_") and "." not in str(missing.name)
+            spec = importlib.util.find_spec(module)
+            if not (is_sibling and spec is not None and "_compat" in Path(str(spec.origin)).parts):
+                raise
     return 1 + len(below)
 
 
