@@ -45,7 +45,12 @@ def started() -> Iterator[Started]:
         yield Started(exits)
 
 
-@pytest.fixture(params=HARNESSES)
+@pytest.fixture(  # Postgres, the slowest, has the contract suite in the default run
+    params=[
+        pytest.param(name, marks=[pytest.mark.slow] if name == "postgres" else [])
+        for name in HARNESSES
+    ]
+)
 def place(request: pytest.FixtureRequest, started: Started, tmp_path: Path) -> Place:
     """A datastore of the case's own."""
     return Place.fresh(*started.given(str(request.param)), tmp_path)

@@ -134,6 +134,7 @@ def test_a_vendored_copy_runs_without_the_plugin(folder: Path) -> None:
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+@pytest.mark.slow
 def test_a_failure_tells_clause_promise_sight_and_where_to_read(folder: Path) -> None:
     """And the test's name has the clause's id."""
     broken = STORE.replace("yield MemoryDurable(memory", "yield Sorted(memory")
@@ -206,6 +207,7 @@ def test_the_command_line_runs_a_harness_by_name(folder: Path) -> None:
         ("test_some.py:STORE", "CKP-LOAD", 2),
     ],
 )
+@pytest.mark.slow
 def test_the_exit_code_of_the_command_line(folder: Path, name: str, only: str, code: int) -> None:
     """1: broken; 3: not covered; 2: could not be run."""
     support = str(Path(__file__).with_name("support"))

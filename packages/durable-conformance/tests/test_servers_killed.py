@@ -164,6 +164,7 @@ def test_paused_servers_go_though_a_child_lives_on() -> None:
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux ends a process with its parent")
+@pytest.mark.slow
 def test_servers_go_when_their_keeper_is_killed() -> None:
     """SIGKILL to the process that keeps the servers ends them too, also those that run as another
     user.

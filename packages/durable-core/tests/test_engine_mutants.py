@@ -27,9 +27,9 @@ def tests(request: pytest.FixtureRequest) -> Mapping[str, Sequence[pytest.Item]]
 
 @pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
 @pytest.mark.parametrize(
-    "mutant",  # a fifth of them by default shows that the tests can fail
+    "mutant",  # a twelfth of them by default shows that the tests can fail
     [
-        pytest.param(one, id=str(one), marks=[pytest.mark.slow] if number % 5 else [])
+        pytest.param(one, id=str(one), marks=[pytest.mark.slow] if number % 12 else [])
         for number, one in enumerate(MUTANTS)
     ],
 )

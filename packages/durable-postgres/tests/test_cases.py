@@ -71,6 +71,7 @@ async def test_values_come_back(durable: PostgresDurable, value: object) -> None
     assert all(type(one) is type(value) for one in loaded.values())
 
 
+@pytest.mark.slow
 async def test_large_values(durable: PostgresDurable) -> None:
     """Ten megabytes as a result and as a message, beside small ones; `begin` leaves such a
     history to `load`.

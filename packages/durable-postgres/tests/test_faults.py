@@ -82,6 +82,7 @@ async def tallied(run: Run[SqlEffect]) -> object:
 
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("count", [50, pytest.param(1_000, marks=pytest.mark.slow)])
+@pytest.mark.slow
 async def test_restart_in_the_middle_of_many_workflows(
     own: servers.PostgresServer, count: int
 ) -> None:
@@ -312,6 +313,7 @@ async def test_timeouts_of_the_database(
         assert (await durable.checkpointer.record(holder, "k", 1)).first
 
 
+@pytest.mark.slow
 async def test_too_many_connections(own: servers.PostgresServer) -> None:
     """Where the server takes no more connections a call fails by the pool's timeout, and works when
     there is room again.

@@ -54,6 +54,7 @@ def every(durable: PostgresDurable) -> dict[str, Awaitable[object]]:
 
 
 @pytest.mark.usefixtures("brief")
+@pytest.mark.slow
 async def test_limits_a_frozen_server(own: servers.PostgresServer) -> None:
     """[ANY-ENDS] Where the server stands still every call ends with an error; and works again when
     the server does.

@@ -397,6 +397,7 @@ async def test_next_deep_the_due_instant_is_an_index_condition(
         assert scan.get("Rows Removed by Filter", 0) == 0
 
 
+@pytest.mark.slow
 async def test_heartbeats_touch_no_index(url: str, operator: psycopg.Connection[TupleRow]) -> None:
     """Renewals of claims and deliveries are HOT updates: no index is written for a sign of life."""
     counts = b"""
@@ -444,6 +445,7 @@ async def test_no_function_is_compiled_for_a_cost_that_nobody_pays(
 
 @pytest.mark.parametrize("others", [0, 5_000])
 @pytest.mark.parametrize("method", ["load", "history"])
+@pytest.mark.slow
 async def test_a_long_history_is_read_once(
     url: str, operator: psycopg.Connection[TupleRow], method: str, others: int
 ) -> None:

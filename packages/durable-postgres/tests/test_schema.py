@@ -283,6 +283,7 @@ async def test_tables_of_somebody_else(pool: Pool, operator: psycopg.Connection[
     assert operator.execute("SELECT to_regclass('workflow_schema')").fetchone() == (None,)
 
 
+@pytest.mark.slow
 async def test_a_wrong_address_is_told_and_no_password(
     url: str, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -61,6 +61,7 @@ ENDINGS = [
 
 @pytest.mark.parametrize("swallowed", [False, True], ids=["raised", "swallowed"])
 @pytest.mark.parametrize("ending", ENDINGS)
+@pytest.mark.slow
 async def test_transact_own_an_ending_is_undone(
     durable: PostgresDurable, operator: psycopg.Connection[TupleRow], ending: str, swallowed: bool
 ) -> None:
@@ -237,6 +238,7 @@ async def test_transact_supplied_meanwhile_undoes_the_effect(
 
 
 @pytest.mark.parametrize("level", ["read committed", "repeatable read", "serializable"])
+@pytest.mark.slow
 async def test_transact_opposite_orders(
     durable: PostgresDurable,
     other: PostgresDurable,

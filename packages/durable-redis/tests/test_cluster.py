@@ -161,6 +161,7 @@ async def test_workflows_elsewhere_go_on_while_a_shard_is_away(
                 done.add(turn.holder.workflow)
 
 
+@pytest.mark.slow
 async def test_a_slot_moves_while_workflows_run(
     durable: RedisDurable, own_redis_cluster: Cluster
 ) -> None:

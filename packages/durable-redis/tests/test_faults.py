@@ -254,6 +254,7 @@ async def test_a_script_that_holds_the_server_up_is_no_fence(
         assert (await durable.checkpointer.record(holder, "k", 1)).first
 
 
+@pytest.mark.slow
 async def test_sentinels_name_the_next_primary(own_sentinel: Watched, namespace: str) -> None:
     """When the primary is killed the store finds the promoted replica, which has no scripts.
 

@@ -25,6 +25,7 @@ from durable_core.worker import Worker
 CHILD = Path(__file__).with_name("worker_child.py")
 
 
+@pytest.mark.slow
 async def test_the_books_balance_under_kills_of_workers_and_of_the_server(namespace: str) -> None:
     """Thirty orders, twenty pianos, two workers of which each is killed, one SIGKILL of the server
     (AOF, everysec).

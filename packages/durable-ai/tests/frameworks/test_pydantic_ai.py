@@ -314,6 +314,7 @@ async def test_no_time_at_all_for_an_approval_is_refused() -> None:
         await crash_everywhere(body)
 
 
+@pytest.mark.slow
 async def test_an_approval_that_nobody_gives_in_time_is_refused() -> None:
     """The model is told, and the workflow goes on."""
     agent = Agent(
