@@ -162,6 +162,7 @@ class Loop(Generic[E]):
                 await self._wait_for_one_turn()
                 continue
             sent = settings.monotonic()
+            was_idle = not self._turns  # a turn can make work due before the reply arrives
             taken = await self._begin(room, wait, is_starting=is_starting)
             if taken is None:
                 continue
@@ -174,9 +175,10 @@ class Loop(Generic[E]):
                 own = {active.workflow for active in self._turns}
                 await check_at_startup(settings.durable, self._router, own)
             if self._settling and not taken:
-                if not self._turns:
+                if was_idle:
                     return
-                await self._wait_for_one_turn()
+                if self._turns:
+                    await self._wait_for_one_turn()
 
     async def _begin(
         self, room: int, wait: timedelta, *, is_starting: bool
