@@ -684,7 +684,8 @@ def _(real, *arguments, **options):
     "a queue that a step was given counts as shared",
 )
 def _(real, branches):
-    return (root for root in real(branches) if not isinstance(root, dict))
+    roots = (root for root in real(branches) if not isinstance(root, dict))
+    return (root for root in roots if not type(root).__module__.startswith("durable_core"))
 
 
 @breaks(
