@@ -437,3 +437,28 @@ async def test_a_transaction_that_ends_late_was_not_cancelled_by_a_timer(probe, 
         await probe.advance(body)
     assert await probe.advance(body, alive=timedelta(seconds=2)) == Completed(None)
     assert "timer" not in caplog.text
+
+
+async def test_added_steps_stay_new_after_a_crash_among_them(probe):
+    """RUN-ORDER-CHANGED: the recorded winner comes after one of them, and is not skipped."""
+    seen, held = [], Held("held")
+
+    async def body(run, is_new):
+        async def quote():
+            if is_new:
+                await run.step("added", Effect(1), returns=int)
+                await run.step("held", held, returns=str)
+            return await run.step("quote", Effect(5), returns=int)
+
+        seen.append(await first_of(quote=quote(), paid=run.awaiting("paid", bool)))
+        await run.sleep("end", HOUR)
+
+    await probe.advance(lambda run: body(run, False))
+    await probe.supply_now("paid", True)
+    crashing = asyncio.create_task(probe.advance(lambda run: body(run, True)))
+    await held.began.wait()
+    crashing.cancel()
+    await asyncio.wait([crashing])
+    held.go.set()
+    await probe.advance(lambda run: body(run, True))
+    assert seen == ["quote"] * 2

@@ -175,7 +175,7 @@ class OrderLog(Generic[E_contra]):
 
     def require_open_calls(self) -> None:
         """Makes the next `save` record the calls that are open, if no record names them yet."""
-        if self.unnoted:
+        if self._has_calls_to_note:
             self._changes += 1
             self.required = self._changes
 
@@ -184,6 +184,11 @@ class OrderLog(Generic[E_contra]):
         if not self._notes and not self.required:
             self._changes += 1
             self.required = self._changes
+
+    @property
+    def _has_calls_to_note(self) -> bool:
+        # Not during the replay: they are new, and the next pass has to take them for new too.
+        return bool(self.unnoted) and not self.is_replaying
 
     def _add(self, entry: Entry, index: int) -> None:
         self._changes += 1
@@ -243,7 +248,7 @@ class OrderLog(Generic[E_contra]):
             changes = self._changes
             note: dict[str, object] = {"order": self._unsent}
             self._unsent = []
-            if self.unnoted:
+            if self._has_calls_to_note:
                 note["waiting"] = list(self.unnoted)
                 self.known.update(self.unnoted)
                 self.unnoted.clear()
