@@ -24,7 +24,7 @@ hold for every method here.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import (
     TYPE_CHECKING,
@@ -55,7 +55,7 @@ State: TypeAlias = Literal[
 ]
 
 
-@dataclass_transform(frozen_default=True)
+@dataclass_transform(frozen_default=True, field_specifiers=(field,))
 class Value:
     """Makes each of its subclasses in this package a frozen dataclass.
 
@@ -216,7 +216,8 @@ class Listed(Value):
     `worker` holds it until `held_until`. `waiting` is what the last pass waited for. `reason` is
     the last failure and `failed_at` its time, while the workflow is tried again and when it has
     failed. `moved` is when its last pass began or, if that has ended, when it ended. `other_queue`
-    is its queue, if that is not the one that this store was opened for.
+    is its queue, if that is not the one that this store was opened for. `lapses` is how many passes
+    in a row lost their worker: see QUE-LAPSES.
     """
 
     workflow: str
@@ -233,6 +234,7 @@ class Listed(Value):
     worker: str = ""
     moved: datetime | None = None
     other_queue: str = ""
+    lapses: int = 0
 
 
 class Failure(Value):
@@ -267,6 +269,34 @@ class WorkerSeen(Value):
     worker: str
     at: datetime
     holds: int
+
+
+class QueueSeen(Value):
+    """A queue: whether it is paused, its backlog, and when a worker last asked it for work.
+
+    `due` counts the workflows that wait for a worker, and `oldest` is when the first became due.
+    """
+
+    queue: str
+    paused: bool
+    due: int
+    oldest: datetime | None
+    asked: datetime | None
+
+
+class Start(Value):
+    """A workflow to start, with its input and options: see `Starter`.
+
+    An empty `queue` is the caller's. `note` is the engine's own account of the options.
+    """
+
+    workflow: str
+    value: object = None
+    queue: str = ""
+    delay: timedelta = timedelta(0)
+    ahead: timedelta = timedelta(0)
+    tags: Mapping[str, str] = field(default_factory=dict[str, str])
+    note: object = None
 
 
 class CheckpointCodec(Protocol[Encoded]):
@@ -870,6 +900,9 @@ class Durable(Client, Protocol[E_contra]):
         [DUR-RESULT] It MUST return `None` while the workflow has not ended, `Finished(value)`, or
             `Failed(reason)` when it has failed; the same in every process. `watch` MUST return when
             that may have changed or the wait is over, and not ask all the time.
+        [DUR-RETENTION] A store that is opened with a retention period MUST delete a workflow that
+            finished longer ago, as `delete` does, and no other. It may leave that to `begin`, which
+            then does it within another period or a minute, whichever is shorter.
         """
         ...
 
@@ -1002,6 +1035,126 @@ class Locator(Protocol):
         """Returns one workflow as its own queue shows it, or `None` if there is none.
 
         `other_queue` is as in CAT-QUEUE.
+        """
+        ...
+
+
+@runtime_checkable
+class Starter(Protocol):
+    """A store or a joined client that starts workflows with options. Optional."""
+
+    async def start_many(self, starts: Sequence[Start], /) -> Sequence[Recorded]:
+        """Starts workflows, and returns the stored input of each.
+
+        [STA-ATOMIC] Each start MUST be one commit, which it may share with others: the `note` under
+            `life:start` unless it is `None`, then the value under `input`, the tags and the wakeup.
+            If any start of the call is invalid or cannot be encoded, none is made.
+        [STA-ONCE] For a workflow that has an input it MUST change nothing, and `first` is as in
+            CKP-RECORD-FIRST. That holds within one call too.
+        [STA-QUEUE] The workflow MUST be started in `queue`, in the sense of DUR-ARRIVE-QUEUE.
+        [STA-DELAY] It MUST NOT be given out before `delay` is over, unless something else makes it
+            due.
+        [STA-AHEAD] `ahead` MUST stay with the workflow until it ends: DUR-ARRIVE-AHEAD holds for
+            each of its wakeups, also for the end of a delay or a pause, and after a restart. It
+            never brings a wakeup forward that is not due.
+        [STA-NOTE] A restart MUST keep `life:start` as it keeps `parent:`.
+
+        Raises: `NotEncodable`.
+        """
+        ...
+
+    async def deliver_or_start(
+        self, start: Start, message: object, /, *, once: str | None = None
+    ) -> Entry[object]:
+        """Adds a message to a workflow's inbox, and starts the workflow unless it is running.
+
+        [STA-DELIVER] In one commit it MUST start a workflow that has no input, and add the message
+            after the input. Then the message does not end the delay. For a workflow that has an
+            input and no outcome it MUST be `deliver` with `asked`.
+        [STA-AGAIN] A workflow that has an outcome MUST begin anew in that commit: its records and
+            tags are removed, a pass that holds it is fenced, a token higher than all before is
+            recorded under `life:`, and it is started as above. Of concurrent calls one does that,
+            and none loses its message. Its stream stays, and CKP-APPEND-ABOVE holds.
+        [STA-REPEAT] A repeat with the same `once` MUST give the first entry and start nothing: also
+            when the workflow has finished since and, as in DUR-RESTART-ONCE, begun anew.
+
+        Raises: `NotEncodable`, `NotAsked`.
+        """
+        ...
+
+
+@runtime_checkable
+class Tags(Protocol):
+    """A catalog that finds workflows by their tags, and by any part of an id. Optional."""
+
+    async def tag(self, holder: Pass, tags: Mapping[str, str | None], /) -> None:
+        """Sets tags of a workflow, and removes those whose value is `None`.
+
+        [TAG-SET] It MUST change these tags in one commit, and no others. CKP-RECORD-FENCED and
+            CKP-RECORD-LAPSED hold for it.
+
+        Raises: `Fenced`.
+        """
+        ...
+
+    async def tags_of(self, workflow: str, /) -> Mapping[str, str]:
+        """Returns the tags of a workflow.
+
+        [TAG-KEPT] Tags MUST stay across a restart and after the end, and go with `discard`,
+            `delete`, `sweep` and DUR-RETENTION. They are not records, and do not pass the codec.
+        """
+        ...
+
+    async def workflows(
+        self,
+        /,
+        *,
+        prefix: str = "",
+        state: State | None = None,
+        after: str | None = None,
+        limit: int = 100,
+        tags: Mapping[str, str] | None = None,
+        contains: str = "",
+    ) -> Sequence[Listed]:
+        """Returns a page of the workflows that match every filter, as `Catalog.workflows` does.
+
+        [TAG-FIND] With `tags` it MUST return those that have each of them with exactly that value,
+            in any queue. It reads an index: workflows that have none of these tags cost nothing.
+        [TAG-CONTAINS] With `contains` it MUST return those whose id has exactly that text in it. No
+            character is special. It may read every id.
+        """
+        ...
+
+
+@runtime_checkable
+class Queues(Protocol):
+    """Shows all queues of a datastore, and pauses them. Optional.
+
+    [QUE-LAPSES] Such a store MUST show in `Listed.lapses` the `lapses` of the delivery that is
+        taken, or else of the next one.
+    """
+
+    async def queues(self, /) -> Sequence[QueueSeen]:
+        """Returns the queues in the order of their names.
+
+        [QUE-LIST] They MUST include each that is paused, has a due workflow, or was asked for work
+            by a named worker within five minutes, also while it is paused. `asked` may be a minute
+            old, and is `None` where no such worker asked.
+        """
+        ...
+
+    async def pause_queue(self, queue: str, /) -> None:
+        """Stops giving out the workflows of a queue. Passes that are running go on.
+
+        [QUE-PAUSE] Once it has returned, `begin` and `next_delivery` MUST take nothing from that
+            queue, in any process. They wait as on an empty queue, and every wakeup is kept.
+        """
+        ...
+
+    async def resume_queue(self, queue: str, /) -> None:
+        """Gives out the workflows of a queue again.
+
+        [QUE-RESUME] A `begin` that is waiting MUST notice it as it notices a wakeup.
         """
         ...
 
