@@ -380,9 +380,9 @@ def test_open_names_the_distribution_to_install(
     assert "hunter2" not in str(refused.value)
 
 
-@pytest.mark.parametrize("url", ["", "shop.db", "://x", "carrier-pigeon://roof"])
+@pytest.mark.parametrize("url", ["", "shop", "://x", "carrier-pigeon://roof"])
 def test_open_refuses_what_is_no_store(url: str) -> None:
-    """Opening: a path or an unknown scheme is told what a URL looks like."""
+    """Opening: a word or an unknown scheme is told what a URL looks like."""
     with pytest.raises(Misconfigured, match="sqlite"):
         client.open(url)
 

@@ -26,13 +26,14 @@
 """
 
 import asyncio
+import os
 import time
 from collections.abc import AsyncGenerator, Callable, Iterable
 from contextlib import AbstractAsyncContextManager, suppress
 from datetime import timedelta
 from typing import TYPE_CHECKING, Protocol, cast, overload
 
-from durable_core import keys
+from durable_core import keys, urls
 from durable_core._answers import check_answer
 from durable_core._failure_report import log
 from durable_core._send_signal import keep_signal, waits_only_for
@@ -59,17 +60,10 @@ from durable_core.parsing import Parser, check_parser, parsed
 from durable_core.sealing import Sealer
 from durable_core.signalling import is_signal
 
-ENTRY_POINTS = "durable.stores"
+ENTRY_POINTS = urls.ENTRY_POINTS
 _ZERO = timedelta(0)
 _MINUTE = timedelta(minutes=1)
 _RECHECK = 2.0  # seconds between two checks for what a store does not announce
-_STORES = {
-    "sqlite": "sqlite",
-    "postgresql": "postgres",
-    "postgres": "postgres",
-    "redis": "redis",
-    "rediss": "redis",
-}
 
 
 async def start(
@@ -560,11 +554,12 @@ class Store(Durable, Catalog, Protocol):
     """A store that was opened by its URL: for workflows, and for those who look at them."""
 
 
-def open(url: str, /, **options: object) -> AbstractAsyncContextManager[Store]:
+def open(url: str | os.PathLike[str], /, **options: object) -> AbstractAsyncContextManager[Store]:
     """Opens the store for a URL.
 
     Args:
-        url: For example `sqlite:///shop.db`, `postgresql://…` or `redis://…`.
+        url: For example `sqlite:///shop.db`, `postgresql://…` or `redis://…`, or the path of an
+            SQLite file. `durable_core.urls.normalize` lists the spellings.
         **options: `queue`, `lease`, `codec`, and the store's own options.
 
     Returns:
@@ -580,21 +575,20 @@ def open(url: str, /, **options: object) -> AbstractAsyncContextManager[Store]:
             await start(store, "order/42")
         ```
     """
-    scheme, separator, _ = url.partition("://")
-    if not separator or not scheme:
-        raise Misconfigured(
-            "a store is opened by a URL, such as sqlite:///shop.db, postgresql://… or redis://…"
-        )
+    url = urls.normalize(url)
     # costs as much as all else here, and most programs never call it
     from importlib.metadata import entry_points
 
-    scheme = scheme.lower()
-    found = {point.value: point for point in entry_points(group=ENTRY_POINTS, name=scheme)}
+    scheme = url.partition("://")[0].lower()
+    points = entry_points(group=ENTRY_POINTS, name=scheme)
+    if not points and scheme == "unix":  # redis-py's spelling of a socket
+        points = entry_points(group=ENTRY_POINTS, name="redis")
+    found = {point.value: point for point in points}
     if not found:
-        if scheme in _STORES:
-            what = f"install durable-{_STORES[scheme]}"
+        if scheme in urls.STORES:
+            what = f"install durable-{urls.STORES[scheme]}"
         else:
-            what = f"the ones we know are {', '.join(_STORES)}"
+            what = f"the ones we know are {', '.join(urls.STORES)}"
         raise Misconfigured(f"no store for {scheme}:// is installed: {what}")
     if len(found) > 1:
         raise Misconfigured(

@@ -1,0 +1,131 @@
+"""The one parser for store URLs, as people type and paste them."""
+
+import os
+
+from durable_core.errors import Misconfigured
+
+ENTRY_POINTS = "durable.stores"
+
+# The schemes of our own stores, each with the store that takes it.
+STORES = {
+    "sqlite": "sqlite",
+    "postgresql": "postgres",
+    "postgres": "postgres",
+    "redis": "redis",
+    "rediss": "redis",
+    "redis+cluster": "redis",
+    "rediss+cluster": "redis",
+    "redis+sentinel": "redis",
+    "rediss+sentinel": "redis",
+    "unix": "redis",
+}
+
+_POSTGRES_DRIVERS = ("psycopg", "psycopg_async", "psycopg2", "asyncpg", "pg8000")
+_ALIASES = {
+    **{f"postgresql+{driver}": "postgresql" for driver in _POSTGRES_DRIVERS},
+    **{f"postgres+{driver}": "postgres" for driver in _POSTGRES_DRIVERS},
+    "sqlite+aiosqlite": "sqlite",
+    "sqlite+pysqlite": "sqlite",
+    "redis+unix": "unix",
+}
+_SQLITE = "sqlite:///"
+_DATABASE_SUFFIXES = (".db", ".db3", ".sqlite", ".sqlite3")
+_EXAMPLES = "sqlite:///shop.db, postgresql://… or redis://…"
+
+
+def normalize(url: str | os.PathLike[str], /) -> str:
+    """Returns the URL in the spelling that its store takes.
+
+    It removes surrounding white space and quotation marks, and SQLAlchemy's driver suffix. It
+    writes the scheme in lower case, expands `~`, and turns a path into an `sqlite:///` URL. The
+    URL of a third-party store is only trimmed. No file is created.
+
+    Args:
+        url: A URL, or the path of an SQLite file.
+
+    Returns:
+        A URL. Normalizing it again changes nothing.
+
+    Raises:
+        Misconfigured: The text is neither a URL nor clearly a path, such as `localhost:5432/db`.
+            The message does not repeat it, because it may hold a password.
+
+    Example:
+        ```python
+        normalize(" postgresql+psycopg://db/shop ")  # "postgresql://db/shop"
+        ```
+    """
+    if isinstance(url, os.PathLike):
+        return _url_of_file(_expand_home(os.fspath(url)))
+    if not isinstance(url, str):  # pyright: ignore[reportUnnecessaryIsInstance]
+        raise Misconfigured(
+            f"a store is opened by a URL as text, such as {_EXAMPLES}, not by {type(url).__name__}"
+        )
+    text = _trim(url)
+    typed_scheme, separator, rest = text.partition("://")
+    if not separator:
+        _check_is_path(text)
+        return _url_of_file(_expand_home(text))
+    scheme = typed_scheme.lower()
+    if not scheme or not scheme.translate(str.maketrans("", "", "+-._")).isalnum():
+        raise Misconfigured(f"a store's URL begins with its scheme, as in {_EXAMPLES}")
+    if scheme in _ALIASES and not _is_registered(scheme):
+        scheme = _ALIASES[scheme]
+    if scheme not in STORES:
+        return text
+    if scheme == "sqlite":
+        return _normalize_sqlite(f"sqlite://{rest}", untrimmed=url)
+    return f"{scheme}://{rest}"
+
+
+def _trim(text: str) -> str:
+    text = text.strip().removeprefix("\ufeff")  # a file from Windows may begin with it
+    is_quoted = len(text) > 1 and text[0] == text[-1] and text[0] in "'\""
+    return text[1:-1].strip() if is_quoted else text
+
+
+def _is_registered(scheme: str) -> bool:
+    from importlib.metadata import entry_points  # slow to import, and seldom needed
+
+    return bool(entry_points(group=ENTRY_POINTS, name=scheme))
+
+
+def _normalize_sqlite(url: str, untrimmed: str) -> str:
+    from urllib.parse import unquote
+
+    if not url.startswith(_SQLITE) or "?" in url or "#" in url:
+        return url  # the store says what is wrong with it
+    path = unquote(url.removeprefix(_SQLITE))
+    trailing_spaces = untrimmed[len(untrimmed.rstrip(" ")) :]
+    if trailing_spaces and not os.path.exists(path) and os.path.isfile(path + trailing_spaces):
+        return _url_of_file(path + trailing_spaces)  # the only file that has the workflows
+    expanded = _expand_home(path)
+    return url if expanded == path else _url_of_file(expanded)
+
+
+def _expand_home(path: str) -> str:
+    """Expands `~`, unless a file has that very name."""
+    if path.startswith("~") and not os.path.exists(path):
+        return os.path.expanduser(path)
+    return path
+
+
+def _check_is_path(text: str) -> None:
+    """Refuses text that could as well be a server's address, a socket or a mistyped URL."""
+    _, path = os.path.splitdrive(_expand_home(text))
+    if os.path.isfile(_expand_home(text)):
+        return
+    has_address_syntax = any(mark in path for mark in ":@=$\n")
+    is_explicit = path.startswith(("/", "\\", "./", "../")) and not path.endswith(("/", ".sock"))
+    looks_like_file = is_explicit or path.lower().endswith(_DATABASE_SUFFIXES)
+    if has_address_syntax or not looks_like_file or os.path.exists(path):
+        raise Misconfigured(
+            "the store's address has no scheme with '://', and is not clearly the path of an "
+            f"SQLite file: write a URL, such as {_EXAMPLES}"
+        )
+
+
+def _url_of_file(path: str) -> str:
+    from urllib.parse import quote
+
+    return _SQLITE + quote(path, safe="/:\\")

@@ -1,0 +1,87 @@
+"""Store URLs as people type and paste them."""
+
+import os
+from pathlib import Path
+
+import pytest
+
+import durable_core
+from durable_core.errors import Misconfigured
+from durable_core.urls import normalize
+
+
+@pytest.fixture(autouse=True)
+def at_home(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("HOME", str(tmp_path))
+
+
+@pytest.mark.parametrize(
+    ("typed", "clean"),
+    [
+        ("postgresql+psycopg://u:Pw@h/Db?x=1", "postgresql://u:Pw@h/Db?x=1"),
+        ("PostgreSQL+AsyncPG://h/db\r\n", "postgresql://h/db"),
+        (" 'postgres://h/db' ", "postgres://h/db"),
+        ("REDIS+Cluster://h", "redis+cluster://h"),
+        ("redis+unix:///run/redis.sock", "unix:///run/redis.sock"),
+        ('"sqlite+aiosqlite:///Shop.db"', "sqlite:///Shop.db"),
+        ("sqlite:///shop.db ", "sqlite:///shop.db"),
+        ("shop.db", "sqlite:///shop.db"),
+        ("/srv/a b#1%.db", "sqlite:////srv/a%20b%231%25.db"),
+        (Path("shop"), "sqlite:///shop"),
+        (" Drawer+psycopg://Desk ", "Drawer+psycopg://Desk"),
+    ],
+)
+def test_spellings_of_one_url(typed, clean):
+    assert normalize(typed) == clean
+    assert normalize(clean) == clean
+
+
+@pytest.mark.parametrize("typed", ["~/shop.db", "sqlite:///~/shop.db", Path("~/shop.db")])
+def test_the_home_folder_is_expanded(typed, tmp_path):
+    assert normalize(typed) == normalize(tmp_path / "shop.db")
+
+
+@pytest.mark.parametrize(
+    "typed",
+    [
+        "localhost:5432/db",
+        "localhost/shop",
+        "u:hunter2@host/shop.db",
+        "host=db password=hunter2",
+        "sqlite:shop.db",
+        "DURABLE_URL=sqlite:///shop.db",
+        "/run/redis.sock",
+        "/",
+        " ",
+        None,
+    ],
+)
+def test_ambiguous_text_is_refused_and_creates_no_file(typed):
+    with pytest.raises(Misconfigured, match="postgresql://") as refused:
+        durable_core.open(typed)
+    assert "hunter2" not in str(refused.value)
+    assert os.listdir() == []
+
+
+def test_a_file_whose_name_ends_with_a_space_is_found_if_it_is_the_only_one():
+    Path("shop.db ").touch()
+    assert normalize("sqlite:///shop.db ") == "sqlite:///shop.db%20"
+    Path("shop.db").touch()
+    assert normalize("sqlite:///shop.db ") == "sqlite:///shop.db"
+
+
+def test_a_scheme_that_a_third_party_has_registered_stays(tmp_path, monkeypatch):
+    installed = tmp_path / "other-1.dist-info"
+    installed.mkdir()
+    (installed / "METADATA").write_text("Name: other\nVersion: 1\n")
+    (installed / "entry_points.txt").write_text("[durable.stores]\npostgresql+asyncpg = o:open\n")
+    monkeypatch.syspath_prepend(tmp_path)
+    assert normalize("postgresql+asyncpg://h/db") == "postgresql+asyncpg://h/db"
+
+
+async def test_a_trailing_space_opens_the_same_database():
+    async with durable_core.open(Path("shop.db")) as store:
+        await durable_core.start(store, "order/1")
+    async with durable_core.open("SQLITE:///shop.db ") as store:
+        assert await durable_core.status(store, "order/1")
