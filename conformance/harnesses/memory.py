@@ -92,14 +92,13 @@ class MemoryHarness(Harness[MemoryEffect]):
     """A `MemoryDurable`; instances share one `Memory`."""
 
     offers: ClassVar[frozenset[Hook]] = frozenset(
-        {"clock", "codec", "queues", "effects", "meter", "streams", "places"}
+        {"clock", "codec", "queues", "effects", "meter", "streams", "places", "retention"}
     )
     lacks: ClassVar[Mapping[Hook, str]] = {
         "skew": "its clock is the process's",
         "wire": "its client is the store: no reply can be lost",
         "kill": "it has no server",
         "loss": "a claim's storage cannot be lost",
-        "retention": "nothing expires",
         "processes": "it lives in one process",
         "restart": "it ends with its process",
         "joined": "it lives in no database",
@@ -119,7 +118,11 @@ class MemoryHarness(Harness[MemoryEffect]):
     @asynccontextmanager
     async def open(self, at: Opening, /) -> AsyncGenerator[Durable[MemoryEffect]]:
         async with MemoryDurable(
-            memory=self.memory(at), queue=at.queue, lease=at.lease, codec=at.codec or JsonCodec()
+            memory=self.memory(at),
+            queue=at.queue,
+            lease=at.lease,
+            codec=at.codec or JsonCodec(),
+            retention=at.retention,
         ) as durable:
             yield durable
 
@@ -140,6 +143,8 @@ class SplitMemoryHarness(MemoryHarness):
     """Two memory halves, as a stranger would give them, put together."""
 
     name = "memory, split"
+    offers = MemoryHarness.offers - {"retention"}
+    lacks: ClassVar[Mapping[Hook, str]] = {**MemoryHarness.lacks, "retention": "nothing expires"}
 
     @asynccontextmanager
     async def open(self, at: Opening, /) -> AsyncGenerator[Durable[MemoryEffect]]:

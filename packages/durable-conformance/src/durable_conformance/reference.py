@@ -116,7 +116,7 @@ class Ledger:
 
     `sent` are messages that went with a restart, with its time for theirs, and `gone` is the
     highest number of an inbox at a restart; `stream` is what the workflow published, and `queue` is
-    where it paused last.
+    where it paused last. `ahead` and `tags` are as in `Start`.
     """
 
     records: Records = Records()  # noqa: RUF009 - a value
@@ -127,6 +127,8 @@ class Ledger:
     stream: tuple[Published[object], ...] = ()
     gone: int = 0
     queue: str | None = None
+    ahead: timedelta = _ZERO
+    tags: tuple[tuple[str, str], ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -780,6 +782,7 @@ def listed(state: State, now: datetime) -> Listed | None:
         waiting=state.ledger.said.waiting,
         worker=claim.worker if claim is not None and held is not None else "",
         moved=None if claim is None else claim.moved,
+        lapses=_lapses(wakeup, now),
     )
 
 
@@ -952,6 +955,8 @@ def _with_record(state: State, record: Record) -> State:
         ledger.stream,
         ledger.gone,
         ledger.queue,
+        ledger.ahead,
+        ledger.tags,
     )
     return State(state.workflow, kept, state.wakeup)
 
@@ -967,12 +972,22 @@ def _with_claim(state: State, claim: Claim) -> State:
         ledger.stream,
         ledger.gone,
         ledger.queue,
+        ledger.ahead,
+        ledger.tags,
     )
     return State(state.workflow, kept, state.wakeup)
 
 
 def _with_wakeup(state: State, wakeup: Wakeup | None) -> State:
     return State(state.workflow, state.ledger, wakeup)
+
+
+def _lapses(wakeup: Wakeup | None, now: datetime) -> int:
+    """Those of the delivery that is taken, or else of the next one. [QUE-LAPSES]"""
+    if wakeup is None:
+        return 0
+    has_lapsed = wakeup.receipt is not None and wakeup.due <= now
+    return wakeup.lapses + has_lapsed
 
 
 def _listed_state(state: State, now: datetime, held: datetime | None) -> ListedState:

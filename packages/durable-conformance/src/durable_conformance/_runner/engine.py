@@ -15,6 +15,7 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Literal, TypeAlias
 
+from durable_conformance._runner.discovery import cases
 from durable_conformance._support.case import Body, Case
 from durable_conformance._support.context import LONG, Bench
 from durable_conformance._support.expect import (
@@ -79,6 +80,7 @@ class Session:
         self.harness, self.seed, self.long = harness, seed, long
         self._address: str | None = None
         self._said: Description | None = None
+        self._protocols = set[type]()
         self._has_first_contract = False  # known once the store was opened
 
     def __enter__(self) -> Session:
@@ -120,6 +122,8 @@ class Session:
             return Result(
                 case, "not applicable", "describe() says that the store has no such thing"
             )
+        if case.of is not None and not self._implements(case.of):
+            return Result(case, "not applicable", f"the store is no {case.of.__name__}")
         missing = case.needs - self.harness.offers
         lacking = missing & self.harness.lacks.keys()
         if lacking:
@@ -138,6 +142,11 @@ class Session:
             )
         return None
 
+    def _implements(self, protocol: type) -> bool:
+        """Says whether the store has an optional protocol."""
+        _ = self.said
+        return protocol in self._protocols
+
     def _is_beyond_contract(self, name: str) -> bool:
         """Says whether the store has the first release's contract, and the case came later."""
         if not self._has_first_contract or name == "describe":
@@ -154,6 +163,8 @@ class Session:
 
             async def ask(bench: Bench) -> None:
                 said.append(await bench.durable.describe())
+                optional = {case.of for case in cases() if case.of is not None}
+                self._protocols = {one for one in optional if isinstance(bench.durable, one)}
 
             verdict, _, seen = self._alone("describe", ask, real=False)
             if not said:

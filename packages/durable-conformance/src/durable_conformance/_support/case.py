@@ -24,7 +24,7 @@ class Case:
     `needs` are the hooks without which it is not covered; `when` says for which descriptions the
     clause applies; `real` asks for real time even where the store's clock could be moved; `short`
     says that windows and leases run out in it, which else they do not; `apart` names the state
-    machine that is the case instead of its body.
+    machine that is the case instead of its body; `of` is the optional protocol that it shows.
     """
 
     clause: Clause
@@ -34,6 +34,7 @@ class Case:
     real: bool
     short: bool
     apart: str
+    of: type | None = None
 
     @property
     def name(self) -> str:
@@ -56,11 +57,12 @@ def shows(
     real: bool = False,
     short: bool = False,
     apart: str = "",
+    of: type | None = None,
 ) -> Callable[[Body], Body]:
     """Makes a case of a function that takes a `Bench` and asks for what one clause promises."""
 
     def register(body: Body) -> Body:
-        case = Case(clause(name), body, frozenset(needs), when, real, short, apart)
+        case = Case(clause(name), body, frozenset(needs), when, real, short, apart, of)
         if _cases.setdefault(case.name, case).body.__code__ is not body.__code__:
             raise ValueError(f"two cases are called {case.name}")
         return body

@@ -100,6 +100,13 @@ class Bench:
             f"{self.checkpointer!r} has not",
         )
 
+    def as_a(self, protocol: type[T], store: object = None) -> T:
+        """Returns an instance, by default the first, as the optional protocol of the case."""
+        store = self.durable if store is None else store
+        if isinstance(store, protocol):
+            return store
+        raise Broken(f"every instance is a {protocol.__name__}", f"{store!r} is not")
+
     @property
     def effects(self) -> Effects[object]:
         """The harness's effects, of this datastore."""

@@ -13,8 +13,10 @@ from typing import Self
 
 from durable_conformance import reference
 from durable_conformance._reference_records import Records
-from durable_conformance.clock import Clock
+from durable_conformance.clock import Clock, earlier
+from durable_conformance.memory import _starts
 from durable_conformance.memory._checkpointer import MemoryCheckpointer
+from durable_conformance.memory._optional import OptionalProtocols
 from durable_conformance.memory._scheduler import LEASE, MemoryScheduler
 from durable_conformance.memory._store import Memory, MemoryEffect, description, entered
 from durable_core.contract import (
@@ -29,8 +31,11 @@ from durable_core.contract import (
     Finished,
     Listed,
     Minute,
+    Queues,
     Recorded,
+    Starter,
     State,
+    Tags,
     Turn,
     Wait,
     WorkerSeen,
@@ -50,6 +55,7 @@ from durable_core.keys import (
     check_moment,
     check_once,
     check_open_key,
+    check_search,
     check_wait,
     check_workflow,
     storable,
@@ -60,14 +66,14 @@ __all__ = ["Memory", "MemoryCheckpointer", "MemoryDurable", "MemoryEffect", "Mem
 
 
 @reveals
-class MemoryDurable:
+class MemoryDurable(OptionalProtocols):
     """Durable workflows in memory, for tests.
 
     Exclusion, fencing, rollback and refusals are as in the real stores.
 
     `clock` is its clock: the system's, or a `ManualClock`; `codec` is by default `JsonCodec()`. A
     second instance on the same `memory` sees the same workflows, in the same queue or in another.
-    It needs no opening; `async with` works.
+    A finished workflow is deleted after `retention`. It needs no opening; `async with` works.
 
     [ANY-HOME] As a real store it belongs to one event loop: to the first that uses it, until that
     loop is closed. Give another thread or loop an instance of its own on the same `memory`.
@@ -75,6 +81,9 @@ class MemoryDurable:
     [DUR-CO-COMMIT] Each transition is one step under one lock. An await that is cancelled was done
         as a whole or not at all.
     """
+
+    _retention: timedelta | None = None
+    _swept: datetime | None = None
 
     def __init__(
         self,
@@ -84,7 +93,11 @@ class MemoryDurable:
         lease: timedelta = LEASE,
         codec: CheckpointCodec[Encoded] | None = None,
         memory: Memory | None = None,
+        retention: timedelta | None = None,
     ) -> None:
+        if retention is not None:
+            check_duration(retention, "retention")
+        self._retention = retention
         if clock is not None and memory is not None:
             raise Misconfigured("a memory has a clock: give one of the two")
         self.memory: Memory = Memory(clock) if memory is None else memory
@@ -235,10 +248,21 @@ class MemoryDurable:
         check_duration(budget, "budget")
         check_limit(limit)
         await entered(self._home)
+        self._apply_retention()
         turns = await self.memory.begin(
             self._queue, wait, self._lease, budget, limit, storable(worker)
         )
         return [Turn(turn.holder, turn.delivery, self._view(turn)) for turn in turns]
+
+    def _apply_retention(self) -> None:
+        """Deletes what has expired, unless that was done a moment ago. [DUR-RETENTION]"""
+        if self._retention is None:
+            return
+        now = self.memory.clock.now()
+        interval = min(self._retention, timedelta(minutes=1)) / 2
+        if self._swept is None or now - self._swept >= interval:
+            self._swept = now
+            self.memory.sweep(earlier(now, self._retention))
 
     async def renew(self, turn: Turn, /, *, waiting: Sequence[Wait] | None = None) -> Turn | None:
         """Gives a sign of life for the turn. [DUR-KEEP] [DUR-KEEP-SAID]"""
@@ -381,8 +405,11 @@ class MemoryDurable:
         state: State | None = None,
         after: str | None = None,
         limit: int = 100,
+        tags: Mapping[str, str] | None = None,
+        contains: str = "",
     ) -> Sequence[Listed]:
-        """Returns a page of workflows, in the order of their ids. [CAT-LIST]"""
+        """Returns a page of workflows, in the order of their ids. [CAT-LIST] [TAG-FIND]"""
+        check_search(tags, contains)
         check_limit(limit)
         state = current_state(state)
         if state is not None and state not in reference.STATES:
@@ -390,16 +417,11 @@ class MemoryDurable:
                 f"state must be one of {', '.join(reference.STATES)}, and is {state!r}"
             )
         await entered(self._home)
-        return self._with_queues(
-            reference.workflows(
-                self.memory.states(self._queue),
-                self.memory.clock.now(),
-                prefix,
-                state,
-                after,
-                limit,
-            )
-        )
+        states = self.memory.states(self._queue)
+        if tags or contains:
+            states = [one for one in states if _starts.matches(one, tags or {}, contains)]
+        now = self.memory.clock.now()
+        return self._with_queues(reference.workflows(states, now, prefix, state, after, limit))
 
     async def failure(self, workflow: str, /) -> Failure | None:
         """Returns the last failure of a workflow that is retrying or failed.
@@ -476,3 +498,6 @@ class MemoryDurable:
 
 _held_to_protocol: type[Durable[MemoryEffect]] = MemoryDurable
 _held_to_catalog: type[Catalog] = MemoryDurable
+_held_to_starter: type[Starter] = MemoryDurable
+_held_to_tags: type[Tags] = MemoryDurable
+_held_to_queues: type[Queues] = MemoryDurable

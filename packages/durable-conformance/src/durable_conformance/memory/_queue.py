@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import heapq
-from datetime import datetime
+from datetime import datetime, timedelta
+from typing import NamedTuple
 
+from durable_conformance.clock import earlier
 from durable_conformance.reference import Wakeup
 
 
@@ -38,41 +40,64 @@ class Sleeper:
             pass
 
 
+class Hint(NamedTuple):
+    """When to look at a workflow. `order` is `due`, or earlier for an urgent one that is due."""
+
+    order: datetime
+    drawn: int
+    workflow: str
+    due: datetime
+
+
 class Queue:
     """The wakeups of one queue, the longest due first.
 
     A heap of hints says when to look at which workflow; a hint that no longer fits its wakeup is
-    dropped when it is met. A workflow that is due while its claim is live is parked until the claim
+    dropped when it is met. The hint of an urgent workflow waits in a second heap until it is due,
+    and then overtakes. A workflow that is due while its claim is live is parked until the claim
     ends. Guarded by the lock of the memory it belongs to.
     """
 
     def __init__(self) -> None:
         self.wakeups: dict[str, Wakeup] = {}
         self.sleepers: set[Sleeper] = set()
-        self._hints: list[tuple[datetime, int, str]] = []
+        self.paused = False
+        self.asked: datetime | None = None
+        self._hints: list[Hint] = []
+        self._urgent_hints: list[Hint] = []
+        self._ahead: dict[str, timedelta] = {}
         self._parked: set[str] = set()
         self._drawn = 0
 
-    def put(self, workflow: str, wakeup: Wakeup | None, now: datetime) -> None:
-        """Sets or removes a workflow's wakeup."""
+    def put(self, workflow: str, wakeup: Wakeup | None, now: datetime, ahead: timedelta) -> None:
+        """Sets or removes a workflow's wakeup. [STA-AHEAD]"""
         before = self.wakeups.get(workflow)
+        self._ahead.pop(workflow, None)
         if wakeup is None:
             self.wakeups.pop(workflow, None)
             self._parked.discard(workflow)
             return
         self.wakeups[workflow] = wakeup
+        if ahead:
+            self._ahead[workflow] = ahead
         hinted = before is not None and before.reason is None and before.due == wakeup.due
         if wakeup.reason is None and not hinted:
             self._hint(wakeup.due, workflow, now)
 
     def pop(self, now: datetime) -> str | None:
         """Returns the workflow that is due longest; it is put or parked next."""
-        while self._hints and self._hints[0][0] <= now:
-            hinted, _, workflow = heapq.heappop(self._hints)
-            wakeup = self.wakeups.get(workflow)
-            if wakeup is not None and wakeup.reason is None and wakeup.due <= hinted:
-                self._parked.discard(workflow)
-                return workflow
+        if self.paused:
+            return None
+        while self._urgent_hints and self._urgent_hints[0].due <= now:
+            hint = heapq.heappop(self._urgent_hints)
+            order = earlier(hint.due, self._ahead.get(hint.workflow, timedelta(0)))
+            heapq.heappush(self._hints, hint._replace(order=order))
+        while self._hints and self._hints[0].order <= now:
+            hint = heapq.heappop(self._hints)
+            wakeup = self.wakeups.get(hint.workflow)
+            if wakeup is not None and wakeup.reason is None and wakeup.due <= hint.due:
+                self._parked.discard(hint.workflow)
+                return hint.workflow
         return None
 
     def park(self, workflow: str, until: datetime, now: datetime) -> None:
@@ -88,24 +113,36 @@ class Queue:
 
     def next_due(self) -> datetime | None:
         """Returns when to look again at the latest, unless woken."""
-        return self._hints[0][0] if self._hints else None
+        if self.paused:
+            return None
+        return min(
+            (heap[0].due for heap in (self._hints, self._urgent_hints) if heap), default=None
+        )
+
+    def wake_sleepers(self) -> None:
+        """Makes everybody who waits for a wakeup look again."""
+        for sleeper in self.sleepers:
+            sleeper.wake()
 
     def _hint(self, due: datetime, workflow: str, now: datetime) -> None:
-        if len(self._hints) > 64 + 4 * len(self.wakeups):
+        if len(self._hints) + len(self._urgent_hints) > 64 + 4 * len(self.wakeups):
             self._forget_stale_hints()
+        heap = self._push(due, workflow)
+        if due <= now or due <= heap[0].due:
+            self.wake_sleepers()
+
+    def _push(self, due: datetime, workflow: str) -> list[Hint]:
+        """Adds a hint to its heap, and returns that."""
         self._drawn += 1
-        heapq.heappush(self._hints, (due, self._drawn, workflow))
-        if due <= now or due <= self._hints[0][0]:
-            for sleeper in self.sleepers:
-                sleeper.wake()
+        heap = self._urgent_hints if workflow in self._ahead else self._hints
+        heapq.heappush(heap, Hint(due, self._drawn, workflow, due))
+        return heap
 
     def _forget_stale_hints(self) -> None:
         """What was parked is simply looked at again."""
         self._parked.clear()
-        live = (workflow for workflow, wakeup in self.wakeups.items() if wakeup.reason is None)
-        self._hints = [
-            (self.wakeups[workflow].due, position, workflow)
-            for position, workflow in enumerate(live)
-        ]
-        self._drawn = len(self._hints)
-        heapq.heapify(self._hints)
+        self._hints.clear()
+        self._urgent_hints.clear()
+        for workflow, wakeup in self.wakeups.items():
+            if wakeup.reason is None:
+                self._push(wakeup.due, workflow)

@@ -14,7 +14,7 @@ from durable_conformance import reference
 from durable_conformance.clock import Clock, SystemClock, later
 from durable_conformance.memory._queue import Queue, Sleeper
 from durable_conformance.reference import Answer, Ledger, Place, Refusal, State
-from durable_core.contract import Delivery, Description, Pass, Published, Recorded, Turn
+from durable_core.contract import Delivery, Description, Pass, Published, QueueSeen, Recorded, Turn
 from durable_core.errors import Misconfigured
 from durable_core.home import Home
 
@@ -86,6 +86,12 @@ class Memory:
             return after, holder
 
         return self.change(workflow, None, step)
+
+    def next_token(self) -> int:
+        """Returns a token that is higher than all before, and that no pass gets. [STA-AGAIN]"""
+        with self._lock:
+            self._token += 1
+            return self._token
 
     def transact(
         self, holder: Pass, key: str, effect: MemoryEffect, encode: Callable[[object], object]
@@ -213,6 +219,8 @@ class Memory:
 
         def look(now: datetime) -> list[Turn] | None:
             self.heard[worker] = now
+            if worker:
+                self._queue(queue).asked = now
             turns: list[Turn] = []
             while len(turns) < limit and (workflow := self._queue(queue).pop(now)) is not None:
                 turn = self._begin(workflow, queue, now, lease, budget, worker)
@@ -224,6 +232,19 @@ class Memory:
             lambda: self._queue(queue).sleepers, wait, look, lambda: self._queue(queue).next_due()
         )
         return turns or []
+
+    def set_paused(self, queue: str, *, paused: bool) -> None:
+        """Pauses or resumes a queue. [QUE-PAUSE] [QUE-RESUME]"""
+        with self._lock:
+            self._queue(queue).paused = paused
+            self._queue(queue).wake_sleepers()
+
+    def queues(self) -> list[QueueSeen]:
+        """Returns the queues that are paused, have a backlog or were asked for work. [QUE-LIST]"""
+        with self._lock:
+            now = self.clock.now()
+            seen = [self._seen(queue, now) for queue in sorted(self._queues)]
+        return [one for one in seen if one.paused or one.due or one.asked]
 
     async def watch(self, workflow: str, queue: str, wait: timedelta) -> None:
         """Returns once the workflow has a result, or after `wait`. [DUR-RESULT]"""
@@ -279,6 +300,12 @@ class Memory:
             found = self._queues[queue] = Queue()
         return found
 
+    def _seen(self, name: str, now: datetime) -> QueueSeen:
+        queue = self._queue(name)
+        states = [self._state(workflow, name) for workflow in queue.wakeups]
+        due = reference.due(states, now, now, len(states))
+        return QueueSeen(name, queue.paused, len(due), due[0].due if due else None, queue.asked)
+
     def _state(self, workflow: str, queue: str | None) -> State:
         wakeup = None if queue is None else self._queue(queue).wakeups.get(workflow)
         return State(workflow, self._ledgers.get(workflow, _EMPTY), wakeup)
@@ -290,7 +317,7 @@ class Memory:
         if after.ledger is not before.ledger:
             self._keep_ledger(workflow, before.ledger, after.ledger, now)
         if queue is not None and after.wakeup is not before.wakeup:
-            self._queue(queue).put(workflow, after.wakeup, now)
+            self._queue(queue).put(workflow, after.wakeup, now, after.ledger.ahead)
         for watcher in self._watchers.get(workflow, ()):
             watcher.wake()
 

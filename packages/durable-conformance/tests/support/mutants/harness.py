@@ -13,6 +13,7 @@ from typing import ClassVar
 
 from durable_conformance.clock import SystemClock
 from durable_conformance.harness import Application, Effects, Harness, Hook, Meter, Opening, Wire
+from durable_conformance.memory import _starts
 from durable_conformance.reference import State
 from durable_core.codec import JsonCodec
 from durable_core.contract import Entry, Recorded
@@ -121,6 +122,22 @@ class Transaction:
             self.state(workflow), self.store.clock.now(), encoded, once
         )
         return halves.entry(workflow, entry)
+
+    async def start_many(self, starts):
+        return [self._staged(_starts.start, start) for start in starts]
+
+    async def deliver_or_start(self, start, message, *, once=None):
+        halves = self.durable.checkpointer
+        encoded = halves.encoded(start.workflow, "inbox:", message)
+        entry = self._staged(_starts.deliver_or_start, start, encoded, once, None)
+        return halves.entry(start.workflow, entry)
+
+    def _staged(self, transition, start, *rest):
+        given = self.durable._encoded(start)
+        self.staged[start.workflow], answer = transition(
+            self.state(start.workflow), self.store.clock.now(), given, *rest
+        )
+        return answer
 
     async def delete(self, workflow: str, /) -> int:
         self.staged[workflow], count = RULES.delete(self.state(workflow))

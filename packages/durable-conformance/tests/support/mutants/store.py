@@ -162,19 +162,13 @@ class FileDatastore(Datastore):
             )
             self.data.clear()
             self.data.update(data)
-            for name, (wakeups, hints, parked, drawn) in queues.items():
-                queue = self._queue(name)
-                queue.wakeups, queue._hints, queue._parked, queue._drawn = (
-                    wakeups,
-                    hints,
-                    parked,
-                    drawn,
-                )
+            for name, attributes in queues.items():
+                vars(self._queue(name)).update(attributes)
 
     def write(self) -> None:
         """Replace what the file holds, in one step."""
         queues = {
-            name: (one.wakeups, one._hints, one._parked, one._drawn)
+            name: {key: value for key, value in vars(one).items() if key != "sleepers"}
             for name, one in self._queues.items()
         }
         fresh = self.path.with_suffix(f".{threading.get_native_id()}")

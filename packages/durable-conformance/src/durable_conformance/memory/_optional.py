@@ -1,0 +1,111 @@
+"""The memory store's optional protocols: start options, tags and queues."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from functools import partial
+
+from durable_conformance import reference
+from durable_conformance.memory import _starts
+from durable_conformance.memory._checkpointer import MemoryCheckpointer
+from durable_conformance.memory._starts import EncodedStart
+from durable_conformance.memory._store import Memory, entered
+from durable_core.contract import Entry, Pass, QueueSeen, Recorded, Start
+from durable_core.errors import Fenced, NotAsked
+from durable_core.home import Home
+from durable_core.keys import (
+    INBOX,
+    INPUT,
+    LIFE,
+    OUTCOME,
+    STARTED,
+    check_once,
+    check_queue,
+    check_start,
+    check_tags,
+    check_workflow,
+)
+
+
+class OptionalProtocols:
+    """The methods of `Starter`, `Tags` and `Queues`, for `MemoryDurable`."""
+
+    memory: Memory
+    _home: Home
+    _checkpointer: MemoryCheckpointer
+    _queue: str
+
+    async def start_many(self, starts: Sequence[Start], /) -> Sequence[Recorded]:
+        """Starts workflows, and returns the stored input of each. [STA-ATOMIC] [STA-ONCE]"""
+        encoded = [self._encoded(start) for start in starts]
+        await entered(self._home)
+        return [self._start(one) for one in encoded]
+
+    async def deliver_or_start(
+        self, start: Start, message: object, /, *, once: str | None = None
+    ) -> Entry[object]:
+        """Adds a message, and starts the workflow unless it is running. [STA-DELIVER]"""
+        given = self._encoded(start)
+        check_once(once)
+        workflow = start.workflow
+        encoded = self._checkpointer.encoded(workflow, INBOX, message)
+        await entered(self._home)
+        life = self._checkpointer.encoded(workflow, LIFE, self.memory.next_token())
+        step = partial(_starts.deliver_or_start, given=given, message=encoded, once=once, life=life)
+        entry = self.memory.change(workflow, self._queue_for(start), step)
+        if isinstance(entry, reference.Unasked):
+            raise NotAsked(workflow, None, entry.state, entry.waiting)
+        return self._checkpointer.entry(workflow, entry)
+
+    async def tag(self, holder: Pass, tags: Mapping[str, str | None], /) -> None:
+        """Sets tags, and removes those whose value is `None`. [TAG-SET]"""
+        workflow = holder.workflow
+        check_workflow(workflow)
+        check_tags(workflow, tags, removing=True)
+        await entered(self._home)
+        if self.memory.change(workflow, None, lambda state, _: _starts.tag(state, holder, tags)):
+            raise Fenced(workflow, holder.token, "tags")
+
+    async def tags_of(self, workflow: str, /) -> Mapping[str, str]:
+        """Returns the tags of a workflow. [TAG-KEPT]"""
+        check_workflow(workflow)
+        await entered(self._home)
+        return dict(self.memory.see(workflow).ledger.tags)
+
+    async def queues(self, /) -> Sequence[QueueSeen]:
+        """Returns the queues in the order of their names. [QUE-LIST]"""
+        await entered(self._home)
+        return self.memory.queues()
+
+    async def pause_queue(self, queue: str, /) -> None:
+        """Stops giving out the workflows of a queue. [QUE-PAUSE]"""
+        check_queue(queue)
+        await entered(self._home)
+        self.memory.set_paused(queue, paused=True)
+
+    async def resume_queue(self, queue: str, /) -> None:
+        """Gives out the workflows of a queue again. [QUE-RESUME]"""
+        check_queue(queue)
+        await entered(self._home)
+        self.memory.set_paused(queue, paused=False)
+
+    def _encoded(self, start: Start) -> EncodedStart:
+        check_start(start)
+        encode = partial(self._checkpointer.encoded, start.workflow)
+        return EncodedStart(start, encode(INPUT, start.value), encode(STARTED, start.note))
+
+    def _start(self, given: EncodedStart) -> Recorded:
+        workflow = given.options.workflow
+        queue = self._queue_for(given.options)
+        answer = self.memory.change(workflow, queue, partial(_starts.start, given=given))
+        return self._checkpointer.recorded(workflow, INPUT, answer, written=given.value)
+
+    def _queue_for(self, start: Start) -> str:
+        """Returns the queue of a workflow that has one and has not finished, or else the start's.
+
+        Clauses: [STA-QUEUE]
+        """
+        named = start.queue or self._queue
+        if OUTCOME in self.memory.see(start.workflow).ledger.records:
+            return named
+        return self.memory.queue_of(start.workflow, named)
