@@ -9,6 +9,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 from durable_core._engine.streams import tell
+from durable_core._limits import set_limits
 from durable_core.client import (
     Store,
     answer,
@@ -52,8 +53,10 @@ from durable_core.errors import (
     StepFailed,
     Suspended,
     Swallowed,
+    TooLarge,
 )
 from durable_core.parsing import optional
+from durable_core.sizes import SizeLimits
 
 if TYPE_CHECKING:
     from durable_core._engine.threads import in_thread
@@ -93,6 +96,8 @@ __all__ += [
     "NotParsed",
 ]
 __all__ += ["Contended", "OutcomeUnknown", "StepFailed", "Suspended", "Swallowed"]
+# How large things may be
+__all__ += ["SizeLimits", "TooLarge", "set_limits"]
 # What a store is
 __all__ += ["Catalog", "Checkpointer", "Client", "Durable", "Scheduler", "Store"]
 

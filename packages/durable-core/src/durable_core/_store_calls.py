@@ -4,7 +4,7 @@ from durable_core._plain_form import is_plain
 from durable_core._values.verification import verify
 from durable_core.contract import Checkpointer, Durable, E_contra, Failed, Reviver, Streams
 from durable_core.deprecation import current_store
-from durable_core.errors import Misconfigured, NotAsked, NotEncodable
+from durable_core.errors import Misconfigured, NotAsked, NotEncodable, TooLarge
 
 
 async def revive_failed(durable: Durable[E_contra], workflow: str) -> bool:
@@ -68,5 +68,7 @@ def plain_form_in(
     """
     try:
         return checkpointer.roundtrip(value)
+    except TooLarge as refused:
+        raise TooLarge(refused.reason, workflow, key) from None
     except NotEncodable as refused:
         raise NotEncodable(refused.reason, workflow, key) from refused.__cause__

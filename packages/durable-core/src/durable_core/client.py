@@ -36,6 +36,7 @@ from typing import TYPE_CHECKING, Protocol, cast, overload
 from durable_core import keys, urls
 from durable_core._answers import check_answer
 from durable_core._failure_report import log
+from durable_core._limits import check_inbox, with_limits
 from durable_core._send_signal import keep_signal, waits_only_for
 from durable_core._store_calls import revive_failed, send_to_engine, streams_of
 from durable_core.codec import first_by_value
@@ -59,6 +60,7 @@ from durable_core.history import RecordedFailure, parent_of, read_outcome
 from durable_core.parsing import Parser, check_parser, parsed
 from durable_core.sealing import Sealer
 from durable_core.signalling import is_signal
+from durable_core.sizes import SizeLimits
 
 ENTRY_POINTS = urls.ENTRY_POINTS
 _ZERO = timedelta(0)
@@ -208,6 +210,7 @@ async def send(
         NotAsked: The workflow is unknown, has finished or has failed.
         NotEncodable: The store's codec cannot carry the message, or it is a dict with a key that
             marks a signal, such as "durable:signal".
+        TooLarge: The message or the inbox is past a size limit.
 
     Example:
         ```python
@@ -220,6 +223,7 @@ async def send(
             workflow,
             keys.INBOX,
         )
+    await check_inbox(client, workflow)
     await current_store(client).deliver(workflow, message, once=once, asked=True)
 
 
@@ -560,7 +564,8 @@ def open(url: str | os.PathLike[str], /, **options: object) -> AbstractAsyncCont
     Args:
         url: For example `sqlite:///shop.db`, `postgresql://…` or `redis://…`, or the path of an
             SQLite file. `durable_core.urls.normalize` lists the spellings.
-        **options: `queue`, `lease`, `codec`, and the store's own options.
+        **options: `queue`, `lease`, `codec`, `limits` (a `SizeLimits`), and the store's own
+            options.
 
     Returns:
         A context manager that yields the store, and closes it afterwards.
@@ -596,7 +601,9 @@ def open(url: str | os.PathLike[str], /, **options: object) -> AbstractAsyncCont
             "by its own name"
         )
     opener: Callable[..., AbstractAsyncContextManager[Store]] = next(iter(found.values())).load()
-    return opener(url, **options)
+    limits = cast("SizeLimits | None", options.pop("limits", None))  # `set_limits` checks it
+    opening = opener(url, **options)
+    return opening if limits is None else with_limits(opening, limits)
 
 
 if not TYPE_CHECKING:  # or type checkers would accept any name

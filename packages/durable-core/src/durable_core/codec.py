@@ -6,15 +6,24 @@ from contextlib import suppress
 from json.scanner import make_scanner
 from typing import TYPE_CHECKING, Generic, NoReturn, cast
 
+from durable_core import sizes
 from durable_core._plain_form import is_plain, is_same_value, plain
 from durable_core._values.notes import Noted, read_notes, write_notes
 from durable_core._values.redaction import redacted, safe_cause
 from durable_core._values.verification import verify
-from durable_core.contract import CheckpointCodec, Encoded, Recorded
+from durable_core.contract import CheckpointCodec, Checkpointer, Encoded, Recorded
 from durable_core.deprecation import former_names
-from durable_core.errors import NotEncodable, NotParsed, shortened
+from durable_core.errors import NotEncodable, NotParsed, TooLarge, shortened
 
-__all__ = ["Coding", "Decoded", "JsonCodec", "first_by_value", "is_same_value", "plain"]
+__all__ = [
+    "Coding",
+    "Decoded",
+    "JsonCodec",
+    "coding_of",
+    "first_by_value",
+    "is_same_value",
+    "plain",
+]
 
 
 class JsonCodec:
@@ -61,6 +70,11 @@ class Coding(Generic[Encoded]):
     """A codec as a store uses it: each error names workflow and key.
 
     `held` are the types that the store can hold.
+
+    Attributes:
+        limits: What the application has set with `open` or `set_limits`.
+        capacity: The most bytes of one encoded value that the server holds. A store sets it, also
+            later, when it has asked the server. No limit of the application raises it.
     """
 
     def __init__(self, codec: CheckpointCodec[Encoded] | None, *held: type) -> None:
@@ -69,6 +83,8 @@ class Coding(Generic[Encoded]):
         )
         self.is_json: bool = type(cast("object", self.codec)) is JsonCodec and issubclass(str, held)
         self._held = held
+        self.limits: sizes.SizeLimits = sizes.SizeLimits()
+        self.capacity: int | None = None
 
     def encode(
         self, workflow: str | None, key: str | None, value: object
@@ -77,15 +93,22 @@ class Coding(Generic[Encoded]):
 
         Raises: `NotEncodable`, also where the encoding does not decode, and where a model,
         dataclass or struct would come back as something else. [CKP-RECORD-REFUSED] [RUN-VALUE]
+        Past a size limit it is `TooLarge`. [RUN-SIZE]
         """
         converted: list[object] = []
         try:
+            self._check_size(workflow, key, sizes.least_size(value), "at least ")
             # the plain form is what decoding would give, and every store can hold its text
             if self.is_json:
                 decoded = plain(value, converted)
+                if converted:
+                    self._check_size(workflow, key, sizes.least_size(decoded), "at least ")
                 encoded = cast("Encoded", _text_of(decoded) if converted else _encode(decoded))
             else:
                 encoded, decoded = self._encode_with_codec(value)
+            self._measure(workflow, key, encoded)
+        except TooLarge as refused:
+            raise TooLarge(refused.reason, workflow, key) from None
         except NotEncodable as refused:
             raise NotEncodable(refused.reason, workflow, key) from refused.__cause__
         except Exception as refused:
@@ -95,6 +118,31 @@ class Coding(Generic[Encoded]):
         if is_typed and workflow is not None and key is not None:
             verify(workflow, key, value, decoded)
         return encoded, decoded
+
+    def _measure(self, workflow: str | None, key: str | None, encoded: object) -> None:
+        """Refuses an encoding that is too large, and warns of a large one."""
+        if isinstance(encoded, str) and not encoded.isascii():
+            encoded = encoded.encode()
+        if not isinstance(encoded, (str, bytes)):
+            return
+        size = len(encoded)
+        self._check_size(workflow, key, size)
+        if size > sizes.LARGE_VALUE and workflow is not None and not sizes.is_bookkeeping(key):
+            found = f"{key!r} has {size:,} bytes, which each replay has to load"
+            sizes.warn_once(workflow, "value", found, sizes.VALUE_REMEDY)
+
+    def _check_size(
+        self, workflow: str | None, key: str | None, size: int, about: str = ""
+    ) -> None:
+        limit = self.limits.value
+        is_over_limit = size > limit and not sizes.is_bookkeeping(key)
+        capacity = self.capacity
+        if capacity is not None and size > capacity and not (is_over_limit and limit < capacity):
+            reason = f"it has {about}{size:,} bytes, and the server holds {capacity:,} at most"
+            raise TooLarge(f"{reason}. {sizes.VALUE_REMEDY}", workflow, key)
+        if is_over_limit:
+            found = f"it has {about}{size:,} bytes"
+            raise sizes.refusal(workflow, key, found, limit, "value", sizes.VALUE_REMEDY)
 
     def _encode_with_codec(self, value: object) -> tuple[Encoded, object]:
         encoded = self.codec.encode(value)
@@ -118,7 +166,7 @@ class Coding(Generic[Encoded]):
         Raises: `NotEncodable`, without workflow and key.
 
         For the class `Coding` it returns this object: that is how the engine finds the codec of any
-        store, see `Sealer.of`.
+        store, see `coding_of`.
         """
         if value is Coding:
             return self
@@ -156,6 +204,17 @@ class Coding(Generic[Encoded]):
             return Recorded(value, True)
         stored = self.decode(workflow, key, other)
         return Recorded(stored, is_same_value(stored, value))
+
+
+def coding_of(store: object) -> Coding[object] | None:
+    """Returns the `Coding` of a store or a checkpointer, or `None` if it shows none."""
+    try:
+        # or the next line raises
+        checkpointer = cast("Checkpointer", getattr(store, "checkpointer", store))
+        coding = checkpointer.roundtrip(Coding)
+    except Exception:
+        return None
+    return cast("Coding[object]", coding) if isinstance(coding, Coding) else None
 
 
 def first_by_value(store: object, value: object, recorded: Recorded) -> Recorded:

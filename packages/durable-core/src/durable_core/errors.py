@@ -5,7 +5,7 @@
         Interruption                    DuplicateStep  ReservedKey  NotEncodable  NotParsed
             Fenced                      StepFailed  OutcomeUnknown  EffectTorn  GiveUp
             Contended                   Swallowed  Misconfigured  SchemaMismatch  Unread
-            Suspended                   NotAsked  Nondeterministic
+            Suspended                   NotAsked  Nondeterministic  TooLarge
                 AwaitingValue
                 AwaitingMessage asyncio.CancelledError
                 AwaitingTime        Ended
@@ -261,6 +261,13 @@ class NotEncodable(_WithAttributes, DurableError):
         # it is `keys.OUTCOME`, and `keys` imports this module
         what = "the result" if self.key == "outcome:" else repr(self.key)
         return f"{what} of workflow {self.workflow!r} cannot be stored: {self.reason}"
+
+
+class TooLarge(NotEncodable):
+    """A value, an `each`, a history or an inbox is past its limit; nothing was written.
+
+    Clauses: [RUN-SIZE]
+    """
 
 
 class NotParsed(_AtKey, DurableError):

@@ -14,8 +14,8 @@ from dataclasses import replace
 from functools import cached_property, wraps
 from typing import TypeVar, cast
 
-from durable_core.codec import Coding, JsonCodec
-from durable_core.contract import Checkpointer, Failed, Failure, Listed, Wait
+from durable_core.codec import Coding, JsonCodec, coding_of
+from durable_core.contract import Failed, Failure, Listed, Wait
 
 __all__ = ["CODEC_NOTE", "Sealer", "is_sealed", "label_of", "reveals"]
 
@@ -56,13 +56,7 @@ class Sealer:
 
         It changes no text if the store does not use its codec through `Coding`.
         """
-        try:
-            # or the next line raises
-            checkpointer = cast("Checkpointer", getattr(store, "checkpointer", store))
-            coding = checkpointer.roundtrip(Coding)
-        except Exception:
-            return cls(None)
-        return cls(cast("Coding[object]", coding) if isinstance(coding, Coding) else None)
+        return cls(coding_of(store))
 
     @property
     def has_custom_codec(self) -> bool:

@@ -14,6 +14,7 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
+import growth_mutants
 import lifecycle_mutants
 import value_mutants
 
@@ -28,7 +29,7 @@ __all__ = ["MUTANTS"]
 Real = Callable[..., Awaitable[Any]]  # any function of the engine
 Effect = Callable[..., Awaitable[object]]
 
-MUTANTS = Mutants(lifecycle_mutants.MUTANTS + value_mutants.MUTANTS)
+MUTANTS = Mutants(growth_mutants.MUTANTS + lifecycle_mutants.MUTANTS + value_mutants.MUTANTS)
 breaks = MUTANTS.breaks
 
 STEP = "durable_core.run:Run.step"

@@ -123,7 +123,7 @@ class Order(Generic[E_contra]):
         calls = self._calls
         if scope.get() is not calls.mark or key in calls.together or calls.is_over:
             return None
-        rank = max(map(self._ranking.of, parts)) if parts else self._ranking.of(key)
+        rank = self._ranking.of_last(parts) if parts else self._ranking.of(key)
         is_known = key in self.log.known
         # the body repeats a call that failed, and a later pass makes it only once
         if key in self._unrecorded:

@@ -5,17 +5,19 @@ from __future__ import annotations
 from bisect import bisect_right, insort
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import timedelta
-from functools import partial
+from functools import cached_property, partial
 from itertools import takewhile
 from typing import TYPE_CHECKING, Generic, TypeAlias
 
-from durable_core import history
+from durable_core import history, sizes
 from durable_core._engine.claim import Claim
 from durable_core._engine.streams import Stream
+from durable_core._limits import count_unread, limits_of
 from durable_core._store_calls import as_stored
 from durable_core.codec import first_by_value
 from durable_core.contract import Checkpointer, E_contra, Recorded
-from durable_core.keys import AGAIN, CHILD, CLOCK, FAILED, FORMAT, INBOX, LIFE, READ
+from durable_core.errors import StepFailed, TooLarge
+from durable_core.keys import AGAIN, CANCELLED, CHILD, CLOCK, FAILED, FORMAT, INBOX, LIFE, READ
 from durable_core.signalling import holds_signals
 
 if TYPE_CHECKING:
@@ -54,6 +56,7 @@ class Records(Generic[E_contra]):
         names = "\n".join(loaded)  # one search takes less than one for each name
         self.has_failures: bool = FAILED in names or AGAIN in names  # most workflows have none
         self._inbox: list[str] = []
+        self._inbox_checked = 0  # its length when the unread messages were last counted
         self.has_signals: bool = False
         if INBOX in names:
             self._add_entries(loaded)
@@ -71,6 +74,29 @@ class Records(Generic[E_contra]):
 
             migrated = self._of_format_1 if FORMAT in loaded else frozenset[str]()
             self._former_names = histories.FormerNames(claim.holder.workflow, migrated)
+
+    @cached_property
+    def limits(self) -> sizes.SizeLimits:
+        """The size limits of the store."""
+        return limits_of(self.checkpointer)
+
+    def __len__(self) -> int:
+        return len(self.loaded) + len(self._since)
+
+    def check_length(self, key: str) -> None:
+        """Refuses a new call if the history is at its limit, and warns of a long one. [RUN-SIZE]
+
+        A workflow that was told of its cancellation may always clean up.
+        """
+        length = len(self)
+        limit = self.limits.records
+        workflow = self.claim.holder.workflow
+        if limit is not None and length >= limit and CANCELLED not in self:
+            found = f"the history has {length:,} records"
+            raise sizes.refusal(workflow, key, found, limit, "records", sizes.HISTORY_REMEDY)
+        if length >= sizes.LONG_HISTORY:
+            found = f"its history has {length:,} records, which each replay has to load"
+            sizes.warn_once(workflow, "history", found, sizes.HISTORY_REMEDY)
 
     def __contains__(self, key: str) -> bool:
         return key in self._since or key in self.loaded
@@ -201,6 +227,12 @@ class Records(Generic[E_contra]):
         """Records the next failed attempt of a step or a child."""
         return await self.record(history.next_attempt_key(self, key), attempt.as_record(), took)
 
+    async def record_too_large(self, key: str, refused: TooLarge) -> StepFailed:
+        """Records a refused result as the failure of its step, and returns that. [RUN-SIZE-STEP]"""
+        failure = history.RecordedFailure("TooLarge", refused.reason)
+        await self.record(FAILED + key, failure.as_record())
+        return StepFailed(self.claim.holder.workflow, key, failure.kind, failure.message)
+
     def wrote(self, sent: float, key: str, recorded: Recorded) -> None:
         """Notes what the store answered to a write that was sent then."""
         self.claim.wrote(sent)
@@ -238,6 +270,11 @@ class Records(Generic[E_contra]):
                 self.has_signals = True
             elif key.startswith(INBOX):
                 insort(self._inbox, key)
+        if len(self._inbox) >= self._inbox_checked + sizes.FULL_INBOX:
+            self._inbox_checked = len(self._inbox)
+            if (unread := count_unread(self)) >= sizes.FULL_INBOX:
+                found = f"its inbox has {unread:,} unread messages"
+                sizes.warn_once(self.claim.holder.workflow, "inbox", found, sizes.INBOX_REMEDY)
 
     def entries(self, after: str | None, upto: str | None = None) -> list[str]:
         """Returns the keys of the inbox after `after`, and up to `upto`, in order."""

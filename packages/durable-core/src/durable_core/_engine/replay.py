@@ -214,6 +214,7 @@ class Replay(Generic[E_contra]):
         self.calls.raise_if_over()
         if (gate := await self.cancellation.check(call)) is not None:
             await self.calls.hold(call, gate)
+        self.records.check_length(call.key)
         if self.order.is_unsaved:
             await self.order.save()
             self.calls.raise_if_over()

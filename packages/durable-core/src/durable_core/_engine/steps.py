@@ -7,11 +7,13 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import nullcontext
 from datetime import timedelta
 from functools import partial
+from itertools import repeat
 from typing import Generic, TypeAlias, TypeGuard, TypeVar, TypeVarTuple, cast
 
 from durable_core import history, keys
 from durable_core._backoff import Retry
 from durable_core._engine.branches import scope
+from durable_core._engine.each import Window, items_of
 from durable_core._engine.introspection import until_done
 from durable_core._engine.limits import Entrance, Limiting
 from durable_core._engine.quiet import context_for_effect
@@ -33,12 +35,12 @@ from durable_core.contract import E_contra, Recorded, T, Torn, Wait
 from durable_core.errors import (
     DurableError,
     Interruption,
-    Misconfigured,
     NotParsed,
     OutcomeUnknown,
     ReservedKey,
     StepFailed,
     Suspended,
+    TooLarge,
 )
 from durable_core.parsing import Parser, check_parser, function_of, parsed
 
@@ -64,6 +66,8 @@ class Steps(Generic[E_contra]):
         self._records = replay.records
         self._workflow = replay.workflow
         self._entrances: dict[Limiting, Entrance] = {}
+        # for each running `each`, by its semaphore
+        self._make_room: dict[asyncio.Semaphore | None, Callable[[str], None]] = {}
         # The parser is looked up again only if one of these changes: in a loop they stay the same.
         self._last_effect: object = NOTHING
         self._last_returns: Returns = None
@@ -153,6 +157,7 @@ class Steps(Generic[E_contra]):
                 wait = await replay.cancellation.check(call)
                 if wait is not None:
                     continue
+                records.check_length(key)
                 attempt = StepAttempt(self._calls, call, records, effect, options, parse).run
                 ended = await (attempt() if entrance is None else entrance.run(call, attempt))
                 if isinstance(ended, Recorded) and key in records:
@@ -175,6 +180,9 @@ class Steps(Generic[E_contra]):
 
     async def _wait_for_attempt(self, call: Call, wait: Wait, entrance: Entrance | None) -> None:
         call.effect = False
+        make_room = self._make_room.get(self._calls.together.get(call.key))
+        if make_room is not None and wait == self._backoff(call.key):
+            make_room(call.key)
         try:
             await self._calls.hold(call, wait)
         except BaseException:
@@ -203,28 +211,26 @@ class Steps(Generic[E_contra]):
         """
         at_once = options.pop("at_once", _AT_ONCE)
         keys.check_limit(at_once, "at_once")
-        if isinstance(items, (set, frozenset)):
-            raise Misconfigured(
-                f"run.each({key!r}, ...) was given a set, which has another order in each "
-                "process: after a restart results would belong to other items. Write "
-                "sorted(items)"
-            )
-        by_name = {f"{key} {number}": item for number, item in enumerate(items)}
-        self._calls.together.update(dict.fromkeys(by_name, asyncio.Semaphore(at_once)))
-        # a generator, so that no step is made before the order lets this call begin
-        steps = (step(name, effect, item, **options) for name, item in by_name.items())
-        work = self._gather(steps, return_failures)
-        if by_name:
-            results = await self._replay.in_order(keys.EACH + key, work, list(by_name))
-        else:
-            results = await work
+        listed = items_of(self._records, key, items)
+        names = [f"{key} {number}" for number in range(len(listed))]
+        each_slots = asyncio.Semaphore(at_once)
+        self._calls.together.update(zip(names, repeat(each_slots)))
+        window = Window(
+            lambda name, item: step(name, effect, item, **options), names, listed, at_once
+        )
+        work = self._gather(window.run, return_failures)
+        self._make_room[each_slots] = window.make_room
+        try:
+            results = await (self._replay.in_order(keys.EACH + key, work, names) if names else work)
+        finally:
+            del self._make_room[each_slots]
         return cast("list[T | StepFailed]", results)  # each step has parsed its result
 
     async def _gather(
-        self, steps: Iterable[Awaitable[object]], return_failures: bool
+        self, run_steps: Callable[[], Awaitable[list[object]]], return_failures: bool
     ) -> Sequence[object]:
         """Awaits all steps of an `each`, and then raises the most urgent error."""
-        ended = await asyncio.gather(*steps, return_exceptions=True)  # noqa: TID251 - one that fails ends no other
+        ended = await run_steps()
         errors = [one for one in ended if isinstance(one, BaseException)]
         error = min(errors, key=_rank_error, default=None)
         try:
@@ -263,7 +269,9 @@ class Steps(Generic[E_contra]):
         call.effect = True
         try:
             value = await records.checkpointer.transact(records.claim.holder, key, effect)
-        except Exception:  # perhaps only the reply to the commit was lost
+        except Exception as error:  # perhaps only the reply to the commit was lost
+            if isinstance(error, TooLarge) and (error.workflow, error.key) == (self._workflow, key):
+                raise await records.record_too_large(key, error) from error
             await records.refresh()
             if key not in records or isinstance(records[key], Torn):
                 raise
@@ -405,7 +413,10 @@ class StepAttempt(Generic[E_contra]):
         if self._calls.order is not None:
             self._calls.order.writes(self._key)
         took = records.claim.since(began)
-        return await record_result(records, self._key, value, self._parse, took)
+        try:
+            return await record_result(records, self._key, value, self._parse, took)
+        except TooLarge as refused:
+            raise await records.record_too_large(self._key, refused) from refused
 
     def _expire(self) -> None:
         if self._task is not None and not self._task.cancelling():

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import heapq
+from collections.abc import Collection
 from dataclasses import dataclass, field
 from datetime import datetime
 from enum import IntEnum
+from functools import cached_property
+from itertools import count, repeat
 from typing import Generic, NamedTuple
 
 from durable_core import keys
@@ -14,6 +17,8 @@ from durable_core._engine.branches import Task
 from durable_core._engine.order_log import Event, OrderLog
 from durable_core._engine.records import Records
 from durable_core.contract import E_contra
+
+_FAILURES = (keys.FAILED, keys.AGAIN)
 
 
 class Source(IntEnum):
@@ -85,7 +90,24 @@ class Ranking(Generic[E_contra]):
     def __init__(self, records: Records[E_contra], order: OrderLog[E_contra]) -> None:
         self._order = order
         self._records = records
-        self._positions: dict[str, int] | None = None
+
+    @cached_property
+    def _positions(self) -> dict[str, int]:
+        return dict(zip(self._records.loaded, count()))
+
+    def of_last(self, parts: Collection[str]) -> Rank:
+        """Returns the highest rank of some steps. An `each` may have a million."""
+        positions = self._positions
+        failed: set[str] = set()
+        if self._records.has_failures:
+            failed = {keys.call_of(key) for key in self._records if key.startswith(_FAILURES)}
+        last = Rank(Source.LOADED, max(map(positions.get, parts, repeat(0))))
+        for part in parts:
+            if part not in positions or part in failed:
+                last = max(last, self.of(part))
+                if last is LIVE:
+                    break
+        return last
 
     def of(self, key: str) -> Rank:
         """Returns the rank of a call. It is `LIVE` itself for one that has work to do."""
@@ -95,8 +117,6 @@ class Ranking(Generic[E_contra]):
         record = records.result_of(key)
         if record is None:
             return LIVE
-        if self._positions is None:
-            self._positions = {name: position for position, name in enumerate(records.loaded)}
         return Rank(Source.LOADED, self._positions.get(record, len(self._positions)))
 
     def _of_sleep(self, key: str, due: object) -> Rank:

@@ -1,0 +1,107 @@
+"""The steps of one `run.each`: which items it has, and when the step of each one begins.
+
+[RUN-EACH-LAZY] Steps begin in the order of the items, and only a few hundred have a task at a time,
+    or twice `at_once`. Steps that wait for their next attempt do not count.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence, Sized
+from contextvars import copy_context
+from itertools import islice
+from typing import Generic, TypeVar
+
+from durable_core import keys, sizes
+from durable_core._engine.records import Records
+from durable_core.contract import E_contra
+from durable_core.errors import Misconfigured
+
+A = TypeVar("A")
+
+_WINDOW = 256
+
+
+def items_of(records: Records[E_contra], key: str, items: Iterable[A]) -> list[A]:
+    """Returns the items as a list. Raises: `Misconfigured` for a set, `TooLarge`. [RUN-SIZE]"""
+    if isinstance(items, (set, frozenset)):
+        raise Misconfigured(
+            f"run.each({key!r}, ...) was given a set, which has another order in each "
+            "process: after a restart results would belong to other items. Write "
+            "sorted(items)"
+        )
+    limit = records.limits.items
+    rest = iter(items)
+    listed = list(islice(rest, limit + 1))  # an iterator may never end
+    if len(listed) <= limit:
+        return listed
+    if any(keys.call_of(record).rpartition(" ")[0] == key for record in records):
+        return [*listed, *rest]  # it began under a higher limit
+    count = f"{len(items):,}" if isinstance(items, Sized) else f"at least {len(listed):,}"
+    workflow = records.claim.holder.workflow
+    raise sizes.refusal(workflow, key, f"it has {count} items", limit, "items", sizes.ITEMS_REMEDY)
+
+
+class Window(Generic[A]):
+    """Runs a step for each item, and begins the next one whenever there is room."""
+
+    def __init__(
+        self,
+        step: Callable[[str, A], Awaitable[object]],
+        names: Sequence[str],
+        items: Sequence[A],
+        at_once: int,
+    ) -> None:
+        self._step = step
+        self._names = names
+        self._items = items
+        self._size = max(_WINDOW, 2 * at_once)
+        self._upcoming: Iterator[int] = iter(range(len(names)))
+        self._begun: set[str] = set()
+        self._ended: list[object] = []
+        self._group: asyncio.TaskGroup | None = None
+        self._context = copy_context()  # of the branch: `make_room` may be called inside a step
+
+    async def run(self) -> list[object]:
+        """Returns what each step has returned or raised.
+
+        Once a step is interrupted, as by a suspension, those that have not begun are left out.
+        """
+        if len(self._names) <= self._size:
+            steps = map(self._step, self._names, self._items)
+            return await asyncio.gather(*steps, return_exceptions=True)  # noqa: TID251 - one that fails ends no other
+        self._ended = [None] * len(self._names)
+        try:
+            async with asyncio.TaskGroup() as self._group:
+                self._fill()
+            return self._ended
+        finally:
+            self._group = None
+            self._ended = []  # avoids a reference cycle through the tracebacks of errors
+
+    def make_room(self, name: str) -> None:
+        """Lets another step begin in place of one that has ended, or waits for its next attempt."""
+        self._begun.discard(name)
+        task = asyncio.current_task()
+        if task is not None and not task.cancelling():
+            self._fill()
+
+    def _fill(self) -> None:
+        if self._group is None:
+            return
+        for index in islice(self._upcoming, self._size - len(self._begun)):
+            self._begun.add(self._names[index])
+            self._group.create_task(self._run_step(index), context=self._context.copy())
+
+    async def _run_step(self, index: int) -> None:
+        name = self._names[index]
+        try:
+            if asyncio.get_running_loop().get_task_factory() is not None:
+                await asyncio.sleep(0)  # an eager task would begin its successor recursively
+            self._ended[index] = await self._step(name, self._items[index])
+        except Exception as error:
+            self._ended[index] = error
+        except (KeyboardInterrupt, SystemExit, GeneratorExit):
+            raise
+        except BaseException as interruption:
+            self._ended[index] = interruption
+            self._upcoming = iter(())
+        self.make_room(name)
