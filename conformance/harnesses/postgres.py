@@ -157,6 +157,7 @@ class PostgresHarness(Harness[SqlEffect]):
         {
             "codec",
             "queues",
+            "retention",
             "effects",
             "restart",
             "kill",
@@ -172,7 +173,6 @@ class PostgresHarness(Harness[SqlEffect]):
     lacks: ClassVar[Mapping[Hook, str]] = {
         "wire": "its client repeats only what changes nothing the second time",
         "loss": "a claim's row cannot be lost",
-        "retention": "nothing expires",
         "clock": "its clock is the server's",
         "stall": "its own tests freeze the server",
     }
@@ -226,7 +226,12 @@ class PostgresHarness(Harness[SqlEffect]):
     def built(self, at: Opening, pool: Pool) -> PostgresDurable:
         """Give an instance in the schema."""
         return PostgresDurable.on(
-            pool, schema=SCHEMA, queue=at.queue, lease=at.lease, codec=at.codec
+            pool,
+            schema=SCHEMA,
+            queue=at.queue,
+            lease=at.lease,
+            codec=at.codec,
+            retention=at.retention,
         )
 
     @asynccontextmanager
@@ -276,7 +281,11 @@ class SplitPostgresHarness(PostgresHarness):
     """Two halves, each by itself, as a stranger would give them, put together."""
 
     name = "Postgres, split"
-    offers = PostgresHarness.offers - {"joined", "halves"}
+    offers = PostgresHarness.offers - {"joined", "halves", "retention"}
+    lacks: ClassVar[Mapping[Hook, str]] = {
+        **PostgresHarness.lacks,
+        "retention": "nothing expires in two halves",
+    }
 
     def given(self, durable: PostgresDurable) -> Durable[SqlEffect]:
         return SplitDurable(durable.checkpointer, durable.scheduler)
@@ -296,7 +305,13 @@ class PreparedHarness(PostgresHarness):
 
     def built(self, at: Opening, pool: Pool) -> PostgresDurable:
         return PostgresDurable.on(
-            pool, schema=SCHEMA, queue=at.queue, lease=at.lease, codec=at.codec, create=False
+            pool,
+            schema=SCHEMA,
+            queue=at.queue,
+            lease=at.lease,
+            codec=at.codec,
+            create=False,
+            retention=at.retention,
         )
 
 

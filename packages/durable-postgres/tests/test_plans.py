@@ -20,7 +20,7 @@ from psycopg.pq.abc import PGconn
 from psycopg.rows import AsyncRowFactory, TupleRow, tuple_row
 from psycopg_pool import AsyncConnectionPool
 
-from durable_core.contract import Turn, Wait
+from durable_core.contract import Start, Turn, Wait
 from durable_postgres import PostgresDurable, sql
 
 NOW = timedelta(0)
@@ -181,6 +181,7 @@ async def walked(durable: PostgresDurable, plans: Plans, me: str, there: bool) -
     plans.check("append")
     await walked_turn(durable, plans, turn)
     await walked_queue(durable, plans, me, there)
+    await walked_options(durable, plans, me)
 
 
 async def walked_turn(durable: PostgresDurable, plans: Plans, turn: Turn) -> None:
@@ -251,6 +252,29 @@ async def walked_queue(durable: PostgresDurable, plans: Plans, me: str, there: b
     await walked_catalog(durable, plans)
 
 
+async def walked_options(durable: PostgresDurable, plans: Plans, me: str) -> None:
+    """A start with options, tags, and a paused queue."""
+    start = Start(f"{me}/urgent", ahead=LONG * 1000, tags={"customer": me}, note=1)
+    await durable.start_many([start])
+    plans.check("start_many")
+    (turn,) = await durable.begin(NOW, LONG)
+    plans.check("begin, an urgent one")
+    await durable.tag(turn.holder, {"stage": "last"})
+    assert await durable.tags_of(start.workflow) == {"customer": me, "stage": "last"}
+    plans.check("tag")
+    await durable.finish(turn, 1)
+    plans.check("finish, an urgent one")
+    await durable.deliver_or_start(start, "m", once="x")
+    pages, plans.pages = plans.pages, None if plans.pages is None else 3 * PAGES
+    plans.check("deliver_or_start")
+    assert len(await durable.workflows(tags={"customer": me})) == 1
+    plans.check("workflows with a tag")
+    plans.pages = pages
+    await durable.delete(start.workflow)
+    await durable.resume_queue("default")
+    plans.check("resume_queue")
+
+
 async def walked_catalog(durable: PostgresDurable, plans: Plans) -> None:
     """What operators ask for, of two hundred workflows at once."""
     pages, plans.pages = plans.pages, None if plans.pages is None else 50 * PAGES
@@ -279,13 +303,13 @@ def unseen(plans: Plans) -> list[str]:
         "LACKING",
         "NOW",
     }
-    beside.add("FORMAT1")
+    beside |= {"FORMAT1", "PARTITIONS"}
     # these count everything: see the how-to for their times
-    beside |= {"COUNTS", "RECENT", "DUE", "ENDED", "WORKERS"}
+    beside |= {"COUNTS", "RECENT", "DUE", "ENDED", "WORKERS", "QUEUES"}
     texts = {
         name: text
         for name, text in vars(sql).items()
-        if name.isupper() and isinstance(text, str) and name not in beside
+        if name.isupper() and name[0] != "_" and isinstance(text, str) and name not in beside
     }
     begins = {
         name: re.split(r"%s|%\(", text.replace("{schema}", '"public".'))[0].strip()

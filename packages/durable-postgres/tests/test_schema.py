@@ -14,6 +14,7 @@ from psycopg.rows import TupleRow
 from psycopg_pool import AsyncConnectionPool
 
 import durable_postgres
+from durable_core.contract import Start
 from durable_core.errors import Misconfigured, SchemaMismatch
 from durable_postgres import PostgresDurable, schema
 from durable_postgres.schema import migrations, printed
@@ -239,12 +240,53 @@ async def test_rolling_deploy_over_a_change_that_breaks(
     any more.
     """
     with monkeypatch.context() as release:
-        following(
-            release, "ALTER TABLE @schema@.workflow_schema ALTER COLUMN oldest SET DEFAULT 3;"
+        oldest = f"ALTER COLUMN oldest SET DEFAULT {migrations()[-1][0] + 1}"
+        following(release, f"ALTER TABLE @schema@.workflow_schema {oldest};")
+        await opened(PostgresDurable.on(pool))
+    with pytest.raises(SchemaMismatch, match=f"this code knows {migrations()[-1][0]}: upgrade"):
+        await opened(PostgresDurable.on(pool))
+
+
+async def test_an_upgrade_keeps_owner_grants_and_partitions_and_waits_for_nobody(
+    pool: Pool, operator: psycopg.Connection[TupleRow], url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A superuser upgrades the released schema of another role, beside an open transaction."""
+    with monkeypatch.context() as release:
+        release.setattr(schema, "migrations", lambda: migrations()[:2])
+        released = printed("app", partitions=2)
+    operator.execute(
+        "CREATE ROLE owns; CREATE ROLE uses LOGIN; CREATE SCHEMA app AUTHORIZATION owns"
+    )
+    try:
+        operator.execute(f"SET ROLE owns; {released}; RESET ROLE".encode())
+        operator.execute(
+            "GRANT USAGE ON SCHEMA app TO uses; GRANT SELECT ON ALL TABLES IN SCHEMA app TO uses; "
+            "GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA app TO uses"
         )
-        await opened(PostgresDurable.on(pool))
-    with pytest.raises(SchemaMismatch, match="this code knows 2: upgrade"):
-        await opened(PostgresDurable.on(pool))
+        with psycopg.connect(url) as joined:
+            joined.execute(
+                "SELECT app.workflow_add_v1('v', 'q', 'input', '1', NULL, false, '0', false) "
+                "FROM (SELECT count(*) FROM app.workflow_overview) AS read"
+            )
+            await opened(PostgresDurable.on(pool, schema="app"))
+        async with open_as(url, "uses", "app") as durable:
+            await durable.prepare()
+            await used(durable)
+            await durable.start_many([Start("tagged", tags={"a": "b"})])
+            assert await durable.tags_of("tagged") == {"a": "b"}
+        owners = operator.execute(
+            "SELECT proowner::regrole::text FROM pg_proc WHERE pronamespace = 'app'::regnamespace "
+            "UNION SELECT relowner::regrole::text FROM pg_class "
+            "WHERE relnamespace = 'app'::regnamespace"
+        )
+        assert owners.fetchall() == [("owns",)]
+        assert operator.execute("SELECT count(*) FROM app.workflow_tag_1").fetchone() is not None
+        public = (
+            "SELECT has_function_privilege('public', 'app.workflow_start_v1'::regproc, 'EXECUTE')"
+        )
+        assert operator.execute(public).fetchone() == (False,)
+    finally:
+        operator.execute("DROP OWNED BY owns, uses CASCADE; DROP ROLE owns, uses")
 
 
 async def test_migrating_waits_for_nobody_long(

@@ -10,10 +10,12 @@ from psycopg.rows import TupleRow
 from durable_postgres import PostgresDurable, sql
 from durable_postgres.schema import made, migrations
 
-TABLES = re.compile(r"workflow_(checkpoint|claim|queue)\b(?! %ROWTYPE)")
-NAMED = re.compile(r"\bworkflow = |\(workflow, |ON CONFLICT")
+TABLES = re.compile(r"workflow_(checkpoint|claim|queue|tag|priority)\b(?! %ROWTYPE)")
+NAMED = re.compile(r"workflow = |\(workflow, |g\.id = |workflow_guard|name = name_|name_, w")
 SCANNING = {
-    "workflow_begin_v1": 4,
+    "workflow_begin_v1": 6,
+    "workflow_find_v1": 2,
+    "workflow_pause_v1": 2,
     "workflow_seen_v1": 2,
     "workflow_sweep_v1": 1,
     "workflow_page_v1": 0,
@@ -26,7 +28,7 @@ def statements() -> dict[str, str]:
     return {
         name: value
         for name, value in vars(sql).items()
-        if name.isupper() and isinstance(value, str)
+        if name.isupper() and name[0] != "_" and isinstance(value, str)
     }
 
 
@@ -34,7 +36,9 @@ def functions() -> dict[str, str]:
     """The functions of the migrations, by name."""
     text = "".join(body for _, _, body in migrations())
     return dict(
-        re.findall(r"CREATE FUNCTION @schema@\.(\w+)(.*?)END \$durable\$;", text, re.DOTALL)
+        re.findall(
+            r"CREATE (?:OR REPLACE )?FUNCTION @schema@\.(\w+)(.*?)END \$durable\$;", text, re.DOTALL
+        )
     )
 
 
@@ -76,13 +80,7 @@ def test_every_statement_of_a_function_names_its_workflow() -> None:
     found = functions()
     assert found.keys() == set(made("function"))
     for name, body in found.items():
-        scans = [
-            part
-            for part in parts(body)
-            if not re.search(
-                r"workflow = |\(workflow, |g\.id = |workflow_guard|name = name_|name_, w", part
-            )
-        ]
+        scans = [part for part in parts(body) if not NAMED.search(part)]
         assert len(scans) == SCANNING.get(name, 0), (name, scans)
 
 
@@ -99,6 +97,12 @@ def test_every_function_that_writes_asks_for_the_isolation() -> None:
         "workflow_waiting_v1",
         "workflow_page_v1",
         "workflow_recent_v1",
+        "workflow_find_v1",
+        "workflow_ranked_v1",
+        "workflow_promote_v1",
+        "workflow_set_tags_v1",
+        "workflow_wake_v1",
+        "workflow_clear_v1",
     }  # called by the others only, or reading
     for name, body in functions().items():
         assert name in relying or re.search(

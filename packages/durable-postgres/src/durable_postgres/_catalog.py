@@ -6,11 +6,20 @@ from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Literal, TypeAlias, cast, get_args
 
-from durable_core.contract import Catalog, Failure, Listed, Minute, State, Wait, WorkerSeen
+from durable_core.contract import (
+    Catalog,
+    Failure,
+    Listed,
+    Minute,
+    QueueSeen,
+    State,
+    Wait,
+    WorkerSeen,
+)
 from durable_core.deprecation import current_state
-from durable_core.keys import MAX_BYTES, check_limit, check_moment, check_workflow
+from durable_core.keys import MAX_BYTES, check_limit, check_moment, check_search, check_workflow
 from durable_postgres import sql
-from durable_postgres._coding import instant, moment, number, text
+from durable_postgres._coding import instant, moment, number, tags_as_json, text
 from durable_postgres._connection import READING, Connections
 
 # As `Wakeups.answer` writes them.
@@ -38,18 +47,41 @@ class PostgresCatalog:
         state: State | None = None,
         after: str | None = None,
         limit: int = 100,
+        tags: Mapping[str, str] | None = None,
+        contains: str = "",
     ) -> Sequence[Listed]:
-        """Returns a page of workflows in the order of their ids, by code point. [CAT-LIST]"""
+        """Returns a page of workflows in the order of their ids, by code point.
+
+        Clauses: [CAT-LIST] [TAG-FIND] [TAG-CONTAINS]
+        """
         check_limit(limit)
+        check_search(tags, contains)
         state = current_state(state)
         if state is not None and state not in get_args(State):
             raise ValueError(f"state must be one of {', '.join(get_args(State))}, and is {state!r}")
         if "\0" in prefix:  # no id has one, and Postgres takes no text that has
             return []
-        params = state, (after or "").partition("\0")[0], prefix, prefix + _LAST, limit
+        page = state, (after or "").partition("\0")[0], prefix, prefix + _LAST, limit
+        if tags or contains:
+            return await self._list(sql.FIND, (*page, tags_as_json(tags), contains))
+        return await self._list(sql.WORKFLOWS, page)
+
+    async def _list(self, statement: str, params: Sequence[object]) -> list[Listed]:
+        rows = await self._connections.call(statement, params, answer=READING)
+        return [_listed(row, self._queue) for row in rows]
+
+    async def tags_of(self, workflow: str, /) -> Mapping[str, str]:
+        """Returns the tags of a workflow. [TAG-KEPT]"""
+        check_workflow(workflow)
+        rows = await self._connections.call(sql.TAGS, (workflow,))
+        return {text(name): text(value) for name, value in rows}
+
+    async def queues(self, /) -> Sequence[QueueSeen]:
+        """Returns the queues in the order of their names. [QUE-LIST]"""
+        rows = await self._connections.call(sql.QUEUES, answer=READING)
         return [
-            _listed(row, self._queue)
-            for row in await self._connections.call(sql.WORKFLOWS, params, answer=READING)
+            QueueSeen(text(queue), bool(paused), number(due), moment(oldest), moment(asked))
+            for queue, paused, due, oldest, asked in rows
         ]
 
     async def counts(self, /) -> Mapping[State, int]:
@@ -68,22 +100,12 @@ class PostgresCatalog:
         at, workflow = (
             (None, "") if before is None else (check_moment(before[0], "before"), before[1])
         )
-        return [
-            _listed(row, self._queue)
-            for row in await self._connections.call(
-                sql.RECENT, (at, workflow, limit), answer=READING
-            )
-        ]
+        return await self._list(sql.RECENT, (at, workflow, limit))
 
     async def due(self, before: datetime, /, *, limit: int = 100) -> Sequence[Listed]:
         """Returns the workflows that have been due since an instant or longer. [CAT-DUE]"""
         check_limit(limit)
-        return [
-            _listed(row, self._queue)
-            for row in await self._connections.call(
-                sql.DUE, (check_moment(before, "before"), limit), answer=READING
-            )
-        ]
+        return await self._list(sql.DUE, (check_moment(before, "before"), limit))
 
     async def ended(self, since: datetime, /) -> Sequence[Minute]:
         """Returns how many workflows finished and failed, minute by minute. [CAT-ENDED]"""
@@ -140,6 +162,7 @@ def _listed(row: tuple[object, ...], own: str) -> Listed:
         worker,
         moved,
         queue,
+        lapses,
     ) = row
     return Listed(
         workflow=text(workflow),
@@ -159,6 +182,7 @@ def _listed(row: tuple[object, ...], own: str) -> Listed:
         worker=cast("str | None", worker) or "",
         moved=moment(moved),
         other_queue="" if queue in (None, own) else text(queue),
+        lapses=cast("int | None", lapses) or 0,
     )
 
 

@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from datetime import timedelta
 
 import psycopg
 from psycopg.pq import TransactionStatus
 
-from durable_core.contract import Client, Entry, Recorded
+from durable_core.contract import Client, Entry, Recorded, Start, Starter
 from durable_core.deprecation import accepts_former_name
 from durable_core.errors import Misconfigured, ReservedKey
-from durable_core.keys import INBOX, check_ahead, check_once, check_open_key, check_workflow
+from durable_core.keys import INBOX, LIFE, check_ahead, check_once, check_open_key, check_workflow
 from durable_postgres import sql
-from durable_postgres._coding import number, span
+from durable_postgres._coding import number, span, text
 from durable_postgres._connection import NOT_READ_COMMITTED
 from durable_postgres._driver import Connection, Rows, fetched
+from durable_postgres._starts import EncodedStart, first_of_each
+from durable_postgres._statements import in_groups, together
 from durable_postgres.checkpointer import PostgresCheckpointer
 
 # workflows that one transaction may lock: for each the server keeps a lock in memory until the
@@ -76,6 +79,47 @@ class PostgresClient:
         return self._checkpointer.entry(
             workflow, value, await self._call(sql.ADD, params, locks=asked)
         )
+
+    async def start_many(self, starts: Sequence[Start], /) -> Sequence[Recorded]:
+        """Starts workflows, and returns the stored input of each.
+
+        Clauses: [STA-ATOMIC] [STA-ONCE] [STA-QUEUE] [STA-DELAY] [STA-AHEAD]
+
+        Raises: `NotEncodable`.
+        """
+        coding = self._checkpointer.coding
+        encoded = [EncodedStart.of(start, coding, self._queue) for start in starts]
+        firsts = first_of_each(encoded)
+        rows: Rows = []
+        for group in in_groups([(*start.params, self._alone) for start in firsts]):
+            rows += await self._call(*together(sql.START, group), locks=False)
+        inputs = {
+            start.workflow: start.stored if earlier is None else text(earlier)
+            for start, (earlier,) in zip(firsts, rows, strict=True)
+        }
+        return [start.recorded(coding, inputs[start.workflow]) for start in encoded]
+
+    async def deliver_or_start(
+        self, start: Start, message: object, /, *, once: str | None = None
+    ) -> Entry[object]:
+        """Adds a message to the inbox, and starts the workflow unless it is running.
+
+        Clauses: [STA-DELIVER] [STA-AGAIN] [STA-REPEAT]
+
+        Raises: `NotEncodable`, `NotAsked`, and `ValueError` when the inbox is full.
+        """
+        coding, workflow = self._checkpointer.coding, start.workflow
+        encoded = EncodedStart.of(start, coding, self._queue)
+        check_once(once)
+        stored, message = coding.encode(workflow, INBOX, message)
+        token: object = None
+        life: str | None = None
+        while True:  # once more only if the workflow has finished, and each time it did so again
+            params = *encoded.params, self._alone, stored, once, token, life
+            ((*added, token),) = await self._call(sql.DELIVER_OR_START, params, locks=True)
+            if token is None:
+                return self._checkpointer.entry(workflow, message, [tuple(added)])
+            life, _ = coding.encode(workflow, LIFE, token)
 
     async def delete(self, workflow: str, /) -> int:
         """Forgets the workflow, whatever it is doing, and returns how many records it had.
@@ -156,3 +200,4 @@ class JoinedClient(PostgresClient):
 
 
 _: type[Client] = JoinedClient
+_starter: type[Starter] = JoinedClient

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
 from typing import cast
 
@@ -14,6 +16,11 @@ def span(duration: timedelta) -> str:
     A day is not 24 hours when a session's clock is changed.
     """
     return f"{duration // _MICROSECOND} microseconds"
+
+
+def tags_as_json(tags: Mapping[str, str | None] | None) -> str | None:
+    """Returns tags as a JSON object, or `None` if there are none."""
+    return json.dumps(dict(tags)) if tags else None
 
 
 def text(value: object) -> str:

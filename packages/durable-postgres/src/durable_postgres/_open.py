@@ -48,13 +48,16 @@ async def open(
     codec: CheckpointCodec[str] | None = None,
     create: bool = True,
     connections: int = 8,
+    retention: timedelta | None = None,
 ) -> AsyncGenerator[PostgresDurable]:
     """Opens the store at a URL, with a pool of its own.
 
     Use it as `async with durable_postgres.open("postgresql://…") as store: …`.
 
-    `connections` is the size of the pool; `create=False` verifies the schema and issues no DDL. An
-    application that has a pool gives it to `PostgresDurable.on(pool)` instead.
+    `connections` is the size of the pool; `create=False` verifies the schema and issues no DDL.
+    `retention` is how long a finished workflow is kept: for ever by default.
+
+    An application that has a pool gives it to `PostgresDurable.on(pool)` instead.
     """
     check_url(url)
     try:
@@ -75,7 +78,13 @@ async def open(
     async with (
         pool,
         PostgresDurable.on(
-            pool, schema=schema, queue=queue, lease=lease, codec=codec, create=create
+            pool,
+            schema=schema,
+            queue=queue,
+            lease=lease,
+            codec=codec,
+            create=create,
+            retention=retention,
         ) as durable,
     ):
         yield durable

@@ -3,15 +3,34 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from typing import TypeAlias
 
 from psycopg.errors import LockNotAvailable
 
 from durable_postgres import sql
 from durable_postgres._driver import Params
 
+Call: TypeAlias = tuple[object, ...]  # the parameters of one call of a statement
 
-def together(text: str, calls: Sequence[Params]) -> tuple[str, Params]:
+GROUP = 256  # calls in one statement at most,
+SIZE = 1_000_000  # and so many characters, unless a single call is larger
+
+
+def in_groups(calls: Sequence[Call]) -> Iterator[Sequence[Call]]:
+    """Divides calls into groups, each of which fits into one statement."""
+    begin = size = 0
+    for end, call in enumerate(calls):
+        length = sum(len(one) for one in call if isinstance(one, str))
+        if end > begin and (end - begin >= GROUP or size + length > SIZE):
+            yield calls[begin:end]
+            begin, size = end, 0
+        size += length
+    if calls:
+        yield calls[begin:]
+
+
+def together(text: str, calls: Sequence[Call]) -> tuple[str, Call]:
     """Returns one statement and its parameters for some calls of a statement of `sql.GROUPED`.
 
     It gives one row for each.
