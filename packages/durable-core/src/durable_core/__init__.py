@@ -118,10 +118,14 @@ _DEPRECATED = ("dict_of", "fork", "list_of", "moment", "nothing")
 __path__.append(os.path.join(os.path.dirname(__file__), "_compat", "modules"))
 
 
-def __getattr__(name: str) -> object:
+def _load(name: str) -> object:
     """Loads the engine on demand: a web handler that only starts workflows does without it."""
     if name in _DEPRECATED:
         return former_names(__name__, "durable_core._compat.names")(name)
     if name not in _ENGINE:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     return getattr(import_module(f"{__name__}.{_ENGINE[name]}"), name)
+
+
+if not TYPE_CHECKING:  # or type checkers would accept any name
+    __getattr__ = _load

@@ -138,7 +138,7 @@ def _without_library_frames(trace: TracebackType | None) -> TracebackType | None
 
 
 def _is_library_frame(frame: FrameType) -> bool:
-    return str(frame.f_globals.get("__name__")).startswith(_LIBRARY_PACKAGES)
+    return str(frame.f_globals.get("__name__")).partition(".")[0] in _LIBRARY_PACKAGES
 
 
 def is_marked_final(error: BaseException) -> bool:

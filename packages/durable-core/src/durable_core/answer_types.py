@@ -37,11 +37,14 @@ class AnswerType(Value):
         description: The format in words, such as "a date such as 2026-12-25"; empty where
             `plain_types` says it all.
         fields: The fields, if it takes one class.
+        kinds: What the value may be, also where `plain_types` is empty: "bool", "int", "float",
+            "str", "null" and so on. Dates, decimals and UUIDs are "str". It may be empty.
     """
 
     plain_types: str
     description: str
     fields: tuple[AnswerField, ...]
+    kinds: tuple[str, ...] = ()
 
 
 def answer_type(wait_type: str, /) -> AnswerType:
@@ -60,7 +63,9 @@ def answer_type(wait_type: str, /) -> AnswerType:
         return AnswerType(plain_types, "", ())
     members = _members(shape)
     fields = members[0].get("fields", ()) if len(members) == 1 else ()
-    return AnswerType(plain_types, describe(shape), tuple(map(_field, fields)))
+    names = [one.get("type", "") for one in _alternatives(shape)]
+    kinds = tuple("str" if name in _TEXTS else name for name in names)
+    return AnswerType(plain_types, describe(shape), tuple(map(_field, fields)), kinds)
 
 
 def _field(field: FieldShape) -> AnswerField:

@@ -38,6 +38,7 @@ from durable_core.contract import Failed, Finished, Value
 from durable_core.keys import AGAIN, BEGAN, CANCEL, CANCELLED, CHILD, ENDED, FAILED, call_of
 
 __all__ = [
+    "RUNNING_STEP",
     "Attempt",
     "CancellationPoint",
     "CrashCount",
@@ -72,6 +73,9 @@ __all__ = [
     "read_outcome",
     "reported_failure",
 ]
+
+RUNNING_STEP = "running"
+"""The `type` of a `Wait` that stands for a running step. Its `due` is when the step began."""
 
 # Records that arrive from outside, or only note an order: they show no progress of a pass.
 _NO_PROGRESS = (keys.INBOX, CANCEL, ENDED, keys.ORDER)

@@ -91,3 +91,12 @@ def _(_real, _store):
 @breaks("RUN-TOLD", "durable_core.client:_exists", "a reader waits for a deleted workflow")
 async def _(_real, _durable, _workflow):
     return True
+
+
+@breaks(
+    "RUN-WORK-RUNNING",
+    "durable_core._worker.running_steps:RunningSteps.sample",
+    "no running step is shown",
+)
+def _(_real, _running, _steps, _now):
+    return ()

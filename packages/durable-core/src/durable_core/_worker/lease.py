@@ -5,6 +5,7 @@ from typing import Generic
 
 from durable_core._engine.claim import Claim
 from durable_core._worker.outage import Outage
+from durable_core._worker.running_steps import RunningSteps
 from durable_core._worker.settings import WorkerSettings, heartbeat_interval
 from durable_core.contract import E, Turn, Wait
 from durable_core.errors import Fenced
@@ -27,7 +28,8 @@ class Lease(Generic[E]):
         next_renewal: When the next heartbeat is due, by the worker's monotonic clock.
         is_unconfirmed: Whether a renewal was sent, and none has been confirmed since.
         published_waits: The values that the store knows the workflow to wait for while its steps
-            run. [DUR-KEEP-SAID]
+            run, and those steps. [DUR-KEEP-SAID]
+        running_steps: Since when the steps of the pass have run.
     """
 
     def __init__(
@@ -43,6 +45,7 @@ class Lease(Generic[E]):
         self.next_renewal: float = now + heartbeat_interval(settings)
         self.is_unconfirmed: bool = False
         self.published_waits: tuple[Wait, ...] = ()
+        self.running_steps: RunningSteps = RunningSteps(turn.holder.at, now)
 
     @property
     def has_expired(self) -> bool:

@@ -167,15 +167,17 @@ class ActiveTurn(Generic[E]):
 
     def needs_renewal(self, now: float) -> bool:
         """Returns whether a heartbeat is due, or would bring the store news."""
-        return self.lease.next_renewal <= now or self._unpublished_waits() is not None
+        return self._unpublished_waits() is not None or self.lease.next_renewal <= now
 
     def _unpublished_waits(self) -> tuple[Wait, ...] | None:
-        """Returns the values that the workflow waits for, if a heartbeat is to publish them."""
+        """Returns the open questions and slow steps, if a heartbeat is to publish them."""
         waits: tuple[Wait, ...] = ()
         if self._pass is not None and self.decision is None:
-            if not self._pass.calls.is_steady:
+            calls = self._pass.calls
+            running = self.lease.running_steps.sample(calls.effects, self._settings.monotonic())
+            if not calls.is_steady:
                 return None
-            waits = self._pass.calls.questions
+            waits = calls.questions + running
         if waits == self.lease.published_waits or self.lease.is_unconfirmed:
             return None
         return waits
