@@ -1,0 +1,12 @@
+"""Reads durations, times and answers as people type them.
+
+The CLI and the web console use these functions, and so can an application's own forms and
+settings. Each refuses ambiguous text with a `ValueError` that names the cause. For store URLs, see
+`durable_core.urls.normalize`.
+"""
+
+from durable_console.inputs._answers import parse_answer
+from durable_console.inputs._durations import parse_duration
+from durable_console.inputs._times import parse_time
+
+__all__ = ["parse_answer", "parse_duration", "parse_time"]

@@ -1,0 +1,129 @@
+"""Reads a value for a workflow: JSON, or an ordinary spelling that has only one meaning."""
+
+import ast
+import io
+import json
+import re
+import tokenize
+import warnings
+from contextlib import suppress
+from dataclasses import dataclass
+from itertools import pairwise
+
+from durable_core.answer_types import answer_type
+
+_YES_OR_NO = {"yes": True, "y": True, "on": True, "no": False, "n": False, "off": False}
+_CONSTANTS = {"true": True, "false": False, "null": None, "none": None}
+_ALTERNATIVE = re.compile(r'"(?:[^"\\]|\\.)*"|[^|]+')
+_NUMBER_WITH_SEPARATORS = re.compile(r"[+-]?\d[\d.]*[,'\s][\d.,'\s]*\d")
+
+
+@dataclass(frozen=True, slots=True)
+class _Wanted:
+    """What a wait takes: kinds of values, such as "bool", and certain texts."""
+
+    kinds: frozenset[str]
+    texts: tuple[str, ...]
+
+    @classmethod
+    def of(cls, wait_type: str) -> "_Wanted":
+        takes = answer_type(wait_type)
+        alternatives: list[str] = _ALTERNATIVE.findall(takes.plain_types) or list(takes.kinds)
+        texts = tuple(json.loads(one) for one in alternatives if one.startswith('"'))
+        return cls(frozenset(one for one in alternatives if not one.startswith('"')), texts)
+
+    @property
+    def is_text(self) -> bool:
+        kinds = self.kinds - {"null"}
+        return kinds == {"str"} or (not kinds and bool(self.texts))
+
+
+def parse_answer(text: str, wait_type: str = "", /) -> object:
+    """Reads a typed value: JSON, or Python's spelling, such as `True` or `{'seats': 2,}`.
+
+    With the type of the wait, `yes` and `no` are booleans, a choice may have any letter case, and
+    text needs no quotation marks. Nothing else is guessed, because an answer cannot be changed.
+
+    Args:
+        text: What was typed.
+        wait_type: The `type` of the `Wait` that the value is for, as `status` lists it.
+
+    Returns:
+        A value that JSON can hold. `answer` checks it against the wait.
+
+    Raises:
+        ValueError: The text is not a value, or is ambiguous, such as `1,500`.
+
+    Example:
+        ```python
+        (wait,) = (await status(store, "refund/7")).waiting
+        await answer(store, "refund/7", wait.key, parse_answer("Yes", wait.type))
+        ```
+    """
+    wanted = _Wanted.of(wait_type)
+    with suppress(json.JSONDecodeError):
+        value: object = json.loads(text)
+        is_wanted_null = value is None and "null" in wanted.kinds
+        if not wanted.is_text or isinstance(value, str) or is_wanted_null:
+            return value
+    typed = text.strip()
+    choices = [choice for choice in wanted.texts if choice.casefold() == typed.casefold()]
+    if len(choices) == 1 and "str" not in wanted.kinds:
+        return choices[0]
+    if wanted.is_text:
+        return text
+    if "bool" in wanted.kinds and typed.lower() in _YES_OR_NO:
+        return _YES_OR_NO[typed.lower()]
+    try:
+        return _read_literal(typed)
+    except (ValueError, SyntaxError, tokenize.TokenError, RecursionError):
+        raise ValueError(_explain(typed, wanted)) from None
+
+
+def _read_literal(typed: str) -> object:
+    source = re.sub("^\N{MINUS SIGN}", "-", typed)
+    tokens = [
+        token.type
+        for token in tokenize.generate_tokens(io.StringIO(source).readline)
+        if token.type != tokenize.NL
+    ]
+    # Python would drop a comment, and join two texts between which a comma is missing
+    if tokenize.COMMENT in tokens or (tokenize.STRING, tokenize.STRING) in pairwise(tokens):
+        raise ValueError(typed)
+    with warnings.catch_warnings(action="error"):  # an unknown escape
+        return _value_of(ast.parse(source, mode="eval").body)
+
+
+def _value_of(node: ast.expr | None) -> object:
+    match node:
+        case ast.Constant(None | bool() | int() | float() | str() as value):
+            return value
+        case ast.Name(name) if name.lower() in _CONSTANTS:
+            return _CONSTANTS[name.lower()]
+        case ast.UnaryOp(ast.USub() | ast.UAdd() as sign, ast.Constant(int() | float() as number)):
+            return -number if isinstance(sign, ast.USub) else number
+        case ast.List(items):
+            return [_value_of(item) for item in items]
+        case ast.Dict(names, values) if all(isinstance(_value_of(name), str) for name in names):
+            return dict(zip(map(_value_of, names), map(_value_of, values), strict=True))
+        case _:
+            raise ValueError("JSON has no such value")
+
+
+def _explain(typed: str, wanted: _Wanted) -> str:
+    shown = repr(typed[:80])
+    if _NUMBER_WITH_SEPARATORS.fullmatch(typed):
+        return (
+            f"{shown} is ambiguous as a number: leave out separators of thousands, and write "
+            "decimals with a point, as in 1500 or 1.5"
+        )
+    if typed.lower() in _YES_OR_NO:
+        meant = json.dumps(_YES_OR_NO[typed.lower()])
+        return f"{shown} is not JSON: write {meant}, or put text into quotation marks"
+    if typed.startswith(("{", "[")):
+        return f"{shown} is not valid JSON: check its quotation marks, commas and brackets"
+    if wanted.kinds and wanted.kinds <= {"int", "float", "null"}:
+        return f"{shown} is not a number: write it like 12 or -1.5"
+    if wanted.kinds and wanted.kinds <= {"bool", "null"}:
+        return f"{shown} is neither yes nor no"
+    return f"{shown} is not JSON: put text into quotation marks"

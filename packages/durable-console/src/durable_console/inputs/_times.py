@@ -1,0 +1,166 @@
+"""Reads a point in time.
+
+The grammar is our own, because dateutil drops a zone that it does not know and guesses the order
+of `01/02/2026`, and dateparser slows the start of every command.
+"""
+
+import re
+from contextlib import suppress
+from datetime import UTC, date, datetime, time, timedelta, tzinfo
+from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
+
+from durable_console.inputs._durations import Ambiguous, parse_duration
+
+_DAY = timedelta(days=1)
+_NAMED_DAYS = {"yesterday": -_DAY, "today": timedelta(0), "tomorrow": _DAY}
+_WEEKDAYS = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
+_DATE_FORMATS = ("%Y-%m-%d", "%Y/%m/%d", "%Y.%m.%d", "%d %b %Y", "%d %B %Y", "%b %d %Y", "%B %d %Y")
+_ZONE = re.compile(r"\s*(UTC|GMT|(?<=\d)Z|(?<=\s)[+-]\d\d:?\d\d|(?<=\s)[A-Z]+/[\w/+-]+)$", re.I)
+_CLOCK = re.compile(
+    r"(?:^|\s)(?:at )?(?P<hour>\d{1,2})(?::(?P<minute>\d\d)(?::(?P<second>\d\d(?:\.\d+)?))?)?"
+    r" ?(?:(?P<half>[ap])\.?m\.?)?$"
+)
+
+
+def parse_time(
+    text: str, /, now: datetime, *, zone: tzinfo | None = None, future: bool = False
+) -> datetime:
+    """Reads a time such as `14:00`, `2pm`, `yesterday`, `monday 9am`, `2026-12-01` or `2h ago`.
+
+    A day without a time of day means its start. A zone may follow: `UTC`, `+02:00` or
+    `Europe/Berlin`.
+
+    Args:
+        text: What was typed.
+        now: The current time, with a zone.
+        zone: The zone of a time that names none. By default, that of this machine.
+        future: Whether a bare duration, time of day or weekday lies ahead. By default `2h` is two
+            hours ago, and `14:00` the last time that it was 14:00.
+
+    Returns:
+        A time with a zone.
+
+    Raises:
+        ValueError: The text is not a time, or is ambiguous, such as `01/02/2026` or `14:00 CST`.
+
+    Example:
+        ```python
+        await store.sweep(parse_time("30 days ago", await store.scheduler.now()))
+        ```
+    """
+    typed = " ".join(text.split())
+    try:
+        return (
+            _read_iso(typed, zone)
+            or _read_relative(typed, now, future=future)
+            or _read_calendar(typed, now, zone, future=future)
+        )
+    except Ambiguous:
+        raise
+    except (ValueError, OverflowError, ZoneInfoNotFoundError):
+        raise ValueError(
+            f"{text[:80]!r} is not a time: write 14:00, 30d, 2h, yesterday or 2026-12-01"
+        ) from None
+
+
+def _read_iso(typed: str, zone: tzinfo | None) -> datetime | None:
+    try:
+        read = datetime.fromisoformat(typed.upper())
+    except ValueError:
+        return None
+    return read if read.tzinfo else _in_zone(read, zone)
+
+
+def _read_relative(typed: str, now: datetime, *, future: bool) -> datetime | None:
+    if typed.lower() == "now":
+        return now
+    if ahead := re.fullmatch(r"in (.+)", typed, re.I):
+        return now + parse_duration(ahead[1])
+    if ago := re.fullmatch(r"(.+) ago", typed, re.I):
+        return now - parse_duration(ago[1])
+    if ":" in typed:  # a time of day
+        return None
+    try:
+        duration = parse_duration(typed)
+    except Ambiguous:
+        raise
+    except ValueError:
+        return None
+    return now + duration if future else now - duration
+
+
+def _read_calendar(typed: str, now: datetime, zone: tzinfo | None, *, future: bool) -> datetime:
+    _refuse_ambiguous(typed)
+    if named_zone := _ZONE.search(typed):
+        zone = _read_zone(named_zone[1])
+        typed = typed[: named_zone.start()]
+    words = typed.lower().replace(",", " ").replace("noon", "12:00").replace("midnight", "0:00")
+    day, clock = _split_clock(" ".join(words.split()))
+    if not day and clock is None:
+        raise ValueError(typed)
+    today = now.astimezone(zone).date()
+    candidates = [
+        _in_zone(datetime.combine(candidate, clock or time()), zone)
+        for candidate in _possible_days(day, today)
+    ]
+    if len(candidates) == 1:
+        return candidates[0]
+    if future:
+        return min(candidate for candidate in candidates if candidate > now)
+    return max(candidate for candidate in candidates if candidate <= now)
+
+
+def _refuse_ambiguous(typed: str) -> None:
+    if re.match(r"\d{1,2}[./-]\d{1,2}[./-]\d{2,4}\b", typed):
+        advice = "the day or the month may come first: write the date as 2026-12-01"
+    elif re.search(r"[\dm] (?!GMT|SAT|AUGUST)[A-Z]{2,3}T$", typed, re.I):
+        advice = "zones share abbreviations: write UTC, +02:00 or Europe/Berlin"
+    else:
+        return
+    raise Ambiguous(f"{typed[:80]!r} is ambiguous, because {advice}")
+
+
+def _read_zone(name: str) -> tzinfo | None:
+    if name.startswith(("+", "-")):
+        return time.fromisoformat(f"00:00{name}").tzinfo
+    return ZoneInfo(name) if "/" in name else UTC
+
+
+def _split_clock(words: str) -> tuple[str, time | None]:
+    """Returns the words for the day, and the time of day that follows them."""
+    found = _CLOCK.search(words)
+    if found is None or not (found["minute"] or found["half"]):
+        return words, None
+    hour = int(found["hour"])
+    if found["half"]:
+        if not 1 <= hour <= 12:
+            raise ValueError(words)
+        hour = hour % 12 + (12 if found["half"] == "p" else 0)
+    clock = time.fromisoformat(f"{hour:02}:{found['minute'] or '00'}:{found['second'] or '00'}")
+    return words[: found.start()].strip(), clock
+
+
+def _possible_days(day: str, today: date) -> list[date]:
+    """Returns the day that is meant or, for a weekday or no day, those around today."""
+    if day in _NAMED_DAYS:
+        return [today + _NAMED_DAYS[day]]
+    around = [today + offset * _DAY for offset in range(-7, 8)]
+    if not day:
+        return around
+    first_word, _, rest = day.partition(" ")
+    weekdays = [name for name in _WEEKDAYS if first_word in (name, name[:3])]
+    if not weekdays:
+        return [_read_date(day)]
+    days = [_read_date(rest)] if rest else around
+    return [one for one in days if _WEEKDAYS[one.weekday()] in weekdays]
+
+
+def _read_date(day: str) -> date:
+    for form in _DATE_FORMATS:
+        with suppress(ValueError):
+            return datetime.strptime(day, form).replace(tzinfo=UTC).date()
+    raise ValueError(day)
+
+
+def _in_zone(naive: datetime, zone: tzinfo | None) -> datetime:
+    return naive.replace(tzinfo=zone) if zone else naive.astimezone()
