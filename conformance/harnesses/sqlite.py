@@ -152,6 +152,7 @@ class SqliteHarness(Harness[SqliteEffect]):
             "stall",
             "streams",
             "places",
+            "retention",
         }
     )
     lacks: ClassVar[Mapping[Hook, str]] = {
@@ -159,7 +160,6 @@ class SqliteHarness(Harness[SqliteEffect]):
         "wire": "its client is the store: no reply can be lost",
         "kill": "it has no server",
         "loss": "a claim's storage cannot be lost",
-        "retention": "nothing expires",
         "clock": "its clock is the machine's",
     }
     window = timedelta(milliseconds=200)
@@ -170,7 +170,12 @@ class SqliteHarness(Harness[SqliteEffect]):
     def built(self, at: Opening) -> SqliteDurable:
         """Give an instance on the case's file."""
         return SqliteDurable.at(
-            path_of(at), queue=at.queue, lease=at.lease, codec=at.codec, busy_timeout=BUSY
+            path_of(at),
+            queue=at.queue,
+            lease=at.lease,
+            codec=at.codec,
+            busy_timeout=BUSY,
+            retention=at.retention,
         )
 
     @asynccontextmanager
@@ -221,7 +226,8 @@ class SplitSqliteHarness(SqliteHarness):
     """Two halves on one file, each by itself, as a stranger would give them, put together."""
 
     name = "Sqlite, split"
-    offers = SqliteHarness.offers - {"joined", "halves"}
+    offers = SqliteHarness.offers - {"joined", "halves", "retention"}
+    lacks: ClassVar[Mapping[Hook, str]] = {**SqliteHarness.lacks, "retention": "nothing expires"}
 
     def given(self, durable: SqliteDurable) -> Durable[SqliteEffect]:
         return SplitDurable(durable.checkpointer, durable.scheduler)

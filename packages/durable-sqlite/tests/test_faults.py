@@ -379,12 +379,12 @@ async def test_a_schema_that_is_newer(path: Path) -> None:
     """
     async with SqliteDurable.at(path) as durable:
         await durable.checkpointer.connection.write(
-            lambda tx: tx.execute("INSERT INTO workflow_schema VALUES (999, 2)").rowcount
+            lambda tx: tx.execute("INSERT INTO workflow_schema VALUES (999, 998)").rowcount
         )
     for create in (True, False):
         durable = SqliteDurable.at(path, create=create)
         with pytest.raises(
-            SchemaMismatch, match=r"version 999, .* knows version 2, .* knows 1: upgrade"
+            SchemaMismatch, match=r"version 999, .* knows version 998, .* knows \d+: upgrade"
         ):
             await durable.prepare()
         await durable.aclose()

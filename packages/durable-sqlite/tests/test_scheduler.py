@@ -98,7 +98,6 @@ async def test_next_deep_plans_by_index(scheduler: SqliteScheduler) -> None:
     for statement, arguments in (
         (sql.NEXT_DUE, ("q",)),
         (sql.NEXT_DELIVERY, ("q", 1, 1)),
-        (sql.NEXT_TURNS, ("q", 1, 1)),
         (sql.TAKE, (1, 1, 1, 0, 1, "w", "q")),
         (sql.CLAIM_ROW, ("w",)),
         (sql.DELIVERY_ROW, ("w", "q", 1)),

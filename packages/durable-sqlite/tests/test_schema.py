@@ -64,16 +64,18 @@ def test_schema_is_printed_as_it_is_applied(path: Path, tmp_path: Path) -> None:
     assert "usage" in wrong.stderr
 
 
+FOLLOWING = schema.VERSION + 1
 NEXT = """
 CREATE TABLE workflow_note (id INTEGER PRIMARY KEY) STRICT;
-INSERT INTO workflow_schema (version, oldest) VALUES (2, {oldest});
+INSERT INTO workflow_schema (version, oldest) VALUES ({version}, {oldest});
 """
 
 
 def next_release(monkeypatch: pytest.MonkeyPatch, oldest: int) -> None:
     """Turns this code into that of a next version, which `oldest` can still work with."""
-    scripts = (schema.migrations()[0], NEXT.format(oldest=oldest))
-    monkeypatch.setattr(schema, "VERSION", 2)
+    scripts = (*schema.migrations(), NEXT.format(version=FOLLOWING, oldest=oldest))
+    monkeypatch.setattr(schema, "VERSION", FOLLOWING)
+    monkeypatch.setattr(schema, "USABLE", oldest)
     monkeypatch.setattr(schema, "migrations", lambda: scripts)
 
 
@@ -99,11 +101,13 @@ async def test_a_release_that_needs_its_schema(path: Path, monkeypatch: pytest.M
     """
     await made(path)
     with monkeypatch.context() as patch:
-        next_release(patch, oldest=2)
+        next_release(patch, oldest=FOLLOWING)
         with pytest.raises(SchemaMismatch, match="lacks tables"):
             await made_elsewhere(path)
         await made(path)
-    with pytest.raises(SchemaMismatch, match="needs a durable-sqlite that knows version 2"):
+    with pytest.raises(
+        SchemaMismatch, match=f"needs a durable-sqlite that knows version {FOLLOWING}"
+    ):
         await made(path)
 
 
@@ -152,7 +156,7 @@ async def test_schema_is_applied_once_by_whoever_comes_first(
             assert process.wait(30) == 0
         connection = sqlite3.connect(path)
         assert connection.execute("SELECT version FROM workflow_schema").fetchall() == [
-            (schema.VERSION,)
+            (version + 1,) for version in range(schema.VERSION)
         ]
         connection.close()
         async with SqliteDurable.at(path) as durable:

@@ -9,12 +9,12 @@ from datetime import datetime
 from typing import get_args
 
 from durable_core.contract import Failure, Listed, Minute, State, Wait, WorkerSeen
-from durable_sqlite import _claims, _records, sql
+from durable_sqlite import _claims, _records, schema, sql
 from durable_sqlite._transaction import Tx, moment, moment_or_none
 
 _PART = 200  # workflows that are discarded in one commit
 _MINUTE = 60_000_000
-_LATELY = 5 * _MINUTE
+LATELY = 5 * _MINUTE
 STATES: tuple[State, ...] = get_args(State)
 
 Place = tuple[int, str]
@@ -44,6 +44,7 @@ def find(tx: Tx, workflow: str, own: str | None = None) -> Listed | None:
         worker,
         moved,
         queue,
+        lapses,
     ) = rows[0]
     return Listed(
         workflow=workflow,
@@ -60,6 +61,7 @@ def find(tx: Tx, workflow: str, own: str | None = None) -> Listed | None:
         worker=worker or "",
         moved=moment_or_none(moved),
         other_queue="" if own is None or queue in (None, own) else queue,
+        lapses=lapses,
     )
 
 
@@ -72,7 +74,7 @@ def _waits(stored: str | None) -> tuple[Wait, ...]:
 
 
 @contextmanager
-def _one_moment(tx: Tx) -> Generator[None]:
+def one_moment(tx: Tx) -> Generator[None]:
     """Makes all statements in the block read the same snapshot."""
     tx.execute(sql.SNAPSHOT)
     try:
@@ -81,32 +83,10 @@ def _one_moment(tx: Tx) -> Generator[None]:
         tx.execute(sql.COMMIT)
 
 
-def workflows(
-    tx: Tx, own: str, prefix: str, state: State | None, after: str | None, limit: int
-) -> list[Listed]:
-    """Returns a page as it is at one moment. [CAT-LIST]"""
-    found: list[Listed] = []
-    # no id has a NUL, so this comes next
-    low = prefix if after is None or after < prefix else after + "\0"
-    values = {"now": tx.now, "high": prefix + "\U0010ffff\U0010ffff", "limit": limit}
-    statement = sql.IDS if state is None else sql.IDS_IN[state]
-    with _one_moment(tx):
-        while len(found) < limit:
-            ids: list[str] = [
-                workflow for (workflow,) in tx.execute(statement, {**values, "low": low}).fetchall()
-            ]
-            listed = (find(tx, workflow, own) for workflow in ids)
-            found += [one for one in listed if one is not None and state in (None, one.state)]
-            if len(ids) < limit:
-                break
-            low = ids[-1] + "\0"
-    return found[:limit]
-
-
 def recent(tx: Tx, own: str, before: Place, limit: int) -> list[Listed]:
     """Returns the workflows whose last pass began or ended latest. [CAT-RECENT]"""
     found: list[Listed] = []
-    with _one_moment(tx):
+    with one_moment(tx):
         while len(found) < limit:
             values = {"moved": before[0], "workflow": before[1], "limit": limit}
             rows: list[Place] = tx.execute(sql.RECENT, values).fetchall()
@@ -123,7 +103,7 @@ def due(tx: Tx, own: str, before: int, limit: int) -> list[Listed]:
     """Returns the workflows that have been due for longest. [CAT-DUE]"""
     found: list[Listed] = []
     passed_over, looked_at = 0, limit
-    with _one_moment(tx):
+    with one_moment(tx):
         while len(found) < limit == looked_at:  # among those that are due, some may be held
             values = {"before": min(before, tx.now), "limit": limit, "passed_over": passed_over}
             ids: list[str] = [workflow for (workflow,) in tx.execute(sql.DUE, values).fetchall()]
@@ -140,7 +120,7 @@ def due(tx: Tx, own: str, before: int, limit: int) -> list[Listed]:
 def counts(tx: Tx) -> dict[State, int]:
     """Returns how many workflows are in each state. [CAT-COUNTS]"""
     now = {"now": tx.now}
-    with _one_moment(tx):
+    with one_moment(tx):
         wakeups, one_queue, failed, due, running = tx.execute(sql.WAKEUPS, now).fetchone()
         retrying: int = tx.execute(sql.RETRYING, now).fetchone()[0]
         several: dict[str, int] = (
@@ -170,7 +150,7 @@ def counts(tx: Tx) -> dict[State, int]:
 
 def ended(tx: Tx, since: int) -> list[Minute]:
     """Returns how many workflows ended in each minute. [CAT-ENDED]"""
-    with _one_moment(tx):
+    with one_moment(tx):
         finished: dict[int, int] = dict(tx.execute(sql.ENDED, {"since": since}).fetchall())
         failed: dict[int, int] = dict(tx.execute(sql.GIVEN_UP_AT, {"since": since}).fetchall())
     minutes = sorted(finished.keys() | failed.keys())
@@ -180,15 +160,18 @@ def ended(tx: Tx, since: int) -> list[Minute]:
     ]
 
 
-def asked(tx: Tx, worker: str) -> None:
-    """Notes that a worker asked for work."""
-    tx.execute(sql.FORGET_WORKERS, (tx.now - _LATELY,))
+def asked(tx: Tx, worker: str, queue: str) -> None:
+    """Notes that a worker asked a queue for work. [CAT-WORKERS] [QUE-LIST]"""
+    tx.execute(sql.FORGET_WORKERS, (tx.now - LATELY,))
     tx.execute(sql.WORKER_ASKED, (worker, tx.now))
+    if schema.is_current(tx):
+        tx.execute(sql.FORGET_QUEUES, (tx.now - LATELY,))
+        tx.execute(sql.QUEUE_ASKED, (queue, tx.now))
 
 
 def workers(tx: Tx) -> list[WorkerSeen]:
     """Returns the workers that hold a workflow or asked for one lately. [CAT-WORKERS]"""
-    rows = tx.execute(sql.WORKERS, {"now": tx.now, "lately": tx.now - _LATELY}).fetchall()
+    rows = tx.execute(sql.WORKERS, {"now": tx.now, "lately": tx.now - LATELY}).fetchall()
     return [WorkerSeen(worker, moment(at), holds) for worker, at, holds in rows]
 
 

@@ -4,21 +4,23 @@ from __future__ import annotations
 
 import os
 import sqlite3
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from datetime import timedelta
 from typing import TypeVar, TypeVarTuple
 
-from durable_core.contract import Client, Entry, Recorded
+from durable_core.contract import Client, Entry, Recorded, Start
 from durable_core.deprecation import accepts_former_name
 from durable_core.errors import Misconfigured, ReservedKey
-from durable_core.keys import INBOX, check_ahead, check_once, check_open_key, check_workflow
-from durable_sqlite import _turns, schema, sql
-from durable_sqlite._coding import SqliteCoding
+from durable_core.keys import INBOX, INPUT, check_ahead, check_once, check_open_key, check_workflow
+from durable_sqlite import _starts, _turns, schema, sql
+from durable_sqlite._coding import SqliteCoding, Stored
 from durable_sqlite._process_lock import Alive
 from durable_sqlite._transaction import Clock, Tx, micros
 
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
+
+_STARTS = 1_000  # in one commit at most, so that other writers get their turn
 
 
 class ClientHalf:
@@ -72,6 +74,37 @@ class ClientHalf:
             workflow, await self._write(_turns.deliver, self._queue, workflow, stored, once, asked)
         )
 
+    async def start_many(self, starts: Sequence[Start], /) -> Sequence[Recorded]:
+        """Starts workflows, and returns the stored input of each.
+
+        Clauses: [STA-ATOMIC] [STA-ONCE] [STA-QUEUE] [STA-DELAY] [STA-AHEAD]
+
+        Raises: `NotEncodable`.
+        """
+        encoded = [_starts.encode(start, self._queue, self._coding) for start in starts]
+        others: list[Stored | None] = []
+        for first in range(0, len(encoded), _STARTS):
+            others += await self._write(_starts.start_many, encoded[first : first + _STARTS])
+        return [
+            self._coding.recorded(start.workflow, INPUT, start.loaded, other)
+            for start, other in zip(encoded, others, strict=True)
+        ]
+
+    async def deliver_or_start(
+        self, start: Start, message: object, /, *, once: str | None = None
+    ) -> Entry[object]:
+        """Adds a message to the inbox, and starts the workflow unless it is running.
+
+        Clauses: [STA-DELIVER] [STA-AGAIN] [STA-REPEAT]
+
+        Raises: `NotEncodable`, `NotAsked`.
+        """
+        encoded = _starts.encode(start, self._queue, self._coding)
+        check_once(once)
+        stored, _ = self._coding.encode(start.workflow, INBOX, message)
+        entry = await self._write(_starts.deliver_or_start, encoded, stored, once, self._coding)
+        return self._coding.entry(start.workflow, entry)
+
     async def delete(self, workflow: str, /) -> int:
         """Forgets the workflow, whatever it is doing, and says how many records it had.
 
@@ -110,6 +143,7 @@ class JoinedClient(ClientHalf):
         self._refuse_without_transaction()
         with _plain_text(connection):
             self._refuse_other_file()
+            schema.adapt(self._tx)
 
     def __repr__(self) -> str:
         return f"JoinedClient({self._path!r}, queue={self._queue!r})"

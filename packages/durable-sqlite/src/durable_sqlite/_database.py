@@ -12,7 +12,7 @@ from collections.abc import Callable
 from types import TracebackType
 from typing import TypeVar, TypeVarTuple
 
-from durable_sqlite import sql
+from durable_sqlite import schema, sql
 from durable_sqlite._file import open_file, unless_busy
 from durable_sqlite._process_lock import Alive
 from durable_sqlite._transaction import Clock, Tx
@@ -98,6 +98,7 @@ class Database:
             if self._writes:
                 self._alive.open()
             self._tx = Tx(connection, self._clock, self._alive)
+            schema.adapt(self._tx)
             self._clock.go_on_from(self._tx.execute(sql.LAST_NUMBER_AT).fetchall()[0][0])
         return self._tx
 

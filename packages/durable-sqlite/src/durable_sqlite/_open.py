@@ -20,14 +20,15 @@ def open(
     synchronous: Synchronous = "FULL",
     busy_timeout: timedelta = BUSY_TIMEOUT,
     create: bool = True,
+    retention: timedelta | None = None,
 ) -> SqliteDurable:
     """Returns the store at a URL.
 
     Use it as `async with durable_sqlite.open("sqlite:///shop.db") as store: …`.
 
     Three slashes begin a relative path, four an absolute one; what is special in a URL is
-    percent-encoded. See `SqliteConnection` for the options. Raises: `Misconfigured` for a URL that
-    names no file.
+    percent-encoded. See `SqliteConnection` and `SqliteDurable` for the options. Raises:
+    `Misconfigured` for a URL that names no file.
     """
     path = _path_of(url)
     return SqliteDurable.at(
@@ -38,6 +39,7 @@ def open(
         synchronous=synchronous,
         busy_timeout=busy_timeout,
         create=create,
+        retention=retention,
     )
 
 

@@ -157,7 +157,7 @@ def restart(tx: Tx, workflow: str, token: int, value: Stored, life: Stored, afte
 
     Clauses: [CKP-RESTART] [DUR-RESTART-FENCED]
 
-    Unread messages, the parent and a pending cancellation stay.
+    Unread messages, the parent, the options of the start and a pending cancellation stay.
     """
     claim = _claims.unless_fenced(tx, workflow, token)
     if claim is None or not claim.held or recorded(tx, workflow, OUTCOME) is not None:
@@ -165,10 +165,7 @@ def restart(tx: Tx, workflow: str, token: int, value: Stored, life: Stored, afte
             raise Fenced(workflow, token, INPUT)
         return  # this restart has landed before
     staying = tx.execute(sql.STAYING, (workflow, after)).fetchall()
-    tx.execute(sql.FORGET_SENT, (workflow, tx.now - _REMEMBERED))
-    tx.execute(sql.SENT, (tx.now, workflow, after))
-    tx.execute(sql.LAST_GONE, (workflow,))
-    tx.execute(sql.DISCARD, (workflow,))
+    clear(tx, workflow, after)
     for key, message, at, once in staying:
         tx.execute(sql.RECORD, (workflow, key, message, at, None, None, None, once))
     write(tx, workflow, INPUT, value, claim)
@@ -176,8 +173,22 @@ def restart(tx: Tx, workflow: str, token: int, value: Stored, life: Stored, afte
     _claims.released(tx, workflow, claim, Said())
 
 
+def clear(tx: Tx, workflow: str, last_read: str | None = None) -> None:
+    """Removes the records for a new life. [DUR-RESTART-ONCE] [CKP-APPEND-ABOVE]
+
+    It remembers the senders' ids of the messages up to `last_read`, or of all.
+    """
+    last = last_message(tx, workflow) if last_read is None else last_read
+    tx.execute(sql.FORGET_SENT, (workflow, tx.now - _REMEMBERED))
+    tx.execute(sql.SENT, (tx.now, workflow, last))
+    tx.execute(sql.LAST_GONE, (workflow,))
+    tx.execute(sql.DISCARD, (workflow,))
+
+
 def discard(tx: Tx, workflow: str) -> int:
     """Forgets records and claim, and says how many records there were.
+
+    Triggers delete the tags and the priority.
 
     Clauses: [CKP-DISCARD-ALL] [CKP-DISCARD-FENCE]
     """

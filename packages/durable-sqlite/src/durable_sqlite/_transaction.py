@@ -62,6 +62,7 @@ class Tx:
         self.connection: sqlite3.Connection = connection
         self.execute: Callable[..., sqlite3.Cursor] = cursor.execute
         self.alive: Alive = alive
+        self.had_old_schema: bool = False  # when it was opened: see `schema.adapt`
         self._clock = clock
         self.now: int = 0
         self.due: bool = False

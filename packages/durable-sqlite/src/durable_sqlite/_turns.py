@@ -126,15 +126,14 @@ def _free(tx: Tx, queue: str, limit: int, look_at: int) -> list[Due] | None:
 
     Others that it finds are removed or put off.
     """
-    rows = tx.execute(sql.NEXT_TURNS, (queue, tx.now, look_at)).fetchall()
+    rows = _wakeups.in_order(tx, queue, look_at)
     free: list[Due] = []
-    for *due, finished, lapses in rows:
-        row = Due._make(due)
-        if finished:
+    for row in rows:
+        if row.is_finished:
             _wakeups.cancel(tx, row.workflow, queue)
         elif (
-            lapses is not None
-            and tx.now < lapses
+            row.held_until is not None
+            and tx.now < row.held_until
             and (held := _claims.live_until(tx, row.workflow)) is not None
         ):
             _wakeups.put_off(tx, row.workflow, queue, held)

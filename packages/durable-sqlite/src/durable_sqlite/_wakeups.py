@@ -17,6 +17,24 @@ class Due(NamedTuple):
     attempt: int
     lapses: int
     receipt: int | None
+    ahead: int  # the lasting priority of its workflow
+    is_finished: int
+    held_until: int | None  # when the claim on its workflow lapses, if one is held
+    is_unsorted: int  # whether any wakeup of the queue has to be moved ahead first
+
+
+class Taken(NamedTuple):
+    """A wakeup that is given out. `newer` says that it was made due since."""
+
+    newer: int
+    ahead: int
+
+
+def add(tx: Tx, workflow: str, queue: str, when: int, ahead: int) -> None:
+    """Makes the wakeup of a workflow that has none."""
+    due = _with_priority(tx, workflow, queue, when, ahead)
+    tx.execute(sql.ADD_WAKEUP, (workflow, queue, due))
+    tx.due = True
 
 
 def make_due(tx: Tx, workflow: str, queue: str, revive: bool = False, ahead: int = 0) -> None:
@@ -27,8 +45,7 @@ def make_due(tx: Tx, workflow: str, queue: str, revive: bool = False, ahead: int
     if revive:
         tx.execute(sql.REVIVE, (workflow, queue))
         tx.ended = True
-    due = tx.now - ahead
-    tx.execute(sql.MAKE_DUE, (workflow, queue, due, due))
+    tx.execute(sql.MAKE_DUE, (workflow, queue, tx.now, ahead))
     tx.due = True
 
 
@@ -40,15 +57,29 @@ def next_due(tx: Tx, queue: str) -> int | None:
 
 def due(tx: Tx, queue: str) -> Due | None:
     """Returns the wakeup that has been due longest. [SCH-NEXT-OLDEST] [SCH-NEXT-DEEP]"""
-    rows = tx.execute(sql.NEXT_DELIVERY, (queue, tx.now, 1)).fetchall()
-    return Due._make(rows[0]) if rows else None
+    candidates = in_order(tx, queue, 1)
+    return candidates[0] if candidates else None
+
+
+def in_order(tx: Tx, queue: str, limit: int) -> list[Due]:
+    """Returns the first due wakeups, after moving the urgent ones ahead. [STA-AHEAD]"""
+    rows = _first_due(tx, queue, limit)
+    if rows and rows[0].is_unsorted:
+        tx.execute(sql.MOVE_AHEAD, (queue, tx.now))
+        tx.execute(sql.MOVED_AHEAD, (queue, tx.now))
+        return _first_due(tx, queue, limit)
+    return rows
+
+
+def _first_due(tx: Tx, queue: str, limit: int) -> list[Due]:
+    return list(map(Due._make, tx.execute(sql.NEXT_DELIVERY, (queue, tx.now, limit))))
 
 
 def take(tx: Tx, queue: str, row: Due, receipt: int, lease: int) -> Delivery:
     """Gives it out under a receipt. [SCH-NEXT-ONE] [SCH-NEXT-LAPSED]"""
     lapsed = 0 if row.receipt is None else 1
     attempt, lapses = row.attempt + lapsed, row.lapses + lapsed
-    until = tx.now + lease
+    until = _with_priority(tx, row.workflow, queue, tx.now + lease, row.ahead)
     tx.execute(sql.TAKE, (until, until, attempt, lapses, receipt, row.workflow, queue))
     return Delivery(row.workflow, str(receipt), attempt, lapses, moment(row.due))
 
@@ -66,20 +97,24 @@ def wake_at(
 
     Clauses: [SCH-WAKE-ANSWERS] [SCH-WAKE-NEWER] [SCH-WAKE-STALE] [SCH-WAKE-CANCELLED]
     """
-    newer = _newer(tx, workflow, queue, receipt)
-    if newer is not None:
-        when = min(when, tx.now) if newer else when
-        tx.execute(sql.WAKE_AT, (when, when, attempt, lapses, workflow, queue))
+    taken = _taken(tx, workflow, queue, receipt)
+    if taken is not None:
+        when = min(when, tx.now) if taken.newer else when
+        due = _with_priority(tx, workflow, queue, when, taken.ahead)
+        tx.execute(sql.WAKE_AT, (due, due, attempt, lapses, workflow, queue))
         tx.due = True
 
 
 def done(tx: Tx, workflow: str, queue: str, receipt: int) -> None:
     """Answers. [SCH-DONE-ANSWERS] [SCH-DONE-NEWER] [SCH-DONE-STALE] [SCH-DONE-CANCELLED]"""
-    newer = _newer(tx, workflow, queue, receipt)
-    if newer:
-        tx.execute(sql.WAKE_AT, (tx.now, tx.now, 1, 0, workflow, queue))
+    taken = _taken(tx, workflow, queue, receipt)
+    if taken is None:
+        return
+    if taken.newer:
+        due = _with_priority(tx, workflow, queue, tx.now, taken.ahead)
+        tx.execute(sql.WAKE_AT, (due, due, 1, 0, workflow, queue))
         tx.due = True
-    elif newer is not None:
+    else:
         tx.execute(sql.DONE, (workflow, queue))
 
 
@@ -106,6 +141,11 @@ def cancel(tx: Tx, workflow: str, queue: str) -> None:
     tx.ended = True
 
 
+def cancel_everywhere(tx: Tx, workflow: str) -> None:
+    """Forgets the workflow's wakeups in all queues."""
+    tx.execute(sql.DONE_EVERYWHERE, (workflow,))
+
+
 def put_off(tx: Tx, workflow: str, queue: str, lapses: int) -> None:
     """Postpones a wakeup until the claim of another pass is released or expires.
 
@@ -124,7 +164,19 @@ def look_again(tx: Tx, workflow: str) -> None:
     tx.due = True
 
 
-def _newer(tx: Tx, workflow: str, queue: str, receipt: int) -> bool | None:
-    """Says whether it was made due since it was taken; `None` if the receipt is stale."""
-    row: tuple[int] | None = tx.execute(sql.DELIVERY_ROW, (workflow, queue, receipt)).fetchone()
-    return None if row is None else bool(row[0])
+def _taken(tx: Tx, workflow: str, queue: str, receipt: int) -> Taken | None:
+    """Returns the wakeup that was given out under a receipt, or `None` if that is stale."""
+    row = tx.execute(sql.DELIVERY_ROW, (workflow, queue, receipt)).fetchone()
+    return None if row is None else Taken._make(row)
+
+
+def _with_priority(tx: Tx, workflow: str, queue: str, when: int, ahead: int) -> int:
+    """Returns the due time to store for a wakeup at `when`. [STA-AHEAD]
+
+    One that is not due keeps its time, and is noted for `in_order` to move.
+    """
+    if not ahead:
+        return when
+    is_due = when <= tx.now
+    tx.execute(sql.MOVE_AHEAD_AT, (queue, None if is_due else when, workflow))
+    return when - ahead if is_due else when

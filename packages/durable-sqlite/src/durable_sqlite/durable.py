@@ -21,8 +21,12 @@ from durable_core.contract import (
     Listed,
     Minute,
     Pass,
+    Queues,
+    QueueSeen,
     Recorded,
+    Starter,
     State,
+    Tags,
     Turn,
     Wait,
     WorkerSeen,
@@ -39,6 +43,9 @@ from durable_core.keys import (
     check_duration,
     check_limit,
     check_moment,
+    check_queue,
+    check_search,
+    check_tags,
     check_wait,
     check_workflow,
     inbox_number,
@@ -46,11 +53,12 @@ from durable_core.keys import (
     storable,
 )
 from durable_core.sealing import reveals
-from durable_sqlite import _catalog, _turns, _wakeups
+from durable_sqlite import _catalog, _queues, _search, _tags, _turns, _wakeups
 from durable_sqlite._claims import Said
 from durable_sqlite._client import ClientHalf, JoinedClient
 from durable_sqlite._coding import SqliteCodec
 from durable_sqlite._connection import BUSY_TIMEOUT, SqliteConnection, Synchronous
+from durable_sqlite._retention import Retention
 from durable_sqlite._transaction import Tx, micros, micros_at
 from durable_sqlite.checkpointer import SqliteCheckpointer
 from durable_sqlite.effect import SqliteEffect
@@ -67,7 +75,10 @@ _MINUTE = 60.0
 class SqliteDurable(ClientHalf, Opened):
     """A `Durable[SqliteEffect]` and a `Catalog` that makes each transition in one commit.
 
-    The clauses of `durable_core.contract` hold.
+    The clauses of `durable_core.contract` hold, with those of `Starter`, `Tags` and `Queues`.
+
+    `retention` is how long a finished workflow is kept: for ever by default. Workers on this store
+    delete the older ones, in every queue of the file. [DUR-RETENTION]
 
     `async with` prepares the file and closes it. Both halves must have been given one and the same
     `SqliteConnection`, since two on one file would be two transactions. Every method may raise
@@ -76,7 +87,13 @@ class SqliteDurable(ClientHalf, Opened):
     Raises: `Misconfigured` for halves that do not share their connection. [DUR-CO-COMMIT]
     """
 
-    def __init__(self, checkpointer: SqliteCheckpointer, scheduler: SqliteScheduler) -> None:
+    def __init__(
+        self,
+        checkpointer: SqliteCheckpointer,
+        scheduler: SqliteScheduler,
+        *,
+        retention: timedelta | None = None,
+    ) -> None:
         if checkpointer.connection is not scheduler.connection:
             raise Misconfigured(
                 f"{checkpointer!r} and {scheduler!r} do not share one SqliteConnection, so no "
@@ -90,6 +107,7 @@ class SqliteDurable(ClientHalf, Opened):
             checkpointer.connection,
         )
         self._say_again: dict[str, float] = {}
+        self._retention = None if retention is None else Retention(self._connection, retention)
 
     @classmethod
     def at(
@@ -102,10 +120,11 @@ class SqliteDurable(ClientHalf, Opened):
         synchronous: Synchronous = "FULL",
         busy_timeout: timedelta = BUSY_TIMEOUT,
         create: bool = True,
+        retention: timedelta | None = None,
     ) -> Self:
         """Returns a store on the file at a path.
 
-        It takes the options of the connection, the checkpointer and the scheduler.
+        It takes the options of the connection, the checkpointer, the scheduler and the store.
         """
         connection = SqliteConnection(
             path, synchronous=synchronous, busy_timeout=busy_timeout, create=create
@@ -113,6 +132,7 @@ class SqliteDurable(ClientHalf, Opened):
         return cls(
             SqliteCheckpointer(connection, codec=codec),
             SqliteScheduler(connection, queue=queue, lease=lease),
+            retention=retention,
         )
 
     def __repr__(self) -> str:
@@ -182,6 +202,16 @@ class SqliteDurable(ClientHalf, Opened):
             self._queue, micros(self._scheduler.lease), micros(budget), limit, worker, self._coding
         )
 
+        if self._retention is None:
+            return await self._take(taking, wait)
+        deadline = time.monotonic() + wait.total_seconds()
+        while True:
+            until = min(deadline, await self._retention.expire())
+            turns = await self._take(taking, timedelta(seconds=max(until - time.monotonic(), 0)))
+            if turns or time.monotonic() >= deadline or self._connection.is_closed:
+                return turns
+
+    async def _take(self, taking: _turns.Taking, wait: timedelta) -> list[Turn]:
         def work(tx: Tx) -> list[Turn] | None:
             return _turns.begin(tx, taking)
 
@@ -195,7 +225,7 @@ class SqliteDurable(ClientHalf, Opened):
         now = time.monotonic()
         if worker and now >= self._say_again.get(worker, 0.0):
             self._say_again[worker] = now + _MINUTE
-            await self._connection.write(_catalog.asked, worker)
+            await self._connection.write(_catalog.asked, worker, self._queue)
 
     def _take_back(self, tx: Tx, turns: list[Turn]) -> None:
         """Puts back what was begun for a caller who was cancelled meanwhile."""
@@ -325,18 +355,20 @@ class SqliteDurable(ClientHalf, Opened):
         state: State | None = None,
         after: str | None = None,
         limit: int = 100,
+        tags: Mapping[str, str] | None = None,
+        contains: str = "",
     ) -> Sequence[Listed]:
         """Returns a page of workflows in the order of their ids, by code point; of every queue.
 
-        Clauses: [CAT-LIST]
+        Clauses: [CAT-LIST] [TAG-FIND] [TAG-CONTAINS]
         """
+        check_search(tags, contains)
         check_limit(limit)
         state = current_state(state)
         if state is not None and state not in _catalog.STATES:
             raise ValueError(f"state must be one of {', '.join(_catalog.STATES)}, and is {state!r}")
-        return await self._connection.read(
-            _catalog.workflows, self._queue, prefix, state, after, limit
-        )
+        filters = _search.Filters(prefix, state, dict(tags or {}), contains)
+        return await self._connection.read(_search.workflows, self._queue, filters, after, limit)
 
     async def counts(self, /) -> Mapping[State, int]:
         """Returns how many workflows are in each state, in every queue. [CAT-COUNTS]"""
@@ -400,9 +432,36 @@ class SqliteDurable(ClientHalf, Opened):
             count += swept
         return count
 
+    # ------------------------------------------------------------------------------ tags and queues
+
+    async def tag(self, holder: Pass, tags: Mapping[str, str | None], /) -> None:
+        """Sets tags, and removes those whose value is `None`. Raises: `Fenced`. [TAG-SET]"""
+        check_workflow(holder.workflow)
+        check_tags(holder.workflow, tags, removing=True)
+        await self._connection.write(_tags.tag, holder, dict(tags))
+
+    async def tags_of(self, workflow: str, /) -> Mapping[str, str]:
+        """Returns the tags of a workflow. [TAG-KEPT]"""
+        check_workflow(workflow)
+        return await self._connection.read(_tags.tags_of, workflow, is_short=True)
+
+    async def queues(self, /) -> Sequence[QueueSeen]:
+        """Returns the queues of the file in the order of their names. [QUE-LIST]"""
+        return await self._connection.read(_queues.queues)
+
+    async def pause_queue(self, queue: str, /) -> None:
+        """Stops giving out the workflows of a queue. [QUE-PAUSE]"""
+        check_queue(queue)
+        await self._connection.write(_queues.pause, queue)
+
+    async def resume_queue(self, queue: str, /) -> None:
+        """Gives out the workflows of a queue again. [QUE-RESUME]"""
+        check_queue(queue)
+        await self._connection.write(_queues.resume, queue)
+
 
 _: type[Durable[SqliteEffect]] = SqliteDurable
-_catalog_too: type[Catalog] = SqliteDurable
+_optional: tuple[type[Catalog], type[Starter], type[Tags], type[Queues]] = (SqliteDurable,) * 4
 
 
 def _said(reason: str | None, trace: str, waiting: Sequence[Wait] = ()) -> Said:

@@ -24,15 +24,19 @@ _WRITES = codes(
     "INSERT UPDATE DELETE DROP_TABLE DROP_INDEX ALTER_TABLE CREATE_TRIGGER CREATE_INDEX"
 )
 _TABLES = (
+    "asked",
     "checkpoint",
     "claim",
     "counter",
     "open",
+    "paused",
     "place",
+    "priority",
     "queue",
     "schema",
     "sent",
     "stream",
+    "tag",
     "worker",
 )
 _OURS = frozenset(f"workflow_{name}" for name in _TABLES)

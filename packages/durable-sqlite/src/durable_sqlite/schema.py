@@ -11,8 +11,10 @@ from functools import cache
 
 from durable_core.errors import SchemaMismatch
 from durable_sqlite import sql
+from durable_sqlite._transaction import Tx
 
-VERSION = 1
+VERSION = 2
+USABLE = 1  # from this version on, a file that may not be migrated is used as it is
 
 
 class Unmigrated(SchemaMismatch):
@@ -36,11 +38,35 @@ def migrations() -> tuple[str, ...]:
 
 
 def verify(connection: sqlite3.Connection, path: str) -> bool:
-    """Says whether this code can work with the schema; `False` where it is missing or older.
+    """Says whether this code can work with the schema; `False` where it is missing or too old.
 
     Raises: `SchemaMismatch`.
     """
-    return _version(connection, path) >= VERSION
+    return _version(connection, path) >= USABLE
+
+
+def adapt(tx: Tx) -> None:
+    """Lets the store's statements run on a verified file whose schema is not the current one."""
+    if tx.execute(sql.SCHEMA_VERSION).fetchall()[0][0] < VERSION:
+        from durable_sqlite._compat import version1
+
+        tx.had_old_schema = True
+        tx.execute = version1.adapted(tx.execute)
+
+
+def is_current(tx: Tx) -> bool:
+    """Returns whether the file has every table of this version."""
+    return not tx.had_old_schema or tx.execute(sql.SCHEMA_VERSION).fetchall()[0][0] >= VERSION
+
+
+def require(tx: Tx, feature: str) -> None:
+    """Refuses a feature that an older schema has no table for. Raises: `SchemaMismatch`."""
+    if not is_current(tx):
+        path: str = tx.execute(sql.DATABASES).fetchall()[0][2]
+        raise SchemaMismatch(
+            f"{feature} needs schema version {VERSION}, which {path!r} lacks: run "
+            f"`python -m durable_sqlite migrate {shlex.quote(path)}`"
+        )
 
 
 def create(connection: sqlite3.Connection, path: str) -> None:
@@ -48,7 +74,7 @@ def create(connection: sqlite3.Connection, path: str) -> None:
 
     Safe when several processes do it at once. Raises: `SchemaMismatch`.
     """
-    if verify(connection, path):
+    if _version(connection, path) >= VERSION:
         return
     connection.execute(sql.BEGIN)
     try:

@@ -149,7 +149,7 @@ BEGAN_BY = "SELECT token FROM workflow_checkpoint WHERE workflow = ? AND key = '
 STAYING = """
 SELECT key, value, at, once FROM workflow_checkpoint
 WHERE workflow = ?1 AND (
-    key > max('inbox:', ?2) AND key < 'inbox;' OR key = 'parent:'
+    key > max('inbox:', ?2) AND key < 'inbox;' OR key IN ('parent:', 'life:start')
     OR key = 'cancel:' AND NOT EXISTS (SELECT 1 FROM workflow_checkpoint
         WHERE workflow = ?1 AND key = 'cancelled:')
 ) ORDER BY position
@@ -200,9 +200,17 @@ DELETE FROM workflow_place WHERE iif(until > 0, until <= ?, NOT EXISTS (
 
 # ---------------------------------------------------------------------------------------- Scheduler
 
-MAKE_DUE = """
+# The lasting priority of a workflow, or 0. [STA-AHEAD]
+_AHEAD = "ifnull((SELECT ahead FROM workflow_priority WHERE workflow = {}), 0)"
+_PAUSED = "EXISTS (SELECT 1 FROM workflow_paused WHERE queue = ?1)"
+
+ADD_WAKEUP = """
 INSERT INTO workflow_queue (workflow, queue, due, look, attempt, lapses, newer)
-VALUES (?, ?, ?, ?, 1, 0, 0)
+VALUES (?1, ?2, ?3, ?3, 1, 0, 0)
+"""
+MAKE_DUE = f"""
+INSERT INTO workflow_queue (workflow, queue, due, look, attempt, lapses, newer)
+VALUES (?1, ?2, ?3 - max(?4, {_AHEAD.format("?1")}), ?3 - max(?4, {_AHEAD.format("?1")}), 1, 0, 0)
 ON CONFLICT (workflow, queue) DO UPDATE
 SET newer = receipt IS NOT NULL OR reason IS NOT NULL,
     due = iif(receipt IS NULL AND reason IS NULL, min(due, excluded.due), due),
@@ -210,17 +218,46 @@ SET newer = receipt IS NOT NULL OR reason IS NOT NULL,
 """
 REVIVE = "DELETE FROM workflow_queue WHERE workflow = ? AND queue = ? AND reason IS NOT NULL"
 
-NEXT_DUE = "SELECT min(look) FROM workflow_queue WHERE queue = ? AND reason IS NULL"
-NEXT_DELIVERY = """
-SELECT workflow, due, attempt, lapses, receipt FROM workflow_queue
-WHERE queue = ? AND look <= ? AND reason IS NULL ORDER BY look LIMIT ?
+NEXT_DUE = f"""
+SELECT iif({_PAUSED}, NULL,
+           (SELECT min(look) FROM workflow_queue WHERE queue = ?1 AND reason IS NULL))
+"""
+# Each row is a `Due`. In a paused queue the bound is NULL, so that no wakeup is read. [QUE-PAUSE]
+NEXT_DELIVERY = f"""
+SELECT workflow, due, attempt, lapses, receipt, {_AHEAD.format("queue.workflow")},
+       EXISTS (SELECT 1 FROM workflow_checkpoint AS outcome
+           WHERE outcome.workflow = queue.workflow AND key = 'outcome:'),
+       (SELECT min(seen + alive, until) FROM workflow_claim AS claim
+           WHERE claim.workflow = queue.workflow AND held = 1),
+       EXISTS (SELECT 1 FROM workflow_priority WHERE queue = ?1 AND due <= ?2)
+FROM workflow_queue AS queue
+WHERE queue = ?1 AND look <= iif({_PAUSED}, NULL, ?2) AND reason IS NULL ORDER BY look LIMIT ?3
+"""
+MOVE_AHEAD_AT = "UPDATE workflow_priority SET queue = ?, due = ? WHERE workflow = ?"
+# A wakeup that is earlier than its entry was made due meanwhile, and moved then.
+MOVE_AHEAD = """
+UPDATE workflow_queue AS wakeup SET due = wakeup.due - ahead, look = wakeup.due - ahead
+FROM workflow_priority AS priority
+WHERE priority.queue = ?1 AND priority.due <= ?2
+    AND wakeup.workflow = priority.workflow AND wakeup.queue = priority.queue
+    AND wakeup.due BETWEEN priority.due AND ?2 AND reason IS NULL
+"""
+# The entry follows a wakeup that has become later: its lease was renewed.
+MOVED_AHEAD = """
+UPDATE workflow_priority AS priority SET due = (
+    SELECT due FROM workflow_queue WHERE workflow = priority.workflow AND queue = ?1 AND due > ?2
+)
+WHERE queue = ?1 AND due <= ?2
 """
 TAKE = """
 UPDATE workflow_queue SET due = ?, look = ?, attempt = ?, lapses = ?, receipt = ?, newer = 0
 WHERE workflow = ? AND queue = ?
 """
 
-DELIVERY_ROW = "SELECT newer FROM workflow_queue WHERE workflow = ? AND queue = ? AND receipt = ?"
+DELIVERY_ROW = f"""
+SELECT newer, {_AHEAD.format("?1")} FROM workflow_queue
+WHERE workflow = ?1 AND queue = ?2 AND receipt = ?3
+"""
 RENEW_DELIVERY = """
 UPDATE workflow_queue SET due = max(due, ?), look = max(look, ?)
 WHERE workflow = ? AND queue = ? AND receipt = ?
@@ -230,6 +267,7 @@ UPDATE workflow_queue SET due = ?, look = ?, attempt = ?, lapses = ?, receipt = 
 WHERE workflow = ? AND queue = ?
 """
 DONE = "DELETE FROM workflow_queue WHERE workflow = ? AND queue = ?"
+DONE_EVERYWHERE = "DELETE FROM workflow_queue WHERE workflow = ?"
 ANSWERED = DONE + " AND receipt = ?"
 GIVE_UP = (
     "UPDATE workflow_queue SET reason = ?, look = due, receipt = NULL WHERE workflow = ? AND "
@@ -239,15 +277,6 @@ GIVEN_UP = "SELECT reason FROM workflow_queue WHERE workflow = ? AND queue = ?"
 
 # ------------------------------------------------------------------------------------------ Durable
 
-# With each wakeup: whether its workflow has ended, and when the claim on it lapses, if one is held.
-NEXT_TURNS = """
-SELECT workflow, due, attempt, lapses, receipt,
-       EXISTS (SELECT 1 FROM workflow_checkpoint AS outcome
-           WHERE outcome.workflow = queue.workflow AND key = 'outcome:'),
-       (SELECT min(seen + alive, until) FROM workflow_claim AS claim
-           WHERE claim.workflow = queue.workflow AND held = 1)
-FROM workflow_queue AS queue WHERE queue = ? AND look <= ? AND reason IS NULL ORDER BY look LIMIT ?
-"""
 LOAD_SOME = f"SELECT key, value {_IN_ORDER} LIMIT ?2"
 PUT_OFF = "UPDATE workflow_queue SET look = ? WHERE workflow = ? AND queue = ?"
 WANTED = "UPDATE workflow_claim SET wanted = 1 WHERE workflow = ?"
@@ -258,6 +287,42 @@ SELECT (SELECT value FROM workflow_checkpoint WHERE workflow = ? AND key = 'outc
        (SELECT max(reason) FROM workflow_queue WHERE workflow = ?)
 """
 FAILED_IN = "SELECT queue FROM workflow_queue WHERE workflow = ? AND reason IS NOT NULL"
+
+EXPIRED = "SELECT workflow FROM workflow_checkpoint WHERE key = 'outcome:' AND at < ? LIMIT ?"
+
+# ------------------------------------------------------------------------- Starter, Tags and Queues
+
+BEFORE_START = """
+SELECT (SELECT value FROM workflow_checkpoint WHERE workflow = ?1 AND key = 'input'),
+       EXISTS (SELECT 1 FROM workflow_queue WHERE workflow = ?1)
+       OR EXISTS (SELECT 1 FROM workflow_claim WHERE workflow = ?1)
+"""
+MOVE_TO_QUEUE = "UPDATE workflow_claim SET queue = ? WHERE workflow = ?"
+PRIORITY = "INSERT OR REPLACE INTO workflow_priority (workflow, ahead) VALUES (?, ?)"
+
+TAG = "INSERT OR REPLACE INTO workflow_tag (workflow, name, value) VALUES (?, ?, ?)"
+UNTAG = "DELETE FROM workflow_tag WHERE workflow = ? AND name = ?"
+TAGS_OF = "SELECT name, value FROM workflow_tag WHERE workflow = ? ORDER BY name"
+
+PAUSE_QUEUE = "INSERT OR IGNORE INTO workflow_paused (queue) VALUES (?)"
+RESUME_QUEUE = "DELETE FROM workflow_paused WHERE queue = ?"
+QUEUE_ASKED = "INSERT OR REPLACE INTO workflow_asked (queue, at) VALUES (?, ?)"
+FORGET_QUEUES = "DELETE FROM workflow_asked WHERE at < ?"
+QUEUES = """
+SELECT queue, max(paused), sum(backlog), min(oldest), max(asked) FROM (
+    SELECT queue, 0 AS paused, count(*) AS backlog, min(due) AS oldest, NULL AS asked
+    FROM workflow_queue AS one
+    WHERE reason IS NULL AND due <= :now
+        AND NOT EXISTS (SELECT 1 FROM workflow_checkpoint
+            WHERE workflow = one.workflow AND key = 'outcome:')
+        AND workflow NOT IN (SELECT workflow FROM workflow_claim INDEXED BY workflow_claim_held
+            WHERE held = 1 AND min(seen + alive, until) > :now)
+    GROUP BY queue
+    UNION ALL SELECT queue, 1, 0, NULL, NULL FROM workflow_paused
+    UNION ALL SELECT queue, 0, 0, NULL, at FROM workflow_asked WHERE at >= :lately
+)
+GROUP BY queue ORDER BY queue
+"""
 
 # ------------------------------------------------------------------------------------------- joined
 
@@ -276,10 +341,11 @@ SNAPSHOT = "BEGIN" + _OURS  # so that several statements read the same state
 # applies is shown. [CAT-LIST]
 FIND = f"""
 SELECT state, records, first, last, due, held_until, attempt, reason, failed, waiting, worker,
-       moved, home
+       moved, home, lapses
 FROM (
     SELECT first.at AS first, last.at AS last, ifnull(last.position + 1, 0) AS records,
            iif(queue.reason IS NULL, queue.due, NULL) AS due, queue.attempt,
+           ifnull(queue.lapses + (queue.receipt IS NOT NULL AND queue.due <= :now), 0) AS lapses,
            held.until AS held_until, held.worker,
            ifnull(queue.reason, claim.reason) AS reason, claim.failed, claim.waiting,
            iif(claim.held, claim.began, claim.ended) AS moved,
@@ -310,8 +376,8 @@ WHERE state IS NOT NULL
 
 # These list the ids from `:low` up to, but not including, `:high`, in order. `IDS` finds all ids,
 # each by index lookups. `IDS_IN` finds the ids that may be in a state, so that few are checked in
-# vain.
-_RANGE = "workflow >= :low AND workflow < :high"
+# vain. All but `IDS` leave out the ids that lack `:contains`.
+_RANGE = "workflow >= :low AND workflow < :high AND (:contains = '' OR instr(workflow, :contains))"
 _UNFINISHED = (
     "NOT EXISTS (SELECT 1 FROM workflow_checkpoint WHERE workflow = one.workflow AND key = "
     "'outcome:')"
@@ -345,6 +411,12 @@ def _in_order(rows: str) -> str:
 
 
 IDS = _next("workflow_checkpoint WHERE 1", "workflow_queue WHERE 1", _HELD)
+IDS_CONTAINING = f"""
+SELECT workflow FROM workflow_checkpoint WHERE {_RANGE}
+UNION SELECT workflow FROM workflow_queue WHERE {_RANGE}
+UNION SELECT workflow FROM {_HELD} AND {_RANGE} ORDER BY workflow LIMIT :limit
+"""
+IDS_TAGGED = _in_order("workflow_tag WHERE name = :name AND value = :value")
 IDS_IN = {
     "finished": _in_order("workflow_checkpoint AS one WHERE key = 'outcome:'"),
     "failed": _in_order(

@@ -1,0 +1,48 @@
+"""Deleting the workflows that finished longer ago than a retention period. [DUR-RETENTION]"""
+
+from __future__ import annotations
+
+import time
+from datetime import timedelta
+
+from durable_core.keys import check_duration
+from durable_sqlite import _records, _wakeups, sql
+from durable_sqlite._connection import SqliteConnection
+from durable_sqlite._transaction import Tx, micros
+
+_PART = 200  # workflows that are deleted in one commit
+_PARTS = 5  # commits in a row, after which the worker takes work first
+_MINUTE = timedelta(minutes=1)
+
+
+class Retention:
+    """Deletes expired workflows twice in a period or in a minute, whichever is shorter."""
+
+    def __init__(self, connection: SqliteConnection, period: timedelta) -> None:
+        check_duration(period, "retention")
+        self._connection, self._period = connection, micros(period)
+        self._interval = min(period, _MINUTE).total_seconds() / 2
+        self._next = 0.0
+
+    def __repr__(self) -> str:
+        return f"<Retention of {self._period} microseconds>"
+
+    async def expire(self) -> float:
+        """Deletes some if it is time, and returns the monotonic time at which to call again."""
+        now = time.monotonic()
+        if now >= self._next:
+            self._next = now + self._interval
+            for _ in range(_PARTS):
+                if await self._connection.write(_expire, self._period) < _PART:
+                    break
+            else:
+                self._next = now
+        return self._next
+
+
+def _expire(tx: Tx, period: int) -> int:
+    rows: list[tuple[str]] = tx.execute(sql.EXPIRED, (tx.now - period, _PART)).fetchall()
+    for (workflow,) in rows:
+        _wakeups.cancel_everywhere(tx, workflow)
+        _records.discard(tx, workflow)
+    return len(rows)

@@ -1,0 +1,88 @@
+"""A page of the workflows that match some filters. [CAT-LIST] [TAG-FIND] [TAG-CONTAINS]"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import islice
+from typing import NamedTuple
+
+from durable_core.contract import Listed, State
+from durable_sqlite import _catalog, sql
+from durable_sqlite._transaction import Tx
+
+
+class Filters(NamedTuple):
+    """What each workflow of the page must match."""
+
+    prefix: str
+    state: State | None
+    tags: Mapping[str, str]
+    contains: str
+
+
+class SortedIds:
+    """The ids that a statement finds, read a page at a time and only forwards."""
+
+    def __init__(self, tx: Tx, statement: str, values: Mapping[str, object], size: int) -> None:
+        self._tx, self._statement, self._size = tx, statement, size
+        self._values = {**values, "limit": size}
+        self._page: list[str] = []
+        self._has_more = True
+
+    def first_from(self, low: str) -> str | None:
+        """Returns the first id that is `low` or higher, or `None` if there is none."""
+        position = bisect_left(self._page, low)
+        if position == len(self._page) and self._has_more:
+            rows = self._tx.execute(self._statement, {**self._values, "low": low}).fetchall()
+            self._page = [workflow for (workflow,) in rows]
+            self._has_more = len(rows) == self._size
+            position = 0
+        return self._page[position] if position < len(self._page) else None
+
+
+def workflows(tx: Tx, own: str, filters: Filters, after: str | None, limit: int) -> list[Listed]:
+    """Returns a page as it is at one moment. `own` is the caller's queue."""
+    low = filters.prefix if after is None else max(filters.prefix, _following(after))
+    with _catalog.one_moment(tx):
+        ids = _in_all(_sources(tx, filters, limit), low)
+        listed = (_catalog.find(tx, workflow, own) for workflow in ids)
+        matches = (one for one in listed if one is not None and filters.state in (None, one.state))
+        return list(islice(matches, limit))
+
+
+def _sources(tx: Tx, filters: Filters, size: int) -> list[SortedIds]:
+    """Returns the ids of each tag and of the state, or else all ids."""
+    high = filters.prefix + "\U0010ffff\U0010ffff"
+    values = {"now": tx.now, "high": high, "contains": filters.contains}
+    sources = [
+        SortedIds(tx, sql.IDS_TAGGED, {**values, "name": name, "value": value}, size)
+        for name, value in filters.tags.items()
+    ]
+    if filters.state is not None:
+        sources.append(SortedIds(tx, sql.IDS_IN[filters.state], values, size))
+    every_id = sql.IDS_CONTAINING if filters.contains else sql.IDS
+    return sources or [SortedIds(tx, every_id, values, size)]
+
+
+def _in_all(sources: Sequence[SortedIds], low: str) -> Iterator[str]:
+    """Yields the ids that every source has.
+
+    Each source skips to the id that the one before it found, so the rarest decides the cost.
+    """
+    agreeing = 0
+    while True:
+        for source in sources:
+            found = source.first_from(low)
+            if found is None:
+                return
+            agreeing = agreeing + 1 if found == low else 1
+            low = found
+            if agreeing == len(sources):
+                yield found
+                agreeing, low = 0, _following(found)
+
+
+def _following(workflow: str) -> str:
+    """Returns the text that sorts next. No id has a NUL."""
+    return workflow + "\0"

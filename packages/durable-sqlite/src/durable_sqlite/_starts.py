@@ -1,0 +1,110 @@
+"""Starts with options, inside an open transaction."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+
+from durable_core.contract import Start
+from durable_core.keys import INPUT, LIFE, OUTCOME, STARTED, check_start
+from durable_sqlite import _claims, _records, _tags, _turns, _wakeups, schema, sql
+from durable_sqlite._coding import SqliteCoding, Stored
+from durable_sqlite._transaction import Tx, micros
+
+
+class Encoded(NamedTuple):
+    """A valid `Start` as the file holds it. `loaded` is its input as that will come back."""
+
+    workflow: str
+    value: Stored
+    loaded: object
+    note: Stored | None
+    queue: str
+    delay: int
+    ahead: int
+    tags: Mapping[str, str]
+
+
+def encode(start: Start, queue: str, coding: SqliteCoding) -> Encoded:
+    """Checks and encodes a start. `queue` is the caller's. Raises: `NotEncodable`."""
+    check_start(start)
+    workflow = start.workflow
+    value, loaded = coding.encode(workflow, INPUT, start.value)
+    return Encoded(
+        workflow=workflow,
+        value=value,
+        loaded=loaded,
+        note=None if start.note is None else coding.encode(workflow, STARTED, start.note)[0],
+        queue=start.queue or queue,
+        delay=micros(start.delay),
+        ahead=micros(start.ahead),
+        tags=dict(start.tags),
+    )
+
+
+def start_many(tx: Tx, starts: Sequence[Encoded]) -> list[Stored | None]:
+    """Starts workflows. Returns for each `None`, or the input that it has if that differs.
+
+    Clauses: [STA-ATOMIC] [STA-ONCE]
+    """
+    _check_schema(tx, starts)
+    others: list[Stored | None] = []
+    for start in starts:
+        stored, was_woken = tx.execute(sql.BEFORE_START, (start.workflow,)).fetchone()
+        if stored is None:
+            _start(tx, start, was_woken=was_woken)
+        others.append(None if stored == start.value else stored)
+        tx.tick()  # they are taken in this order
+    return others
+
+
+def deliver_or_start(
+    tx: Tx, start: Encoded, message: Stored, once: str | None, coding: SqliteCoding
+) -> tuple[str, Stored]:
+    """Adds a message, and starts the workflow unless it is running.
+
+    Clauses: [STA-DELIVER] [STA-AGAIN] [STA-REPEAT]
+    """
+    _check_schema(tx, [start])
+    workflow = start.workflow
+    if once is not None and _records.sent(tx, workflow, once):
+        return _records.append(tx, workflow, message, once)
+    if _records.recorded(tx, workflow, OUTCOME) is not None:
+        _begin_anew(tx, start, coding)
+    elif _records.recorded(tx, workflow, INPUT) is None:
+        _start(tx, start, was_woken=True)
+    else:
+        return _turns.deliver(tx, start.queue, workflow, message, once, asked=True)
+    return _records.append(tx, workflow, message, once)
+
+
+def _check_schema(tx: Tx, starts: Sequence[Encoded]) -> None:
+    if any(start.tags or start.ahead for start in starts):
+        schema.require(tx, "a start with tags or a priority")
+
+
+def _begin_anew(tx: Tx, start: Encoded, coding: SqliteCoding) -> None:
+    (token,) = _claims.numbers(tx, 1)
+    life, _ = coding.encode(start.workflow, LIFE, token)
+    _records.clear(tx, start.workflow)
+    tx.execute(sql.DISCARD_CLAIM, (start.workflow,))  # with its tags and its priority
+    _start(tx, start, was_woken=True)
+    _records.write(tx, start.workflow, LIFE, life, None)
+
+
+def _start(tx: Tx, start: Encoded, *, was_woken: bool) -> None:
+    """Starts a workflow that has no input. [STA-QUEUE] [STA-DELAY] [STA-AHEAD]
+
+    `was_woken` says that it may have a wakeup or a queue already, from a message that came first.
+    """
+    workflow = start.workflow
+    if was_woken:
+        _wakeups.cancel_everywhere(tx, workflow)
+        tx.execute(sql.MOVE_TO_QUEUE, (start.queue, workflow))
+    if start.note is not None:
+        _records.write(tx, workflow, STARTED, start.note, None)
+    _records.write(tx, workflow, INPUT, start.value, None)
+    _tags.write(tx, workflow, start.tags)
+    if start.ahead:
+        tx.execute(sql.PRIORITY, (workflow, start.ahead))
+    _wakeups.add(tx, workflow, start.queue, tx.now + start.delay, start.ahead)
