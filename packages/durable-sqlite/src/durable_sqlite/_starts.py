@@ -88,8 +88,8 @@ def _begin_anew(tx: Tx, start: Encoded, coding: SqliteCoding) -> None:
     life, _ = coding.encode(start.workflow, LIFE, token)
     _records.clear(tx, start.workflow)
     tx.execute(sql.DISCARD_CLAIM, (start.workflow,))  # with its tags and its priority
-    _start(tx, start, was_woken=True)
     _records.write(tx, start.workflow, LIFE, life, None)
+    _start(tx, start, was_woken=True)
 
 
 def _start(tx: Tx, start: Encoded, *, was_woken: bool) -> None:

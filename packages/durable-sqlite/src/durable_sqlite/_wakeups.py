@@ -32,8 +32,8 @@ class Taken(NamedTuple):
 
 def add(tx: Tx, workflow: str, queue: str, when: int, ahead: int) -> None:
     """Makes the wakeup of a workflow that has none."""
-    due = _with_priority(tx, workflow, queue, when, ahead)
-    tx.execute(sql.ADD_WAKEUP, (workflow, queue, due))
+    look = _look_at(tx, workflow, queue, when, ahead)
+    tx.execute(sql.ADD_WAKEUP, (workflow, queue, when, look))
     tx.due = True
 
 
@@ -79,8 +79,9 @@ def take(tx: Tx, queue: str, row: Due, receipt: int, lease: int) -> Delivery:
     """Gives it out under a receipt. [SCH-NEXT-ONE] [SCH-NEXT-LAPSED]"""
     lapsed = 0 if row.receipt is None else 1
     attempt, lapses = row.attempt + lapsed, row.lapses + lapsed
-    until = _with_priority(tx, row.workflow, queue, tx.now + lease, row.ahead)
-    tx.execute(sql.TAKE, (until, until, attempt, lapses, receipt, row.workflow, queue))
+    until = tx.now + lease
+    look = _look_at(tx, row.workflow, queue, until, row.ahead)
+    tx.execute(sql.TAKE, (until, look, attempt, lapses, receipt, row.workflow, queue))
     return Delivery(row.workflow, str(receipt), attempt, lapses, moment(row.due))
 
 
@@ -100,8 +101,8 @@ def wake_at(
     taken = _taken(tx, workflow, queue, receipt)
     if taken is not None:
         when = min(when, tx.now) if taken.newer else when
-        due = _with_priority(tx, workflow, queue, when, taken.ahead)
-        tx.execute(sql.WAKE_AT, (due, due, attempt, lapses, workflow, queue))
+        look = _look_at(tx, workflow, queue, when, taken.ahead)
+        tx.execute(sql.WAKE_AT, (when, look, attempt, lapses, workflow, queue))
         tx.due = True
 
 
@@ -111,8 +112,8 @@ def done(tx: Tx, workflow: str, queue: str, receipt: int) -> None:
     if taken is None:
         return
     if taken.newer:
-        due = _with_priority(tx, workflow, queue, tx.now, taken.ahead)
-        tx.execute(sql.WAKE_AT, (due, due, 1, 0, workflow, queue))
+        look = _look_at(tx, workflow, queue, tx.now, taken.ahead)
+        tx.execute(sql.WAKE_AT, (tx.now, look, 1, 0, workflow, queue))
         tx.due = True
     else:
         tx.execute(sql.DONE, (workflow, queue))
@@ -160,7 +161,7 @@ def look_again(tx: Tx, workflow: str) -> None:
 
     Clauses: [DUR-BEGIN]
     """
-    tx.execute(sql.LOOK_AGAIN, (workflow,))
+    tx.execute(sql.LOOK_AGAIN, (workflow, tx.now))
     tx.due = True
 
 
@@ -170,8 +171,8 @@ def _taken(tx: Tx, workflow: str, queue: str, receipt: int) -> Taken | None:
     return None if row is None else Taken._make(row)
 
 
-def _with_priority(tx: Tx, workflow: str, queue: str, when: int, ahead: int) -> int:
-    """Returns the due time to store for a wakeup at `when`. [STA-AHEAD]
+def _look_at(tx: Tx, workflow: str, queue: str, when: int, ahead: int) -> int:
+    """Returns the place in the queue's order for a wakeup at `when`. [STA-AHEAD]
 
     One that is not due keeps its time, and is noted for `in_order` to move.
     """

@@ -46,6 +46,9 @@ _LAST = f"(SELECT max(id) FROM workflow_checkpoint WHERE id <= {_HIGHEST})"
 _NEW = "(SELECT ifnull(max(id), 0) | 0xFFFFFFF FROM workflow_checkpoint)"
 _IN_ORDER = f"FROM workflow_checkpoint WHERE id BETWEEN {_LOWEST} AND {_HIGHEST} ORDER BY id"
 
+# The lasting priority of a workflow, or 0. [STA-AHEAD]
+_AHEAD = "ifnull((SELECT ahead FROM workflow_priority WHERE workflow = {}), 0)"
+
 LOAD = (
     f"SELECT key, value FROM workflow_checkpoint WHERE id BETWEEN {_LOWEST} + ?2 AND {_HIGHEST} "
     "ORDER BY id"
@@ -126,9 +129,11 @@ UNION ALL SELECT queue FROM workflow_queue WHERE workflow = ?1 LIMIT 1
 PROCESSES = "SELECT DISTINCT process FROM workflow_claim WHERE held = 1"
 # The deliveries of a dead process are due now. Wakeups that were put off because of its claims need
 # not wait for the lapse.
-DEAD_DELIVERIES = """
+DEAD_DELIVERIES = f"""
 UPDATE workflow_queue
-SET due = iif(receipt IS NULL, due, min(due, ?1)), look = iif(receipt IS NULL, due, min(due, ?1))
+SET due = iif(receipt IS NULL, due, min(due, ?1)),
+    look = iif(receipt IS NULL AND due > ?1, due,
+        min(due, ?1) - {_AHEAD.format("workflow_queue.workflow")})
 WHERE workflow IN (SELECT workflow FROM workflow_claim WHERE held = 1 AND process = ?2)
     AND reason IS NULL
     AND ifnull(receipt = (SELECT token FROM workflow_claim AS claim
@@ -200,21 +205,19 @@ DELETE FROM workflow_place WHERE iif(until > 0, until <= ?, NOT EXISTS (
 
 # ---------------------------------------------------------------------------------------- Scheduler
 
-# The lasting priority of a workflow, or 0. [STA-AHEAD]
-_AHEAD = "ifnull((SELECT ahead FROM workflow_priority WHERE workflow = {}), 0)"
 _PAUSED = "EXISTS (SELECT 1 FROM workflow_paused WHERE queue = ?1)"
 
 ADD_WAKEUP = """
 INSERT INTO workflow_queue (workflow, queue, due, look, attempt, lapses, newer)
-VALUES (?1, ?2, ?3, ?3, 1, 0, 0)
+VALUES (?, ?, ?, ?, 1, 0, 0)
 """
 MAKE_DUE = f"""
 INSERT INTO workflow_queue (workflow, queue, due, look, attempt, lapses, newer)
-VALUES (?1, ?2, ?3 - max(?4, {_AHEAD.format("?1")}), ?3 - max(?4, {_AHEAD.format("?1")}), 1, 0, 0)
+VALUES (?1, ?2, ?3 - ?4, ?3 - max(?4, {_AHEAD.format("?1")}), 1, 0, 0)
 ON CONFLICT (workflow, queue) DO UPDATE
 SET newer = receipt IS NOT NULL OR reason IS NOT NULL,
     due = iif(receipt IS NULL AND reason IS NULL, min(due, excluded.due), due),
-    look = iif(receipt IS NULL AND reason IS NULL AND due > excluded.due, excluded.due, look)
+    look = iif(receipt IS NULL AND reason IS NULL AND due > excluded.due, excluded.look, look)
 """
 REVIVE = "DELETE FROM workflow_queue WHERE workflow = ? AND queue = ? AND reason IS NOT NULL"
 
@@ -234,13 +237,12 @@ FROM workflow_queue AS queue
 WHERE queue = ?1 AND look <= iif({_PAUSED}, NULL, ?2) AND reason IS NULL ORDER BY look LIMIT ?3
 """
 MOVE_AHEAD_AT = "UPDATE workflow_priority SET queue = ?, due = ? WHERE workflow = ?"
-# A wakeup that is earlier than its entry was made due meanwhile, and moved then.
 MOVE_AHEAD = """
-UPDATE workflow_queue AS wakeup SET due = wakeup.due - ahead, look = wakeup.due - ahead
+UPDATE workflow_queue AS wakeup SET look = wakeup.due - ahead
 FROM workflow_priority AS priority
 WHERE priority.queue = ?1 AND priority.due <= ?2
     AND wakeup.workflow = priority.workflow AND wakeup.queue = priority.queue
-    AND wakeup.due BETWEEN priority.due AND ?2 AND reason IS NULL
+    AND wakeup.due <= ?2 AND look = wakeup.due AND reason IS NULL
 """
 # The entry follows a wakeup that has become later: its lease was renewed.
 MOVED_AHEAD = """
@@ -281,7 +283,10 @@ LOAD_SOME = f"SELECT key, value {_IN_ORDER} LIMIT ?2"
 PUT_OFF = "UPDATE workflow_queue SET look = ? WHERE workflow = ? AND queue = ?"
 WANTED = "UPDATE workflow_claim SET wanted = 1 WHERE workflow = ?"
 # For wakeups that were put off because of a claim, which is gone now; in all queues. [DUR-BEGIN]
-LOOK_AGAIN = "UPDATE workflow_queue SET look = due WHERE workflow = ? AND look <> due"
+LOOK_AGAIN = f"""
+UPDATE workflow_queue SET look = due - iif(due <= ?2, {_AHEAD.format("?1")}, 0)
+WHERE workflow = ?1 AND look > due
+"""
 RESULT = """
 SELECT (SELECT value FROM workflow_checkpoint WHERE workflow = ? AND key = 'outcome:'),
        (SELECT max(reason) FROM workflow_queue WHERE workflow = ?)

@@ -10,8 +10,8 @@ CREATE TABLE workflow_tag (
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX workflow_tag_value ON workflow_tag (name, value, workflow); -- [TAG-FIND]
 
--- The workflows that were started with a priority. A wakeup that is not due cannot be moved ahead yet: `queue` and `due` say where and
--- when a taker does that. [STA-AHEAD]
+-- The workflows that were started with a priority. Their due wakeups have a `look` that is `ahead` before their `due`. A wakeup that is
+-- not due cannot be moved ahead yet: `queue` and `due` say where and when a taker does that. [STA-AHEAD]
 CREATE TABLE workflow_priority (
     workflow TEXT PRIMARY KEY,
     ahead INTEGER NOT NULL,
