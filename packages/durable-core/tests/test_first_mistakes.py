@@ -99,16 +99,14 @@ async def test_arguments_with_names_are_given_as_the_error_says() -> None:
 
 
 async def test_a_worker_that_is_given_something_else_than_functions_says_what_it_takes() -> None:
-    wrong = cast("Body", [bake])
+    wrong = cast("Body", [bake, "order"])
     with pytest.raises(
         Misconfigured,
-        match=(
-            r"a worker takes one function, or a dict of functions such as \{'order': order\}, and"
-        ),
+        match=(r"one function, a list, or a dict of functions such as \{'order': order\}, and"),
     ):
         await Worker(MemoryDurable()).run(wrong)
     with pytest.raises(Misconfigured, match=r"write `serve\(url, order, refund\)`"):
-        async with serve("sqlite:///not-opened.db", cast("Body", {"order": bake})):
+        async with serve("sqlite:///not-opened.db", bake, cast("Body", {"order": bake})):
             pass
 
 

@@ -202,15 +202,15 @@ async def test_step_refuses_a_call_in_place_of_a_function(probe: Probe) -> None:
     assert effect.runs == 1
 
 
-def plain() -> str:
-    raise AssertionError("called")
+def generator():
+    yield "called"
 
 
 @pytest.mark.parametrize(
-    "effect", [plain, lambda: None, len, "name", functools.partial(plain), None]
+    "effect", [generator, lambda: None, "name", functools.partial(lambda: None), None]
 )
-async def test_step_refuses_a_plain_function(probe: Probe, effect: object) -> None:
-    """RUN-STEP: what is no async function is not called, and the name stays free."""
+async def test_step_refuses_what_is_no_function_with_a_name(probe: Probe, effect: object) -> None:
+    """RUN-STEP: it is not called, and the name stays free."""
 
     async def body(run: Run) -> str:
         with pytest.raises(Misconfigured, match="step 'a' was given"):

@@ -1,14 +1,12 @@
 """Functions that depend on each other, as steps of a run. [RUN-GRAPH]"""
 
 import asyncio
-from collections.abc import Awaitable, Callable
 from decimal import Decimal
-from typing import NamedTuple, assert_type, cast
+from typing import NamedTuple, assert_type
 
 import pytest
 
 from durable_conformance.passes import Completed, Waiting
-from durable_core import in_thread
 from durable_core.errors import DuplicateStep, Misconfigured
 from durable_core.run import Run
 from durable_flow.graph import Node, compute
@@ -172,18 +170,18 @@ def plain() -> int:
 
 
 async def test_graph_takes_what_a_step_takes(probe: Probe) -> None:
-    """RUN-GRAPH: a blocking function goes through a thread, and a plain one is refused."""
+    """RUN-GRAPH: a plain function goes through a thread, and a lambda is refused."""
 
     async def body(run: Run) -> int:
-        return await compute(run, Node("a", in_thread(plain)))
+        return await compute(run, Node("a", plain))
 
     async def unsound(run: Run) -> object:
-        return await compute(run, Node("b", cast("Callable[[], Awaitable[int]]", plain)))
+        return await compute(run, Node("b", lambda: 1))
 
     assert await probe.advance(body) == Completed(1)
     with pytest.raises(ExceptionGroup) as refused:
         await probe.advance(unsound)
-    assert refused.group_contains(Misconfigured, match="'b' was given a plain function")
+    assert refused.group_contains(Misconfigured, match="'b' was given a lambda")
 
 
 async def test_graph_refuses_two_nodes_of_one_name(probe: Probe) -> None:

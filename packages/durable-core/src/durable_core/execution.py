@@ -9,6 +9,7 @@ from durable_core._engine.claim import Claim
 from durable_core._engine.interception import StepInterceptor
 from durable_core._engine.passes import BUDGET, ActivePass, PassResult
 from durable_core._engine.records import Records
+from durable_core._engine.threads import step_executor
 from durable_core.contract import Checkpointer, Durable, E, Finished, Pass, T, T_co, Value, Wait
 from durable_core.deprecation import current_store
 from durable_core.errors import Swallowed
@@ -29,6 +30,7 @@ __all__ = [
     "execute_pass",
     "folded",
     "resume",
+    "step_executor",
 ]
 
 ALIVE = timedelta(minutes=1)

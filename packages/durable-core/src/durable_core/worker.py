@@ -9,7 +9,7 @@
 """
 
 import asyncio
-from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import timedelta
@@ -18,14 +18,14 @@ from typing import TYPE_CHECKING, Generic, Never
 
 from durable_core._backoff import Retry
 from durable_core._worker.loop import Loop, Stage
-from durable_core._worker.routing import Postponement, Router, Unrouted
-from durable_core._worker.settings import Body
+from durable_core._worker.routing import Postponement, Router, Unrouted, by_name
+from durable_core._worker.settings import Bodies
 from durable_core._worker.signals import call_on_signals, quiet_interrupt
 from durable_core._worker.startup import default_worker_name
 from durable_core.client import Store, monotonic_of, open
 from durable_core.contract import Durable, E
 from durable_core.deprecation import current_store, former_argument, former_names
-from durable_core.errors import Misconfigured, shortened
+from durable_core.errors import Misconfigured
 from durable_core.events import Observer
 from durable_core.execution import BUDGET
 from durable_core.keys import check_duration, check_limit, check_wait
@@ -115,9 +115,7 @@ class Worker(Generic[E]):
             state = "at work"
         return f"<Worker {self.name} {state}, limit {self.limit}, on {self.durable!r}>"
 
-    async def run(
-        self, bodies: Mapping[str, Body[E]] | Body[E], /, *, signals: Sequence[Signals] = ()
-    ) -> None:
+    async def run(self, bodies: Bodies[E], /, *, signals: Sequence[Signals] = ()) -> None:
         """Runs workflows until `drain()` is called or one of `signals` arrives.
 
         The worker then takes nothing more. Running passes get the grace period, and what has not
@@ -126,8 +124,9 @@ class Worker(Generic[E]):
         `at_most_once` steps.
 
         Args:
-            bodies: The workflow functions by name, or one function for all ids. The name is the
-                part of an id before the first `/`. An empty name serves ids without a slash.
+            bodies: The workflow functions, in a list or by name. The name is the part of an id
+                before the first `/`. An empty name serves ids without a slash. One function alone
+                serves all ids, unless it is a `@workflow`.
             signals: The signals that begin a graceful shutdown. They work in the main thread only.
 
         Raises:
@@ -142,7 +141,7 @@ class Worker(Generic[E]):
         await self._work(bodies, signals, settling=False)
 
     @asynccontextmanager
-    async def running(self, bodies: Mapping[str, Body[E]] | Body[E], /) -> AsyncGenerator[None]:
+    async def running(self, bodies: Bodies[E], /) -> AsyncGenerator[None]:
         """Runs workflows while the block runs: for an application's lifespan, and for scripts.
 
         At the end of the block the worker drains. If the block raises, the workflows are requeued
@@ -173,7 +172,7 @@ class Worker(Generic[E]):
         if errors:
             raise errors[0]  # out here, so that it does not come with the group
 
-    async def settle(self, bodies: Mapping[str, Body[E]] | Body[E], /) -> None:
+    async def settle(self, bodies: Bodies[E], /) -> None:
         """Runs workflows until none is due, and does not wait for those due later. For tests.
 
         Args:
@@ -200,16 +199,9 @@ class Worker(Generic[E]):
         if (loop := self._loop) is not None:  # read once: this may be another thread
             loop.drain()
 
-    async def _work(
-        self, bodies: Mapping[str, Body[E]] | Body[E], signals: Sequence[Signals], *, settling: bool
-    ) -> None:
+    async def _work(self, bodies: Bodies[E], signals: Sequence[Signals], *, settling: bool) -> None:
         if self._loop is not None:
             raise Misconfigured("this worker runs already: one `run` or `settle` at a time")
-        if not callable(bodies) and not hasattr(bodies, "keys"):
-            raise Misconfigured(
-                f"a worker takes one function, or a dict of functions such as {{'order': order}}, "
-                f"and not {shortened(bodies)}"
-            )
         router = Router(self, bodies, self._unrouted)
         loop = self._loop = Loop(self, router, settling=settling)
         try:
@@ -222,7 +214,7 @@ class Worker(Generic[E]):
 
 
 @asynccontextmanager
-async def serve(url: str, /, *bodies: Body[Never], **options: object) -> AsyncGenerator[Store]:
+async def serve(url: str, /, *bodies: Bodies[Never], **options: object) -> AsyncGenerator[Store]:
     """Opens a store and runs a worker on it while the block runs.
 
     Ctrl+C ends the program without a traceback.
@@ -230,7 +222,8 @@ async def serve(url: str, /, *bodies: Body[Never], **options: object) -> AsyncGe
     Args:
         url: As for `open`.
         *bodies: The workflow functions. Each runs the ids that begin with its name, such as
-            `order/42`. A single one also runs every id without a slash, such as a UUID.
+            `order/42`. A single one also runs every id without a slash, such as a UUID. One
+            list or dict of functions works too, as for `Worker.run`.
         **options: As for `open`.
 
     Yields:
@@ -248,14 +241,18 @@ async def serve(url: str, /, *bodies: Body[Never], **options: object) -> AsyncGe
             print(await result(store, "order/42", wait=timedelta(seconds=10)))
         ```
     """
-    names = {getattr(body, "__name__", ""): body for body in bodies}
-    if len(names) < len(bodies) or not bodies or not all(map(callable, bodies)):
-        raise Misconfigured(
-            "serve() takes one function, or several with names of their own: write `serve(url, "
-            "order, refund)`"
-        )
-    if len(bodies) == 1:
-        names[""] = bodies[0]
+    if len(bodies) == 1 and not callable(bodies[0]):
+        names = by_name(bodies[0])
+    else:
+        functions = [body for body in bodies if callable(body)]
+        if len({getattr(body, "__name__", "") for body in functions}) < max(len(bodies), 1):
+            raise Misconfigured(
+                "serve() takes one function, or several with names of their own: write `serve(url, "
+                "order, refund)`"
+            )
+        names = by_name(functions)
+        if len(functions) == 1:
+            names = {**names, "": functions[0]}
     with quiet_interrupt():
         async with open(url, **options) as durable, Worker(durable).running(names):
             yield durable

@@ -1,7 +1,6 @@
 """One pass: call the body, and find out how that ended."""
 
 import asyncio
-import inspect
 from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass
 from datetime import timedelta
@@ -10,6 +9,7 @@ from weakref import ref
 
 from durable_core import history
 from durable_core._engine.again import Again
+from durable_core._engine.bodies import call_body
 from durable_core._engine.branches import running, scope
 from durable_core._engine.cancellation import Cancellation
 from durable_core._engine.children import Children
@@ -34,7 +34,6 @@ from durable_core.errors import (
     Fenced,
     GiveUp,
     Interruption,
-    Misconfigured,
     StepFailed,
     Suspended,
 )
@@ -229,9 +228,7 @@ class ActivePass(Generic[E_contra]):
         begin_body()
         running.set(ref(run))
         try:
-            returned = body(run)
-            self._check_awaitable(returned)
-            value = await returned
+            value = await call_body(body, run, self._workflow, self.replay.not_awaited)
         except (SystemExit, GeneratorExit) as left:
             if isinstance(left, GeneratorExit) and scope.get() is not self.calls.mark:
                 raise  # the coroutine is thrown away, and its task does not run it
@@ -242,14 +239,6 @@ class ActivePass(Generic[E_contra]):
             raise overlooked
         self.calls.note_return()
         return value
-
-    def _check_awaitable(self, returned: object) -> None:
-        if inspect.isawaitable(returned):
-            return
-        problem = "is a plain function: write `async def`"
-        if inspect.isasyncgen(returned):
-            problem = "has a `yield`: a body returns its result"
-        raise Misconfigured(f"the body of workflow {self._workflow!r} {problem}")
 
     def _outcome_of(self, task: asyncio.Task[T]) -> Finished[T] | tuple[Wait, ...]:
         """Returns what the end of the body's task means for the pass, or raises it."""

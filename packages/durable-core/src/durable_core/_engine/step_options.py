@@ -9,6 +9,7 @@ from typing import TypeAlias, TypedDict, cast
 from durable_core._backoff import Retry
 from durable_core._engine.limits import Limiting
 from durable_core._values.classes import is_sequence, is_set
+from durable_core._values.effects import is_async
 from durable_core.errors import Misconfigured, shortened
 from durable_core.keys import check_duration
 from durable_core.parsing import Parser, check_parser, function_of, returned_by
@@ -92,10 +93,10 @@ def parser_of(workflow: str, key: str, effect: object, returns: Returns) -> Pars
 
     Raises: `Misconfigured` for a wrong effect or parser.
     """
-    is_async = (
+    is_async_def = (
         type(effect) is types.FunctionType and effect.__code__.co_flags & inspect.CO_COROUTINE
     )
-    if not is_async:
+    if not is_async_def:
         _check_effect(key, effect)
     try:
         return returned_by(effect) if returns is None else check_parser(returns)
@@ -104,7 +105,7 @@ def parser_of(workflow: str, key: str, effect: object, returns: Returns) -> Pars
 
 
 def _check_effect(key: str, effect: object) -> None:
-    """Refuses an effect that is not an async function, such as a coroutine or a plain function."""
+    """Refuses an effect that is not a function with a name and one result."""
     advice = f"pass the function and its arguments, as in `run.step({key!r}, function, argument)`"
     if inspect.isawaitable(effect):
         if isinstance(effect, Coroutine):
@@ -116,16 +117,15 @@ def _check_effect(key: str, effect: object) -> None:
         )
     if not callable(effect):
         raise Misconfigured(
-            f"step {key!r} was given {type(effect).__name__}, and an effect is an async function"
+            f"step {key!r} was given {type(effect).__name__}, and an effect is a function"
         )
-    function = function_of(effect)
-    # A decorator may wrap a plain function in an async one, as in_thread does, or the other way
-    # round.
-    if not inspect.isroutine(function):
+    if is_async(effect):
         return
-    if not any(map(inspect.iscoroutinefunction, (function, inspect.unwrap(function)))):
-        instead = (
-            "write `async def`, or pass in_thread(function) if it blocks; instead of a lambda "
-            f"{advice}"
+    function = function_of(effect)
+    if getattr(function, "__name__", None) == "<lambda>":
+        raise Misconfigured(f"step {key!r} was given a lambda: {advice}")
+    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+        raise Misconfigured(
+            f"the function of step {key!r} has a `yield`: a step returns its result, and "
+            "publishes what comes before with `tell`"
         )
-        raise Misconfigured(f"step {key!r} was given a plain function: {instead}")

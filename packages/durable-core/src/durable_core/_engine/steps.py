@@ -8,7 +8,7 @@ from contextlib import nullcontext
 from datetime import timedelta
 from functools import partial
 from itertools import repeat
-from typing import Generic, TypeAlias, TypeGuard, TypeVar, TypeVarTuple, cast
+from typing import Generic, TypeAlias, TypeGuard, TypeVar, TypeVarTuple
 
 from durable_core import history, keys
 from durable_core._backoff import Retry
@@ -28,7 +28,7 @@ from durable_core._engine.step_options import (
 )
 from durable_core._engine.streams import tell
 from durable_core._engine.suspension import Call, Calls
-from durable_core._engine.threads import ReturnedLate, is_blocking, slots
+from durable_core._engine.threads import ReturnedLate, as_async, is_blocking, slots
 from durable_core._failure_report import log, message_of
 from durable_core._values.results import record_result
 from durable_core.contract import E_contra, Recorded, T, Torn, Wait
@@ -47,6 +47,7 @@ from durable_core.parsing import Parser, check_parser, function_of, parsed
 A = TypeVar("A")
 Ts = TypeVarTuple("Ts")
 Effect: TypeAlias = Callable[[*Ts], Awaitable[T]]
+AnyEffect: TypeAlias = Callable[[*Ts], object]  # async or plain
 
 _AT_ONCE = 10
 _STOPPING = 1.0  # seconds that an async effect gets to end after its timeout, before that is logged
@@ -87,7 +88,7 @@ class Steps(Generic[E_contra]):
         return hashlib.sha256(identity.encode()).hexdigest()
 
     async def step(
-        self, key: str, effect: Effect[*Ts, T], args: tuple[*Ts], returns: Returns, options: Options
+        self, key: str, effect: AnyEffect[*Ts], args: tuple[*Ts], returns: Returns, options: Options
     ) -> object:
         """Implements `Run.step`.
 
@@ -122,7 +123,7 @@ class Steps(Generic[E_contra]):
     async def _run_attempts(
         self,
         call: Call,
-        function: Effect[*Ts, object],
+        function: AnyEffect[*Ts],
         args: tuple[*Ts],
         options: Options,
         parse: Parser[object],
@@ -143,7 +144,7 @@ class Steps(Generic[E_contra]):
             await replay.stop(call)
         if options:
             check_options(key, options)
-        effect = replay.intercept(key, partial(function, *args))
+        effect = replay.intercept(key, partial(as_async(function), *args))
         limit = options.get("limit")
         entrance = None if limit is None else self._enter_limit(call, limit)
         each_slots = self._calls.together.get(key)
@@ -194,11 +195,11 @@ class Steps(Generic[E_contra]):
         self,
         step: Callable[..., Awaitable[object]],
         key: str,
-        effect: Effect[A, T],
+        effect: AnyEffect[A],
         items: Iterable[A],
         return_failures: bool,
         options: EachOptions,
-    ) -> Sequence[T | StepFailed]:
+    ) -> Sequence[object]:
         """Implements `Run.each`, given `Run.step`.
 
         [RUN-EACH] The steps are called `page 0`, `page 1` and so on, after the key `page`: so the
@@ -221,10 +222,9 @@ class Steps(Generic[E_contra]):
         work = self._gather(window.run, return_failures)
         self._make_room[each_slots] = window.make_room
         try:
-            results = await (self._replay.in_order(keys.EACH + key, work, names) if names else work)
+            return await (self._replay.in_order(keys.EACH + key, work, names) if names else work)
         finally:
             del self._make_room[each_slots]
-        return cast("list[T | StepFailed]", results)  # each step has parsed its result
 
     async def _gather(
         self, run_steps: Callable[[], Awaitable[list[object]]], return_failures: bool

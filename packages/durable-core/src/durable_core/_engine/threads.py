@@ -1,15 +1,22 @@
-"""Blocking functions as effects: in a thread, and waited for."""
+"""Blocking functions as effects: in a thread, and waited for.
+
+[RUN-STEP-PLAIN] An effect that is not async runs in a thread, with the context variables of its
+    step. If it returns an awaitable, that is awaited, and what it gives is the result.
+[RUN-STEP-EXECUTOR] Inside `step_executor`, every such effect runs in that executor.
+"""
 
 import asyncio
 import contextvars
 import functools
 import inspect
 import threading
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine, Generator
 from concurrent.futures import Executor
-from typing import ParamSpec, TypeVar
+from contextlib import contextmanager
+from typing import ParamSpec, TypeVar, cast
 
 from durable_core._engine.introspection import until_done
+from durable_core._values.effects import is_async
 from durable_core.errors import Misconfigured
 
 P = ParamSpec("P")
@@ -23,6 +30,9 @@ executor: contextvars.ContextVar[Executor | None] = contextvars.ContextVar(
 slots: contextvars.ContextVar[asyncio.Semaphore | None] = contextvars.ContextVar(
     "durable_slots", default=None
 )
+_supplied: contextvars.ContextVar[Executor | None] = contextvars.ContextVar(
+    "durable_supplied_executor", default=None
+)
 
 
 class ReturnedLate(asyncio.CancelledError):
@@ -34,13 +44,50 @@ class ReturnedLate(asyncio.CancelledError):
         self.value = value
 
 
+@contextmanager
+def step_executor(supplied: Executor, /) -> Generator[None]:
+    """Makes the blocking steps of the workers and passes that begin in the block use an executor.
+
+    With it an application can prepare and clean up the thread around each step, or choose the
+    thread. Give it as many threads as the worker's `limit`. It is not shut down afterwards.
+
+    Args:
+        supplied: An executor that runs functions in this process.
+
+    Raises:
+        Misconfigured: It is not an executor.
+
+    Example:
+        ```python
+        with ThreadPoolExecutor(50, initializer=connect) as pool, step_executor(pool):
+            await Worker(store).run({"order": order})
+        ```
+    """
+    if not hasattr(supplied, "submit"):
+        raise Misconfigured(
+            f"step_executor() takes a concurrent.futures.Executor, not {type(supplied).__name__}"
+        )
+    token = _supplied.set(supplied)
+    try:
+        yield
+    finally:
+        _supplied.reset(token)
+
+
+def as_async(effect: Callable[P, object]) -> Callable[P, Awaitable[object]]:
+    """Returns an async effect as it is, and a plain one as `in_thread` makes it."""
+    if is_async(effect):
+        return cast("Callable[P, Awaitable[object]]", effect)  # as `is_async` found
+    return in_thread(effect)
+
+
 def is_blocking(function: object) -> bool:
     """Says whether a step function was made by `in_thread`."""
     return getattr(function, "__code__", None) is _EFFECT_CODE
 
 
 def in_thread(function: Callable[P, R], /) -> Callable[P, Awaitable[R]]:
-    """Makes a step function of a blocking function.
+    """Makes an async function of a blocking one. A step does this itself with a plain function.
 
     It runs in one of the worker's threads, so that the event loop can renew the lease. A thread
     cannot be stopped: when the step is cancelled or times out, a function that has begun is waited
@@ -78,14 +125,23 @@ def in_thread(function: Callable[P, R], /) -> Callable[P, Awaitable[R]]:
             if decided.acquire(blocking=False):
                 future.cancel()
 
-        future = asyncio.get_running_loop().run_in_executor(executor.get(), call)
+        pool = _supplied.get() or executor.get()
+        future = asyncio.get_running_loop().run_in_executor(pool, call)
         try:
             await until_done(future, withdraw)
         except asyncio.CancelledError:
             if future.cancelled():
                 raise
-            raise ReturnedLate(effect, future.result()) from None
-        return future.result()
+            late = future.result()
+            if not inspect.isawaitable(late):
+                raise ReturnedLate(effect, late) from None
+            if isinstance(late, Coroutine):
+                late.close()
+            raise
+        value = future.result()
+        while inspect.isawaitable(value):
+            value = await value
+        return value
 
     return effect
 

@@ -1,11 +1,11 @@
-"""Finds the type that an effect says it returns."""
+"""Finds whether an effect is async, and the type that it says it returns."""
 
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 from functools import partial
-from inspect import unwrap
+from inspect import CO_COROUTINE, iscoroutinefunction, isroutine, unwrap
 from types import FunctionType, MethodType, NoneType
-from typing import cast, get_args, get_origin
+from typing import TypeVar, cast, get_args, get_origin
 from weakref import ref
 
 from durable_core._values import hints
@@ -19,6 +19,32 @@ _return_types: dict[ref[FunctionType], Callable[[object], object]] = {}
 def function_of(effect: object) -> object:
     """Returns what an effect calls, without `functools.partial` around it."""
     return function_of(effect.func) if isinstance(effect, partial) else effect
+
+
+def is_async(effect: object) -> bool:
+    """Says whether an effect is to be called in the event loop, because it returns an awaitable.
+
+    A decorator may wrap a plain function in an async one, or the other way round.
+    """
+    if type(effect) is FunctionType and effect.__code__.co_flags & CO_COROUTINE:
+        return True
+    function = function_of(effect)
+    if not callable(function):
+        return False
+    if iscoroutinefunction(function) or iscoroutinefunction(unwrap(function)):
+        return True
+    if isroutine(function):
+        return False
+    call = type(function).__call__
+    return is_async(call) if isroutine(call) and not _promises_awaitable(call) else True
+
+
+def _promises_awaitable(function: object) -> bool:
+    """Says whether a function is annotated to return a coroutine, a task or the like."""
+    try:
+        return issubclass(hints.class_of(hints.return_annotation(function)), Awaitable)
+    except (KeyError, TypeError, NameError):
+        return False
 
 
 def returned_by(effect: object) -> Callable[[object], object]:
@@ -54,7 +80,8 @@ def _annotated_function(effect: object) -> object:
     # a decorator that is a class, whose `__call__` may pass on whatever it gets
     if hasattr(function, "__wrapped__"):
         with suppress(Misconfigured):
-            if returned_by(call) not in (object, hints.ANY):
+            returned = returned_by(call)
+            if returned not in (object, hints.ANY) and not isinstance(returned, TypeVar):
                 return call
         return _annotated_function(getattr(function, "__wrapped__", None))
     return call
@@ -66,8 +93,9 @@ def _read_return_type(decorated: object) -> Callable[[object], object]:
     try:
         hint = hints.return_annotation(function)
     except (KeyError, TypeError):
+        keyword = "async def" if is_async(function) else "def"
         raise Misconfigured(
-            f"{name} does not say what it returns: write `async def "
+            f"{name} does not say what it returns: write `{keyword} "
             f"{name.rpartition('.')[2]}(...) -> str:`, or whatever it returns, `-> None` for "
             "nothing, or name the type in the step with returns="
         ) from None

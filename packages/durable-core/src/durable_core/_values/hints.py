@@ -83,6 +83,14 @@ def return_annotation(function: object) -> object:
 
     Raises: `KeyError` if it says nothing, `NameError`.
     """
+    return annotation_of(function, "return")
+
+
+def annotation_of(function: object, parameter: str) -> object:
+    """Returns the annotation of one parameter, or of "return", without evaluating the others.
+
+    Raises: `KeyError` if there is none, `NameError`.
+    """
     local = _type_parameters(function)
     # an inner function may name a class of the function around it
     if isinstance(function, FunctionType):
@@ -93,7 +101,7 @@ def return_annotation(function: object) -> object:
                 if isinstance(cell.cell_contents, type):
                     local[name] = cell.cell_contents
     return evaluate(
-        written_annotations(function)["return"], getattr(function, "__globals__", {}), local
+        written_annotations(function)[parameter], getattr(function, "__globals__", {}), local
     )
 
 

@@ -12,10 +12,12 @@ from functools import cache
 from typing import Generic, NamedTuple, cast
 
 from durable_core._backoff import while_function_is_missing
+from durable_core._engine.bodies import check_body
 from durable_core._failure_report import reason_of
 from durable_core._worker.decisions import HandBack
 from durable_core._worker.settings import Bodies, Body, WorkerSettings
 from durable_core.contract import E, Listed
+from durable_core.errors import Misconfigured, shortened
 from durable_core.events import log
 from durable_core.keys import SCHEDULE
 
@@ -48,10 +50,11 @@ class Router(Generic[E]):
         self._unrouted = unrouted
         self._by_name: Mapping[str, Body[E]] = {}
         self._for_all: Body[E] | None = None
-        if callable(bodies):
+        if callable(bodies) and not hasattr(bodies, "workflow_name"):
+            check_body(bodies)
             self._for_all = bodies
         else:
-            self._by_name = bodies
+            self._by_name = by_name(bodies)
 
     def find(self, workflow: str) -> Body[E] | None:
         """Returns the function that runs a workflow, if this worker has it."""
@@ -98,6 +101,30 @@ class Router(Generic[E]):
 
         reason = f"{_POSTPONED} {name!r} in the worker {self._settings.name}, which has: {known}"
         return HandBack(reason, delay, is_shown=True)
+
+
+def by_name(bodies: Bodies[E]) -> Mapping[str, Body[E]]:
+    """Returns workflow functions by their names. Raises: `Misconfigured`."""
+    if callable(bodies):
+        bodies = [bodies]
+    if isinstance(bodies, (list, tuple)) and all(map(callable, bodies)):
+        named = {getattr(body, "__name__", ""): body for body in bodies}
+        if len(named) < len(bodies) or not bodies:
+            raise Misconfigured(
+                "a worker takes one function, or several with names of their own, and not "
+                f"{shortened(bodies)}"
+            )
+    elif hasattr(bodies, "keys"):
+        named = cast("dict[str, Body[E]]", bodies)  # or another mapping, which may load lazily
+    else:
+        raise Misconfigured(
+            "a worker takes one function, a list, or a dict of functions such as "
+            f"{{'order': order}}, and not {shortened(bodies)}"
+        )
+    if type(named) is dict:
+        for body in named.values():
+            check_body(body)
+    return named
 
 
 def is_postponed(listed: Listed) -> bool:

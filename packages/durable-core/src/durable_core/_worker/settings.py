@@ -13,8 +13,8 @@ from durable_core.sealing import Sealer
 Body: TypeAlias = Callable[[Run[E]], Awaitable[object]]
 """A workflow function."""
 
-Bodies: TypeAlias = Mapping[str, Body[E]] | Body[E]
-"""Workflow functions by name, or one function for all ids."""
+Bodies: TypeAlias = Mapping[str, Body[E]] | Sequence[Body[E]] | Body[E]
+"""Workflow functions by name, a list of functions with names, or one function for all ids."""
 
 
 class WorkerSettings(Protocol[E_contra]):
