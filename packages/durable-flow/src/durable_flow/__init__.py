@@ -1,4 +1,9 @@
 """What is built on top of the engine.
 
-Import it by module: `schedule`, `limit`, `graph` and `fork`.
+`workflow` declares a typed workflow. Import the rest by module: `blocking`, `schedule`, `limit`,
+`graph` and `fork`.
 """
+
+from durable_flow.workflows import Workflow, workflow
+
+__all__ = ["Workflow", "workflow"]

@@ -1,0 +1,237 @@
+"""`BlockingClient`: the functions of `durable_core` and the catalog, without `await`.
+
+[RUN-CLIENT] Any thread may call it, unless that runs an event loop. It connects at first use, and
+    again at the next use if that failed.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Mapping, Sequence
+from datetime import datetime, timedelta
+from typing import Concatenate, Never, ParamSpec, Self, TypeVar, cast, overload
+
+from durable_core import Store, client, keys
+from durable_core.contract import (
+    Client,
+    Failed,
+    Failure,
+    Finished,
+    Listed,
+    Minute,
+    Published,
+    State,
+    WorkerSeen,
+)
+from durable_core.errors import Misconfigured
+from durable_core.parsing import Parser
+from durable_flow._blocking_writes import AnyWorkflow, BlockingWrites, typed_form
+from durable_flow._store_thread import StoreThread
+from durable_flow.workflows import Key, Workflow
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+_ZERO = timedelta(0)
+
+
+class BlockingClient(BlockingWrites):
+    """A client for Django, Flask, scripts and other code without an event loop.
+
+    It can be a module global. It connects at first use, is safe across threads and `fork`, and
+    closes when the process exits or at the end of a `with` block.
+
+    Its methods are the functions of `durable_core` and the methods of a store's catalog. In a
+    running event loop each raises `Misconfigured`.
+
+    Args:
+        url: As for `durable_core.open`, or a function that returns it when the client connects.
+        **options: As for `durable_core.open`.
+
+    Example:
+        ```python
+        client = BlockingClient("sqlite:///shop.db")
+        client.start(order, 42, Cart(items=["book"]))
+        ended = client.result(order, 42, wait=timedelta(seconds=10))
+        ```
+    """
+
+    def __init__(self, url: str | Callable[[], str], /, **options: object) -> None:
+        if not isinstance(url, str) and not callable(cast("object", url)):
+            raise Misconfigured(
+                f"BlockingClient takes a URL such as sqlite:///shop.db, or a function that returns "
+                f"one, and not {type(url).__name__}"
+            )
+        self._thread = StoreThread(url, options)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Closes the store, once the writes under way have ended. A later call opens it again.
+
+        It waits for ten seconds at most. Reads that are under way raise `DurableError`.
+        """
+        self._thread.close()
+
+    def call(
+        self,
+        function: Callable[Concatenate[Store, P], Awaitable[T]],
+        /,
+        *args: P.args,
+        **kwargs: P.kwargs,
+    ) -> T:
+        """Runs any async function whose first parameter is a store.
+
+        Args:
+            function: It runs in the client's event loop, so it must not block.
+            *args: Its further arguments.
+            **kwargs: Its keyword arguments.
+
+        Returns:
+            What the function returns.
+
+        Example:
+            ```python
+            client.call(schedule, "report", "0 9 * * 1-5", zone="Europe/Berlin")
+            ```
+        """
+        return self._thread.call(lambda store: function(store, *args, **kwargs))
+
+    def _write(self, function: Callable[[Client], Awaitable[T]], /) -> T:
+        return self._thread.call(function)
+
+    def _read(self, function: Callable[[Store], Awaitable[T]], /) -> T:
+        return self._thread.call(function, only_reads=True)
+
+    # One workflow
+
+    @overload
+    def result(
+        self, workflow: Workflow[Never, T], key: Key, /, *, wait: timedelta = _ZERO
+    ) -> Finished[T] | Failed | None: ...
+
+    @overload
+    def result(
+        self, workflow: str, /, *, wait: timedelta = _ZERO
+    ) -> Finished[object] | Failed | None: ...
+
+    @overload
+    def result(
+        self, workflow: str, parse: Parser[T], /, *, wait: timedelta = _ZERO
+    ) -> Finished[T] | Failed | None: ...
+
+    def result(
+        self, workflow: AnyWorkflow | str, /, *args: object, wait: timedelta = _ZERO
+    ) -> object:
+        """Returns how a workflow ended, and optionally waits for that. See `durable_core.result`.
+
+        Example:
+            ```python
+            match client.result(order, 42, wait=timedelta(seconds=10)):
+                case Finished(receipt):
+                    print(receipt)
+            ```
+        """
+        read = typed_form(client.result, workflow, args)
+        left = _countdown(wait)
+        return self._read(lambda store: read(store, wait=left()))
+
+    @overload
+    def status(self, workflow: AnyWorkflow, key: Key, /) -> Listed | None: ...
+
+    @overload
+    def status(self, workflow: str, /) -> Listed | None: ...
+
+    def status(self, workflow: AnyWorkflow | str, /, *args: object) -> Listed | None:
+        """Returns a workflow's state, and what it waits for. See `durable_core.status`."""
+        return self._read(typed_form(client.status, workflow, args))
+
+    def told(self, workflow: str, /, *, after: int = 0) -> Iterator[Published[object]]:
+        """Yields what a workflow publishes with `tell`, until it ends. See `durable_core.told`.
+
+        Example:
+            ```python
+            for entry in client.told(chat.id(user.id)):
+                print(entry.value)
+            ```
+        """
+        source: Store | None = None
+        entries: AsyncGenerator[Published[object]] | None = None
+
+        async def read_next(store: Store) -> Published[object] | None:
+            nonlocal source, entries
+            if entries is None or store is not source:  # it was closed and opened again
+                source = store
+                entries = client.told(store, workflow, after=after)
+                self._thread.close_with_store(entries)
+            return await anext(entries, None)
+
+        # If the caller stops early, the event loop closes the generator when it is collected.
+        while (entry := self._read(read_next)) is not None:
+            after = entry.number
+            yield entry
+
+    def revive(self, workflow: str, /) -> bool:
+        """Retries a failed workflow. See `durable_core.revive`."""
+        return self.call(client.revive, workflow)
+
+    def delete(self, workflow: str, /) -> int:
+        """Stops a workflow immediately and deletes its records. See `durable_core.delete`."""
+        return self.call(client.delete, workflow)
+
+    def failure(self, workflow: str, /) -> Failure | None:
+        """Returns the last failure of a workflow that is retrying or failed."""
+        return self._read(lambda store: store.failure(workflow))
+
+    # The catalog
+
+    def workflows(
+        self,
+        /,
+        *,
+        prefix: str = "",
+        state: State | None = None,
+        after: str | None = None,
+        limit: int = 100,
+    ) -> Sequence[Listed]:
+        """Returns a page of workflows, in the order of their ids. See `Catalog.workflows`."""
+        return self._read(
+            lambda store: store.workflows(prefix=prefix, state=state, after=after, limit=limit)
+        )
+
+    def counts(self, /) -> Mapping[State, int]:
+        """Returns how many workflows are in each state."""
+        return self._read(lambda store: store.counts())
+
+    def recent(
+        self, /, *, before: tuple[datetime, str] | None = None, limit: int = 100
+    ) -> Sequence[Listed]:
+        """Returns the workflows that were active last, newest first. See `Catalog.recent`."""
+        return self._read(lambda store: store.recent(before=before, limit=limit))
+
+    def due(self, before: datetime, /, *, limit: int = 100) -> Sequence[Listed]:
+        """Returns the workflows that have waited for a worker since `before` or longer."""
+        return self._read(lambda store: store.due(before, limit=limit))
+
+    def ended(self, since: datetime, /) -> Sequence[Minute]:
+        """Returns how many workflows ended, minute by minute, oldest first."""
+        return self._read(lambda store: store.ended(since))
+
+    def workers(self, /) -> Sequence[WorkerSeen]:
+        """Returns the workers that the store heard of lately."""
+        return self._read(lambda store: store.workers())
+
+    def sweep(self, finished_before: datetime, /) -> int:
+        """Deletes the workflows that finished before an instant, and returns how many."""
+        return self.call(lambda store: store.sweep(finished_before))
+
+
+def _countdown(wait: timedelta) -> Callable[[], timedelta]:
+    """Returns a function that says how much of a wait is left, for a read that is repeated."""
+    total = keys.check_wait(wait)
+    began = time.monotonic()
+    return lambda: max(total - timedelta(seconds=time.monotonic() - began), _ZERO)

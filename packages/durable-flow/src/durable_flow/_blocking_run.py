@@ -1,0 +1,273 @@
+"""`BlockingRun`, the `Run` of a workflow that is a plain function."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from datetime import datetime, timedelta
+from functools import partial
+from typing import (
+    Concatenate,
+    Generic,
+    Literal,
+    ParamSpec,
+    TypeVar,
+    TypeVarTuple,
+    Unpack,
+    overload,
+)
+from uuid import UUID
+
+from durable_core.contract import E_contra, Entry
+from durable_core.errors import StepFailed
+from durable_core.parsing import Parser
+from durable_core.run import EachOptions, Options, Run, TypedWorkflow
+from durable_flow._body_thread import BodyThread
+
+A = TypeVar("A")
+P = ParamSpec("P")
+T = TypeVar("T")
+Ts = TypeVarTuple("Ts")
+
+
+class BlockingRun(Generic[E_contra]):
+    """The first argument of a `@workflow` that is a plain function.
+
+    It has the calls of `durable_core.Run`, with the same arguments, results and errors, and without
+    `await`. The function runs in a thread of its own, which ends when the workflow waits. Only that
+    thread may call the run.
+
+    Example:
+        ```python
+        @workflow
+        def order(run: BlockingRun, amount: int) -> str:
+            receipt = run.step("charge", charge, amount)
+            run.sleep("cooling off", timedelta(days=14))
+            return receipt
+        ```
+    """
+
+    def __init__(self, run: Run[E_contra], thread: BodyThread) -> None:
+        self._run = run
+        self._thread = thread
+
+    def __repr__(self) -> str:
+        return f"<BlockingRun of {self.workflow!r}>"
+
+    def _forward(
+        self, method: Callable[..., Awaitable[object]], /, *args: object, **options: object
+    ) -> object:
+        """Makes a call whose overloads have checked the types."""
+        return self._thread.call(partial(method, *args, **options))
+
+    @property
+    def workflow(self) -> str:
+        """The id of the workflow."""
+        return self._run.workflow
+
+    @property
+    def unasked(self) -> tuple[str, ...]:
+        """The keys of recorded results that this pass has not asked for, as of removed steps."""
+
+        async def read() -> tuple[str, ...]:
+            return self._run.unasked
+
+        return self._thread.call(read)
+
+    def idempotency_key(self, key: str) -> str:
+        """Returns a key for a request to another service. See `Run.idempotency_key`."""
+        return self._run.idempotency_key(key)
+
+    @overload
+    def step(
+        self,
+        key: str,
+        effect: Callable[[*Ts], Awaitable[T]],
+        /,
+        *args: *Ts,
+        **options: Unpack[Options],
+    ) -> T: ...
+
+    @overload
+    def step(
+        self, key: str, effect: Callable[[*Ts], T], /, *args: *Ts, **options: Unpack[Options]
+    ) -> T: ...
+
+    @overload
+    def step(
+        self,
+        key: str,
+        effect: Callable[[*Ts], object],
+        /,
+        *args: *Ts,
+        returns: Parser[T],
+        **options: Unpack[Options],
+    ) -> T: ...
+
+    def step(
+        self, key: str, effect: Callable[..., object], /, *args: object, **options: object
+    ) -> object:
+        """Calls `effect(*args)` and records its result, unless one is recorded. See `Run.step`.
+
+        A plain function runs in one of the worker's threads for steps, not in the workflow's. An
+        async one runs in the worker's event loop.
+        """
+        return self._forward(self._run.step, key, effect, *args, **options)
+
+    @overload
+    def each(
+        self,
+        key: str,
+        effect: Callable[[A], Awaitable[T]],
+        items: Iterable[A],
+        /,
+        **options: Unpack[EachOptions],
+    ) -> list[T]: ...
+
+    @overload
+    def each(
+        self,
+        key: str,
+        effect: Callable[[A], Awaitable[T]],
+        items: Iterable[A],
+        /,
+        *,
+        return_failures: Literal[True],
+        **options: Unpack[EachOptions],
+    ) -> list[T | StepFailed]: ...
+
+    @overload
+    def each(
+        self,
+        key: str,
+        effect: Callable[[A], T],
+        items: Iterable[A],
+        /,
+        **options: Unpack[EachOptions],
+    ) -> list[T]: ...
+
+    @overload
+    def each(
+        self,
+        key: str,
+        effect: Callable[[A], T],
+        items: Iterable[A],
+        /,
+        *,
+        return_failures: Literal[True],
+        **options: Unpack[EachOptions],
+    ) -> list[T | StepFailed]: ...
+
+    def each(
+        self, key: str, effect: Callable[[A], object], items: Iterable[A], /, **options: object
+    ) -> object:
+        """Runs `effect(item)` as a step for each item, in parallel. See `Run.each`."""
+        return self._forward(self._run.each, key, effect, _read_here(items), **options)
+
+    def transact(
+        self, key: str, effect: E_contra, returns: Parser[T], *, within: timedelta | None = None
+    ) -> T:
+        """Has the store apply an effect and record its result in one commit. See `Run.transact`."""
+        return self._thread.call(lambda: self._run.transact(key, effect, returns, within=within))
+
+    def tell(self, key: str, value: object) -> None:
+        """Publishes a value to the workflow's stream, as a step. See `Run.tell`."""
+        self._thread.call(lambda: self._run.tell(key, value))
+
+    @overload
+    def child(
+        self, key: str, workflow: TypedWorkflow[None, T], child_key: int | str | UUID, /
+    ) -> T: ...
+
+    @overload
+    def child(
+        self, key: str, workflow: TypedWorkflow[A, T], child_key: int | str | UUID, value: A, /
+    ) -> T: ...
+
+    @overload
+    def child(
+        self, key: str, workflow: str, value: object = None, /, *, returns: Parser[T]
+    ) -> T: ...
+
+    def child(self, key: str, workflow: object, /, *args: object, **options: object) -> object:
+        """Starts a child workflow, once, and waits for its end. See `Run.child`."""
+        return self._forward(self._run.child, key, workflow, *args, **options)
+
+    def sleep(self, key: str, duration: timedelta) -> None:
+        """Suspends the workflow for `duration`, without holding a thread. See `Run.sleep`."""
+        self._thread.call(lambda: self._run.sleep(key, duration))
+
+    @overload
+    def awaiting(self, key: str, returns: Parser[T]) -> T: ...
+
+    @overload
+    def awaiting(
+        self, key: str, returns: Parser[T], *, timeout: timedelta, default: object
+    ) -> T: ...
+
+    def awaiting(self, key: str, returns: Parser[object], **options: object) -> object:
+        """Suspends the workflow until it gets an answer or a signal. See `Run.awaiting`."""
+        return self._forward(self._run.awaiting, key, returns, **options)
+
+    def input(self, returns: Parser[T]) -> T:
+        """Returns the input, for a function that has no parameter for it. See `Run.input`."""
+        return self._thread.call(lambda: self._run.input(returns))
+
+    def receive(
+        self,
+        key: str,
+        returns: Parser[T],
+        *,
+        after: str | None,
+        limit: int | None = None,
+        timeout: timedelta | None = None,
+    ) -> tuple[Entry[T], ...]:
+        """Suspends the workflow until its inbox has new messages. See `Run.receive`."""
+        return self._thread.call(
+            lambda: self._run.receive(key, returns, after=after, limit=limit, timeout=timeout)
+        )
+
+    def pending(
+        self, key: str, returns: Parser[T], *, after: str | None, limit: int | None = None
+    ) -> tuple[Entry[T], ...]:
+        """Returns the new messages in the inbox, without waiting for any. See `Run.pending`."""
+        return self._thread.call(lambda: self._run.pending(key, returns, after=after, limit=limit))
+
+    def now(self, key: str) -> datetime:
+        """Returns the time, and records it. See `Run.now`."""
+        return self._thread.call(lambda: self._run.now(key))
+
+    def patched(self, name: str) -> bool:
+        """Says whether to take a new code path. See `Run.patched`."""
+        return self._thread.call(lambda: self._run.patched(name))
+
+    def call(
+        self,
+        function: Callable[Concatenate[Run[E_contra], P], Awaitable[T]],
+        /,
+        *args: P.args,
+        **kwargs: P.kwargs,
+    ) -> T:
+        """Runs an async part of the workflow: a graph, a race, an agent.
+
+        This is not a step. The function runs on every pass, and makes its own steps.
+
+        Args:
+            function: An async function whose first parameter is a `durable_core.Run`.
+            *args: Its further arguments.
+            **kwargs: Its keyword arguments.
+
+        Returns:
+            What the function returns.
+
+        Example:
+            ```python
+            price = run.call(compute, Node("total", add, flight, hotel))
+            ```
+        """
+        return self._thread.call(lambda: function(self._run, *args, **kwargs))
+
+
+def _read_here(items: Iterable[A]) -> Iterable[A]:
+    """Reads a lazy iterable in the body's thread, where it may block and call the run."""
+    is_in_memory = isinstance(items, (Sequence, set, frozenset))  # the engine refuses a set
+    return items if is_in_memory else list(items)

@@ -1,0 +1,157 @@
+"""The calls that a blocking client and a client in the application's transaction share."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Never, TypeAlias, TypeVar, Unpack, cast, overload
+
+from durable_core import client
+from durable_core.contract import Client, Recorded
+from durable_core.errors import Misconfigured
+from durable_flow.workflows import Key, StartOptions, Workflow
+
+A = TypeVar("A")
+T = TypeVar("T")
+AnyWorkflow: TypeAlias = Workflow[Never, object]
+
+
+class BlockingWrites(ABC):
+    """Starts, answers and cancels workflows from blocking code.
+
+    Each method takes a `@workflow` and a key, or an id. Its other arguments, its result and its
+    errors are those of the function of the same name in `durable_core`.
+    """
+
+    @abstractmethod
+    def _write(self, function: Callable[[Client], Awaitable[T]], /) -> T:
+        """Runs a coroutine function with a store's client, and returns its result."""
+
+    def _forward(
+        self,
+        function: Callable[..., Awaitable[T]],
+        workflow: AnyWorkflow | str,
+        args: tuple[object, ...],
+        options: Mapping[str, object],
+    ) -> T:
+        """Calls a function of `durable_core` for an id, or the method of a `Workflow` for a key."""
+        target = typed_form(function, workflow, args)
+        return self._write(lambda store: target(store, **options))
+
+    @overload
+    def start(
+        self, workflow: Workflow[None, object], key: Key, /, **options: Unpack[StartOptions]
+    ) -> Recorded: ...
+
+    @overload
+    def start(
+        self, workflow: Workflow[A, object], key: Key, value: A, /, **options: Unpack[StartOptions]
+    ) -> Recorded: ...
+
+    @overload
+    def start(
+        self, workflow: str, value: object = None, /, **options: Unpack[StartOptions]
+    ) -> Recorded: ...
+
+    def start(self, workflow: AnyWorkflow | str, /, *args: object, **options: object) -> Recorded:
+        """Starts a workflow. It is safe to repeat. See `durable_core.start`.
+
+        Example:
+            ```python
+            client.start(order, 42, Cart(items=["book"]))
+            ```
+        """
+        return self._forward(client.start, workflow, args, options)
+
+    @overload
+    def answer(self, workflow: AnyWorkflow, key: Key, name: str, value: object, /) -> Recorded: ...
+
+    @overload
+    def answer(self, workflow: str, name: str, value: object, /) -> Recorded: ...
+
+    def answer(self, workflow: AnyWorkflow | str, /, *args: object) -> Recorded:
+        """Answers the wait `name`, at which the workflow is now. See `durable_core.answer`.
+
+        Example:
+            ```python
+            client.answer(order, 42, "approved", True)
+            ```
+        """
+        return self._forward(client.answer, workflow, args, {})
+
+    @overload
+    def signal(
+        self,
+        workflow: AnyWorkflow,
+        key: Key,
+        name: str,
+        value: object,
+        /,
+        *,
+        once: str | None = None,
+    ) -> Recorded: ...
+
+    @overload
+    def signal(
+        self, workflow: str, name: str, value: object, /, *, once: str | None = None
+    ) -> Recorded: ...
+
+    def signal(self, workflow: AnyWorkflow | str, /, *args: object, **options: object) -> Recorded:
+        """Answers the wait `name`, now or when the workflow asks. See `durable_core.signal`.
+
+        Example:
+            ```python
+            client.signal(order, 42, "paid", True, once=event_id)
+            ```
+        """
+        return self._forward(client.signal, workflow, args, options)
+
+    @overload
+    def send(
+        self, workflow: AnyWorkflow, key: Key, message: object, /, *, once: str | None = None
+    ) -> None: ...
+
+    @overload
+    def send(self, workflow: str, message: object, /, *, once: str | None = None) -> None: ...
+
+    def send(self, workflow: AnyWorkflow | str, /, *args: object, **options: object) -> None:
+        """Adds a message to a workflow's inbox. See `durable_core.send`.
+
+        Example:
+            ```python
+            client.send(chat, user.id, "Hello", once=message_id)
+            ```
+        """
+        self._forward(client.send, workflow, args, options)
+
+    @overload
+    def cancel(self, workflow: AnyWorkflow, key: Key, reason: str = "", /) -> None: ...
+
+    @overload
+    def cancel(self, workflow: str, reason: str = "", /) -> None: ...
+
+    def cancel(self, workflow: AnyWorkflow | str, /, *args: object) -> None:
+        """Asks a workflow to end. See `durable_core.cancel`.
+
+        Example:
+            ```python
+            client.cancel(order, 42, "the customer withdrew")
+            ```
+        """
+        self._forward(client.cancel, workflow, args, {})
+
+
+def typed_form(
+    function: Callable[..., Awaitable[T]], workflow: AnyWorkflow | str, args: tuple[object, ...]
+) -> Callable[..., Awaitable[T]]:
+    """Returns a function of a store and options: `function`, or the workflow's method like it."""
+    if isinstance(workflow, Workflow):
+        method: Callable[..., Awaitable[T]] = getattr(workflow, function.__name__)
+        return lambda store, **options: method(store, *args, **options)
+    if callable(cast("object", workflow)):
+        name = getattr(workflow, "__name__", "function")
+        raise Misconfigured(
+            f"{function.__name__}() was given the function {name}: decorate it with @workflow, or "
+            f"give an id such as '{name}/42'"
+        )
+    return lambda store, **options: function(store, workflow, *args, **options)

@@ -1,0 +1,204 @@
+"""Runs a plain workflow function in a thread of its own, for one pass.
+
+The thread and the body's task take turns. The thread posts a call and blocks; the task makes that
+call of the async `Run`, and hands back its value or its exception. So the engine sees an ordinary
+async body.
+
+[RUN-BLOCKING] A plain body leaves the records that the same body leaves when it is async. Its
+    context variables reach its steps. Its thread is not one of those that run steps, and ends with
+    the pass: a workflow that waits holds none.
+[RUN-BLOCKING-ENDS] When the pass suspends, is handed back or loses its claim, the body's current or
+    next call raises, and nothing begins afterwards, whatever the body catches. A thread that has
+    not ended a second later is left behind, and the log names its line.
+"""
+
+import asyncio
+import sys
+import threading
+import time
+import traceback
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from contextvars import Context, ContextVar, Token, copy_context
+from dataclasses import dataclass
+from queue import SimpleQueue
+from typing import TypeVar, cast
+
+from durable_core.errors import Interruption, Misconfigured
+from durable_core.events import log
+from durable_core.run import Ended
+
+T = TypeVar("T")
+
+_UNWINDING = 1.0  # seconds that a body gets to end once its pass is over
+_LATE_CALLS = 100  # after so many calls in a pass that is over, a body is taken to be in a loop
+_UNSET = object()
+
+
+@dataclass(slots=True)
+class _Call:
+    """What the thread asks for, and its context variables at that moment."""
+
+    function: Callable[[], Awaitable[object]]
+    context: Context
+
+
+@dataclass(slots=True)
+class _Outcome:
+    """How a call or the body ended."""
+
+    value: object = None
+    error: BaseException | None = None
+
+    def unwrap(self) -> object:
+        """Returns the value, or raises the error."""
+        if self.error is None:
+            return self.value
+        try:
+            raise self.error
+        finally:
+            self.error = None  # avoids a reference cycle through its traceback
+
+
+class _Variables:
+    """Repeats in the body's task what the thread does to its context variables."""
+
+    def __init__(self) -> None:
+        self._last = copy_context()
+        self._added: dict[ContextVar[object], Token[object]] = {}
+
+    def follow(self, context: Context) -> None:
+        """Applies the changes since the last call."""
+        for variable, value in context.items():
+            before = self._last.get(variable, _UNSET)
+            if before is not value:
+                token = variable.set(value)
+                if before is _UNSET:
+                    self._added[variable] = token
+        for variable in [variable for variable in self._added if variable not in context]:
+            variable.reset(self._added.pop(variable))
+        self._last = context
+
+
+class BodyThread:
+    """The thread of one pass. `call` is for the thread, and `run` for the body's task."""
+
+    def __init__(self, workflow: str) -> None:
+        self._workflow = workflow
+        self._loop = asyncio.get_running_loop()
+        self._thread: threading.Thread | None = None
+        self._posted: asyncio.Queue[_Call | _Outcome] = asyncio.Queue()
+        self._replies: SimpleQueue[_Outcome] = SimpleQueue()
+        self._variables = _Variables()
+        self._cancellation: asyncio.CancelledError | None = None  # for the thread's next call
+        self._deadline: float | None = None  # for the thread's end, once the pass is over
+        self._is_abandoned = False
+        self._late_calls = 0
+
+    # In the thread
+
+    def call(self, function: Callable[[], Awaitable[T]]) -> T:
+        """Has the body's task await `function()`, and returns or raises what comes of it."""
+        self.check_caller()
+        self._post(_Call(function, copy_context()))
+        return cast("T", self._replies.get().unwrap())  # the task replies with its result
+
+    def check_caller(self) -> None:
+        """Refuses a call from another thread, and ends a thread that was left behind."""
+        if threading.current_thread() is not self._thread:
+            raise Misconfigured(
+                f"the run of workflow {self._workflow!r} was called from a step or another thread: "
+                "only the workflow function can call it. For parallel steps use `run.each`"
+            )
+        if self._is_abandoned:
+            self._late_calls += 1
+            if self._late_calls > _LATE_CALLS:
+                time.sleep(_UNWINDING)  # nothing can end it, but it need not take a whole core
+            raise self._ended()
+
+    def _run_body(self, body: Callable[[], object]) -> None:
+        try:
+            self._post(_Outcome(body()))
+        except BaseException as error:
+            self._post(_Outcome(error=error))
+
+    def _post(self, message: _Call | _Outcome) -> None:
+        with suppress(RuntimeError):  # the event loop is closed, so the thread was left behind
+            self._loop.call_soon_threadsafe(self._posted.put_nowait, message)
+
+    # In the body's task
+
+    async def run(self, body: Callable[[], T]) -> T:
+        """Runs the body in the thread, makes its calls, and returns or raises what it does."""
+        self._thread = threading.Thread(
+            target=copy_context().run,
+            args=(self._run_body, body),
+            name=f"durable workflow {self._workflow}",
+            daemon=True,  # one that hangs must not keep the process alive
+        )
+        self._thread.start()
+        try:
+            while isinstance(message := await self._receive(), _Call):
+                self._replies.put(await self._make(message))
+        finally:
+            self._is_abandoned = True
+            self._replies.put(_Outcome(error=self._ended()))  # for a call that it has just posted
+        if self._cancellation is not None:
+            raise self._cancellation
+        return cast("T", message.unwrap())  # what the body returned
+
+    async def _receive(self) -> _Call | _Outcome:
+        """Waits for the thread's next call or its end. Raises `Ended` if that takes too long."""
+        while self._deadline is None or self._loop.time() < self._deadline:
+            try:
+                if self._deadline is None:
+                    return await self._posted.get()
+                async with asyncio.timeout_at(self._deadline):
+                    return await self._posted.get()
+            except asyncio.CancelledError as cancellation:
+                self._cancellation = cancellation
+                self._begin_unwinding()
+            except TimeoutError:
+                break
+        self._log_stuck()
+        raise self._ended()
+
+    async def _make(self, call: _Call) -> _Outcome:
+        if self._cancellation is not None:
+            cancellation = self._cancellation
+            self._cancellation = None
+            return _Outcome(error=cancellation)
+        self._variables.follow(call.context)
+        try:
+            return _Outcome(await call.function())
+        except GeneratorExit:
+            raise
+        except BaseException as error:
+            if isinstance(error, (Interruption, asyncio.CancelledError)):
+                self._begin_unwinding()
+            return _Outcome(error=error)
+
+    def _begin_unwinding(self) -> None:
+        if self._deadline is None:
+            self._deadline = self._loop.time() + _UNWINDING
+
+    def _ended(self) -> Ended:
+        return Ended(f"the pass of workflow {self._workflow!r} is over")
+
+    def _log_stuck(self) -> None:
+        identity = None if self._thread is None else self._thread.ident
+        innermost = sys._current_frames().get(identity or 0)  # pyright: ignore[reportPrivateUsage]
+        if innermost is None:
+            return  # it has ended just now
+        lines = [
+            f"{frame.f_code.co_qualname} ({frame.f_code.co_filename}:{line})"
+            for frame, line in traceback.walk_stack(innermost)
+            if not frame.f_globals.get("__name__", "").startswith(("durable_flow.", "threading"))
+        ]
+        if lines:
+            log.warning(
+                "%s: its pass is over and its function has not ended, so its thread is left behind "
+                "at %s. Move what blocks into a step, and let `BaseException`s through",
+                self._workflow,
+                " > ".join(reversed(lines)),
+            )
