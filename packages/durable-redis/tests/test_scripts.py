@@ -16,7 +16,7 @@ import pytest
 from redis.asyncio import Redis
 
 from durable_conformance.servers import RedisServer, ReplyError
-from durable_core.contract import Finished
+from durable_core.contract import Finished, Start
 from durable_core.errors import EffectTorn
 from durable_redis import LuaEffect, RedisDurable, RedisScheduler, RedisStreamScheduler
 from durable_redis._scripts import script
@@ -67,7 +67,10 @@ async def test_keys_come_through_keys(
                 await _through_every_operation(durable)
         touched = monitor.touched()
     assert {name for name, given, keys in touched if not keys <= given} == {
-        *("prepare", "begin", "workflows", "recent", "counts", "workers", "sweep")
+        *("prepare", "begin", "workflows", "recent", "counts", "workers", "sweep"),
+        # the keys of tags, of priorities, and the names of queues
+        *("tag", "tags_of", "start", "deliver_or_start", "find", "delete", "discard", "cancel"),
+        *("queues", "pause_queue", "give_up", "next_delivery"),
     }
     assert {name for name, _, keys in touched if keys} >= set(NAMES) - {"now", "ring"}
 
@@ -153,6 +156,7 @@ async def _through_every_operation(durable: RedisDurable) -> None:
     await durable.deliver("x", 1, once="o")
     await _through_the_second_part(durable)
     await _through_the_others(durable)
+    await _through_the_options(durable)
 
 
 async def _through_the_second_part(durable: RedisDurable) -> None:
@@ -181,6 +185,18 @@ async def _through_the_second_part(durable: RedisDurable) -> None:
     await durable.delete("again")
     await durable.delete("x")
     await durable.deliver("x", 1)
+
+
+async def _through_the_options(durable: RedisDurable) -> None:
+    await durable.start_many([Start("tagged", tags={"a": "1"}, ahead=HOUR)])
+    await durable.deliver_or_start(Start("later", delay=HOUR, queue="other"), 1)
+    holder = await durable.checkpointer.claim("tagged", HOUR, HOUR)
+    assert holder is not None
+    await durable.tag(holder, {"b": "2"})
+    assert await durable.tags_of("tagged") == {"a": "1", "b": "2"}
+    assert len(await durable.workflows(tags={"a": "1", "b": "2"}, contains="gg")) == 1
+    await durable.pause_queue("other")
+    assert [one.queue for one in await durable.queues() if one.paused] == ["other"]
 
 
 async def _through_the_others(durable: RedisDurable) -> None:

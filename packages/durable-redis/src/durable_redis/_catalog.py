@@ -7,14 +7,16 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import get_args
 
-from durable_core.contract import Catalog, Failure, Listed, Minute, State, WorkerSeen
+from durable_core.contract import Catalog, Failure, Listed, Minute, Pass, State, Tags, WorkerSeen
 from durable_core.deprecation import current_state
-from durable_core.keys import check_limit, check_moment, check_workflow
+from durable_core.errors import Fenced
+from durable_core.keys import check_limit, check_moment, check_search, check_tags, check_workflow
 from durable_redis._coding import micros, micros_at, moment, number, parts, text
 from durable_redis._connection import Reply
 from durable_redis._listed import listed, what_was_left
 from durable_redis._server import Server, nonce
-from durable_redis.schema import Layout
+from durable_redis._tags import tag_changes, tag_prefixes, tags_in
+from durable_redis.schema import OF_WORKFLOW, Layout
 
 _FIRST_LOOK, _MOST = 100, 5_000  # ids that one script looks for
 _MINUTES = 1_000  # that one script counts
@@ -48,34 +50,44 @@ class RedisCatalog:
         state: State | None = None,
         after: str | None = None,
         limit: int = 100,
+        tags: Mapping[str, str] | None = None,
+        contains: str = "",
     ) -> Sequence[Listed]:
         """Returns a page in the order of the ids, by code point; wakeups are those of this queue.
 
-        Clauses: [CAT-LIST]
+        Clauses: [CAT-LIST] [TAG-FIND] [TAG-CONTAINS]
         """
         check_limit(limit)
+        check_search(tags, contains)
         state = current_state(state)
         if state is not None and state not in get_args(State):
             raise ValueError(f"state must be one of {', '.join(get_args(State))}, and is {state!r}")
-        page = list[Listed]()
+        page, search = list[Listed](), (contains, *tag_prefixes(tags or {}))
         for partition in range(self._layout.partitions):
-            page += await self._page_of(partition, prefix, state, after, limit)
+            page += await self._page_of(partition, prefix, state, after, limit, search)
         page.sort(key=lambda one: one.workflow)
         return page[:limit]
 
     async def _page_of(
-        self, partition: int, prefix: str, state: State | None, after: str | None, limit: int
+        self,
+        partition: int,
+        prefix: str,
+        state: State | None,
+        after: str | None,
+        limit: int,
+        search: Sequence[str],
     ) -> list[Listed]:
+        """Returns a page of one partition. `search` is the text and the tags for `find.lua`."""
         first, last, keys = (
             prefix.encode(),
             (after or "").encode(),
             self._layout.of_partition(partition),
         )
-        start = b"(" + last if last and last >= first else b"[" + first if first else b"-"
+        start = b"(" + last if last and last >= first else b"[" + first
         page, count = list[Listed](), _MOST if state else min(limit, _FIRST_LOOK)
         while len(page) < limit:
             looked_at, reached, names, *taken = parts(
-                await self._server.run("find", keys, start, state or "", count)
+                await self._server.run("find", keys, start, state or "", count, *search)
             )
             found = {text(name) for part in (names, *taken) for name in parts(part)}
             wanted = sorted(
@@ -95,13 +107,32 @@ class RedisCatalog:
                 or not reached.startswith(first)
             ):
                 break
-            start = b"(" + reached
+            start, count = b"(" + reached, min(count * 4, _MOST)
         return page
+
+    async def tag(self, holder: Pass, tags: Mapping[str, str | None], /) -> None:
+        """Sets tags of a workflow, and removes those whose value is `None`.
+
+        Raises: `Fenced`. [TAG-SET]
+        """
+        workflow = holder.workflow
+        check_workflow(workflow)
+        check_tags(workflow, tags, removing=True)
+        keys = self._layout.of(workflow, OF_WORKFLOW)
+        reply = await self._server.run("tag", keys, workflow, str(holder.token), tag_changes(tags))
+        if reply == -1:
+            raise Fenced(workflow, holder.token, "tags")
+
+    async def tags_of(self, workflow: str, /) -> Mapping[str, str]:
+        """Returns the tags of a workflow. [TAG-KEPT]"""
+        check_workflow(workflow)
+        keys = self._layout.of(workflow, OF_WORKFLOW)
+        return tags_in(await self._server.run("tags_of", keys, workflow))
 
     async def counts(self, /) -> Mapping[State, int]:
         """Returns how many workflows are in each state. [CAT-COUNTS]"""
         if self._retention is not None:
-            await self._forget(self._retention)
+            await self._forget(self._retention, expired=True)
         found = Counter[State]()
         for partition in range(self._layout.partitions):
             counts = parts(await self._server.run("counts", self._layout.of_partition(partition)))
@@ -240,10 +271,14 @@ class RedisCatalog:
         """
         return await self._sweep(micros_at(check_moment(finished_before, "finished_before")))
 
-    async def _forget(self, retention: timedelta) -> None:
-        """Removes expired workflows from the index, which Redis does not do by itself."""
+    async def _forget(self, retention: timedelta, *, expired: bool = False) -> None:
+        """Deletes the workflows that finished longer ago than the period. [DUR-RETENTION]
+
+        Redis expires the keys of most by itself, but leaves them in the indexes. With `expired`,
+        only those are taken.
+        """
         now = moment(await self._server.run("now", self._layout.of_partition(0)))
-        await self._sweep(micros_at(now - retention), expired=True)
+        await self._sweep(micros_at(now - retention), expired=expired)
 
     async def _sweep(self, before: int, *, expired: bool = False) -> int:
         count = 0
@@ -267,3 +302,4 @@ def _shown(reply: Sequence[Reply]) -> list[Listed]:
 
 
 _: type[Catalog] = RedisCatalog
+_tags_too: type[Tags] = RedisCatalog

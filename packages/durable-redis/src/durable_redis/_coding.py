@@ -37,6 +37,11 @@ def moment(at: Reply) -> datetime:
     return _EPOCH + timedelta(microseconds=number(at))
 
 
+def moment_of_score(score: Reply) -> datetime | None:
+    """Returns the instant that is the score of a sorted set's member, or `None` without one."""
+    return None if score is None else moment(int(float(text(score))))
+
+
 def number(reply: Reply) -> int:
     """Returns a whole number, sent as one or as its digits."""
     assert isinstance(reply, (int, bytes)), reply

@@ -12,7 +12,7 @@ from typing import Literal, TypeAlias, cast
 from durable_core.contract import Listed, State, Wait
 from durable_core.errors import NotAsked
 from durable_core.keys import storable
-from durable_redis._coding import micros_at, moment, number, parts, text
+from durable_redis._coding import micros_at, moment, moment_of_score, number, parts, text
 from durable_redis._connection import Reply
 
 APART = 4_000_000_000_000_000
@@ -39,15 +39,17 @@ def listed(now: datetime, one: Sequence[Reply]) -> Listed | None:
     held = moment(lapses) if lapses is not None and moment(lapses) > now else None
     if not records and held is None and raw is None and time is None:
         return None
-    due = _at(time)
+    due = moment_of_score(time)
     failed, reason, waiting = what_was_left(left)
-    receipt, attempt = "", None if due is None else 1
+    receipt, attempt, lost = "", None if due is None else 1, 0
     if raw is not None:
-        receipt, tried, _, _, since, said = text(raw).split("|", 5)
-        attempt = int(tried)
+        receipt, tried, counted, _, since, said = text(raw).split("|", 5)
+        attempt, lost = int(tried), int(counted)
+        if receipt and due is not None and due <= now:  # its lease has run out [QUE-LAPSES]
+            lost += 1
         if receipt == "!":
             reason, failed = said, failed or moment(int(since))
-    next_try = _at(again)
+    next_try = moment_of_score(again)
     is_retry = next_try is not None and next_try > now
     return Listed(
         workflow=text(workflow),
@@ -64,11 +66,8 @@ def listed(now: datetime, one: Sequence[Reply]) -> Listed | None:
         worker="" if held is None else text(worker),
         moved=_moved(moved),
         other_queue=text(queue) if raw is None and time is None else "",
+        lapses=lost,
     )
-
-
-def _at(score: Reply) -> datetime | None:
-    return None if score is None else moment(int(float(text(score))))
 
 
 def _moved(score: Reply) -> datetime | None:

@@ -55,7 +55,9 @@ _SMALL_WRITE = b"redis.call('SET', KEYS[1], '')"
 _LOOKING = frozenset({"begin", "next_delivery"})
 # Calls whose replies may be long. They use another connection, so that short calls do not wait for
 # them.
-_LONG = frozenset({"begin", "workflows", "find", "recent", "due", "counts", "ended", "workers"})
+_LONG = frozenset(
+    {"begin", "workflows", "find", "recent", "due", "counts", "ended", "workers", "queues"}
+)
 # What has to last when `replicas` or `flushed` is asked for. The others may be lost with a server:
 # a claim and a wakeup then come back by themselves.
 _LASTING = frozenset(
@@ -63,15 +65,19 @@ _LASTING = frozenset(
         "append",
         "arrive",
         "deliver",
+        "deliver_or_start",
         "discard",
         "delete",
         "finish",
         "make_due",
         "mend",
+        "pause_queue",
         "record",
         "restart",
         "revive",
+        "start",
         "supply",
+        "tag",
         "transact",
     }
 )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import time
 from collections.abc import Sequence
 from dataclasses import replace
@@ -20,6 +21,8 @@ from durable_core.contract import (
     Listed,
     Pass,
     Recorded,
+    Start,
+    Starter,
     Turn,
     Wait,
 )
@@ -28,6 +31,8 @@ from durable_core.errors import Fenced, ReservedKey, Unread
 from durable_core.home import Opened
 from durable_core.keys import (
     INBOX,
+    INPUT,
+    LIFE,
     OUTCOME,
     check_ahead,
     check_count,
@@ -59,7 +64,9 @@ from durable_redis._connection import Argument, Reply
 from durable_redis._deprecated import accepts_declared
 from durable_redis._describe import describe, prepare
 from durable_redis._listed import check_asked, listed, what_to_leave
-from durable_redis._server import Client, Server, nonce
+from durable_redis._queues import RedisQueues
+from durable_redis._server import Client, Server, nonce, together
+from durable_redis._starts import EncodedStart, batches, encoded_start
 from durable_redis.checkpointer import RedisCheckpointer, entry, message_id
 from durable_redis.effect import LuaEffect
 from durable_redis.scheduler import LEASE, RedisScheduler, receipt_of, seconds_of
@@ -68,7 +75,7 @@ from durable_redis.schema import Layout
 _MOST_TURNS = 100  # of one script
 # turns that other partitions may give before a partition gives its first [SCH-NEXT-OLDEST]
 _MOST_LATE = 256
-_FORGETTING = 60.0  # seconds between two looks for what has expired
+_FORGETTING = 30.0  # seconds between two looks for what has expired, at most
 _NOTING = 30.0  # seconds between two notes that a worker asks for work [CAT-WORKERS]
 _FIRST_PAUSE, _LONGEST_PAUSE = 0.02, 1.0  # seconds between two looks of a watch
 
@@ -82,10 +89,11 @@ class Closable(Protocol):
 
 
 @reveals
-class RedisDurable(Opened, RedisCatalog):
-    """A `Durable[LuaEffect]` and a `Catalog` that makes each transition in one script.
+class RedisDurable(Opened, RedisCatalog, RedisQueues):
+    """A `Durable[LuaEffect]` that makes each transition in one script.
 
-    The clauses of `durable_core.contract` hold.
+    It is also a `Catalog`, `Starter`, `Tags` and `Queues`. The clauses of `durable_core.contract`
+    hold.
 
     `partitions` says over how many tags workflows are spread, each with its queue: with one, all is
     in one slot and effects of all workflows can touch the same keys; on a cluster, more use more
@@ -132,7 +140,8 @@ class RedisDurable(Opened, RedisCatalog):
         self._checkpointer = RedisCheckpointer.within(self._server, self._layout, self._coding)
         self._scheduler = scheduler.within(self._server, self._layout, lease)
         self._owned = list[Closable]()
-        self._ended, self._forgotten = asyncio.Event(), 0.0
+        self._ended = asyncio.Event()
+        self._next_forgetting = 0.0  # in monotonic time
         self._last_noted = "", 0.0  # who asked for work when the server last noted it
 
     def __repr__(self) -> str:
@@ -225,6 +234,45 @@ class RedisDurable(Opened, RedisCatalog):
         check_asked(workflow, None, reply)
         return entry(self._coding, workflow, reply)
 
+    async def start_many(self, starts: Sequence[Start], /) -> Sequence[Recorded]:
+        """Starts workflows, and returns the stored input of each.
+
+        Clauses: [STA-ATOMIC] [STA-ONCE] [STA-QUEUE] [STA-DELAY] [STA-AHEAD]
+
+        Raises: `NotEncodable`.
+        """
+        encoded = [encoded_start(self._coding, start) for start in starts]
+        if len(encoded) == 1:
+            return [await self._start(encoded[0])]
+        inputs = list[Recorded]()
+        for batch in batches(encoded):
+            inputs += await together([self._start(start) for start in batch])
+        return inputs
+
+    async def _start(self, start: EncodedStart) -> Recorded:
+        reply = await self._run("start", start.workflow, *start.arguments)
+        return self._coding.recorded(start.workflow, INPUT, start.input, reply)
+
+    async def deliver_or_start(
+        self, start: Start, message: object, /, *, once: str | None = None
+    ) -> Entry[object]:
+        """Adds a message, and starts the workflow unless it is running.
+
+        Raises: `NotEncodable`, `NotAsked`. [STA-DELIVER] [STA-AGAIN] [STA-REPEAT]
+        """
+        workflow, _, options = encoded_start(self._coding, start)
+        check_once(once)
+        sent = self._coding.encode(workflow, INBOX, message).marked, message_id(once)
+        next_life: tuple[Argument, ...] = ()
+        while True:
+            reply = await self._run("deliver_or_start", workflow, *options, *sent, *next_life)
+            if reply is None or parts(reply)[0] != -2:
+                check_asked(workflow, None, reply)
+                return entry(self._coding, workflow, reply)
+            _, last, clock = parts(reply)
+            token = max(number(last or 0) + 1, number(clock))
+            next_life = text(last), str(token), self._coding.encode(workflow, LIFE, token).marked
+
     async def delete(self, workflow: str, /) -> int:
         """Forgets the workflow, whatever it is doing, and returns how many records it had.
 
@@ -263,6 +311,7 @@ class RedisDurable(Opened, RedisCatalog):
         arguments = micros(self._scheduler.lease), micros(budget), min(limit, _MOST_TURNS, share)
 
         async def look(partition: int) -> tuple[list[Turn] | None, float | None]:
+            self._forget_expired()
             return await self._server.granted(
                 self._begin(partition, storable(worker), *arguments), self._take_back
             )
@@ -328,7 +377,6 @@ class RedisDurable(Opened, RedisCatalog):
         if reply == -2:
             raise Unread(workflow)
         self._notify_watchers()
-        self._forget_expired()
         return self._coding.recorded(workflow, OUTCOME, mine, reply)
 
     async def restart(self, turn: Turn, value: object, /, *, after: str | None = None) -> None:
@@ -444,11 +492,17 @@ class RedisDurable(Opened, RedisCatalog):
         )
 
     def _forget_expired(self) -> None:
-        """Removes expired workflows from the index once a minute; Redis does not do that."""
-        now = time.monotonic()
-        if self._retention is not None and now - self._forgotten > _FORGETTING:
-            self._forgotten = now
-            self._server.tidy(self._forget(self._retention))
+        """Applies the retention period in the background, if it is time to. [DUR-RETENTION]"""
+        if self._retention is not None and time.monotonic() >= self._next_forgetting:
+            self._next_forgetting = math.inf
+            self._server.tidy(self._forget_and_schedule(self._retention))
+
+    async def _forget_and_schedule(self, retention: timedelta) -> None:
+        try:
+            await self._forget(retention)
+        finally:
+            pause = min(retention.total_seconds() / 2, _FORGETTING)
+            self._next_forgetting = time.monotonic() + pause
 
 
 def _check_turn(turn: Turn) -> None:
@@ -460,4 +514,5 @@ def _check_turn(turn: Turn) -> None:
 
 
 _: type[Durable[LuaEffect]] = RedisDurable
+_starter_too: type[Starter] = RedisDurable
 _catalog_too: type[Catalog] = RedisDurable

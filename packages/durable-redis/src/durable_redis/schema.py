@@ -143,9 +143,7 @@ class Layout:
 
     def of_sweep(self, partition: int, nonce: str) -> Keys:
         """Returns the keys of one call of `sweep`. One of them keeps its answer for a repeat."""
-        return self.of_partition(
-            partition, f"{self._tags[partition]}:swept:{nonce}".encode(), self.queues(partition)
-        )
+        return self.of_partition(partition, f"{self._tags[partition]}:swept:{nonce}".encode())
 
     def of_places(self, name: str) -> Keys:
         """Returns the key of the places under the name of a limit.

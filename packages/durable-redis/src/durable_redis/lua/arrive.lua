@@ -21,7 +21,8 @@ if ARGV[5] ~= '' and redis.call('HEXISTS', R, ARGV[2]) == 0 then
   end
 end
 local found = supply(ARGV[1], ARGV[2], ARGV[3], '')
-if (found == 1 or string.sub(found, 1, 1) ~= 't') and redis.call('HEXISTS', R, OUTCOME) == 0 then
-  make_due(ARGV[1], false, ARGV[4])
+local known = redis.call('HMGET', R, OUTCOME, AHEAD)
+if (found == 1 or string.sub(found, 1, 1) ~= 't') and not known[1] then
+  make_due(ARGV[1], false, ARGV[4], known[2])
 end
 return found

@@ -5,7 +5,7 @@
 -- returns: in how many microseconds to look again or '', 1 when more may be due, then for each turn: workflow, receipt, attempt, lapses,
 --   due time, token, when it was granted, and its records, or nil where there are more than a turn brings
 -- It picks the workflows itself, so their keys are not in KEYS, but they are in the same slot. It reads all of them before it writes, so that an
--- error leaves nothing half done. [DUR-BEGIN] [DUR-BEGIN-ALL] [DUR-BEGIN-FRESH] [DUR-BEGIN-REPEAT] [DUR-CO-COMMIT] [CAT-WORKERS]
+-- error leaves nothing half done. [DUR-BEGIN] [DUR-BEGIN-ALL] [DUR-BEGIN-FRESH] [DUR-BEGIN-REPEAT] [DUR-CO-COMMIT] [CAT-WORKERS] [QUE-PAUSE]
 --@include keys
 --@include clock
 --@include records
@@ -43,20 +43,27 @@ end
 if ARGV[6] == '1' then
   redis.call('ZREMRANGEBYSCORE', W, '-inf', int(now - 300000000))
   redis.call('ZADD', W, clock, ARGV[5])
+  note_queue()
+end
+if is_paused then
+  return {'', 0}
 end
 local due = due_now(limit + 32, ARGV[2])
 local finished, held, free = {}, {}, {}
 for place = 1, #due, 2 do
   local workflow, time = due[place], due[place + 1]
-  local known = redis.call('HMGET', R .. workflow, OUTCOME, SIZE)
+  local known = redis.call('HMGET', R .. workflow, OUTCOME, SIZE, AHEAD)
   local claim = redis.call('HMGET', C .. workflow, 't', 'l', 'a', 'z')
   local lapses = held_until(C .. workflow, claim[2], claim[3])
   if known[1] then
     table.insert(finished, workflow)
   elseif lapses then
-    table.insert(held, {workflow, lapses})
+    table.insert(held, {workflow = workflow, lapses = lapses, priority = known[3]})
   else
-    table.insert(free, {workflow, time, claim[1], loaded(workflow, known[2]), not known[2], (claim[4] or '') == ''})
+    table.insert(free, {
+      workflow = workflow, time = time, last_token = claim[1], records = loaded(workflow, known[2]), is_empty = not known[2],
+      has_queue = (claim[4] or '') ~= '', priority = known[3],
+    })
   end
   if #free == limit then
     break
@@ -67,17 +74,20 @@ for _, workflow in ipairs(finished) do
   cancel(workflow)
 end
 for _, met in ipairs(held) do -- it comes back when the claim lapses, or is released
-  redis.call('ZADD', Z, met[2], met[1])
-  redis.call('HSET', C .. met[1], 'w', '1', 'w:' .. Z, met[2])
+  redis.call('ZADD', Z, met.lapses, met.workflow)
+  redis.call('HSET', C .. met.workflow, 'w', '1', 'w:' .. Z, met.lapses)
+  if met.priority then
+    move_ahead_at(met.workflow, met.lapses)
+  end
 end
 for place, found in ipairs(free) do
-  local workflow, receipt = found[1], ARGV[1] .. '.' .. place
-  local attempt, lapses, since = take(workflow, found[2], receipt, ARGV[2])
-  local token = grant(C .. workflow, workflow, found[3], receipt, ARGV[3], ARGV[2], ARGV[5], found[5])
-  if found[6] then
+  local workflow, receipt = found.workflow, ARGV[1] .. '.' .. place
+  local attempt, lapses, since = take(workflow, found.time, receipt, ARGV[2], found.priority)
+  local token = grant(C .. workflow, workflow, found.last_token, receipt, ARGV[3], ARGV[2], ARGV[5], found.is_empty)
+  if not found.has_queue then
     redis.call('HSET', C .. workflow, 'z', Z)
   end
-  table.insert(turns, {workflow, receipt, attempt, lapses, since, token, clock, found[4]})
+  table.insert(turns, {workflow, receipt, attempt, lapses, since, token, clock, found.records})
 end
 local more = #free < limit and #due == 2 * (limit + 32)
 return {next_time(#free == limit), more and 1 or 0, unpack(turns)}

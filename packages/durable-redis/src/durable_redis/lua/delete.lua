@@ -7,14 +7,14 @@
 --@include keys
 --@include clock
 --@include claims
+--@include tags
 --@include discard
 --@include wakeups
-local own = {Z, D, X, N, B, Y, W, S}
 go_home()
 local count, repeated = discard(ARGV[1], ARGV[2])
 if not repeated then
   cancel(ARGV[1])
-  Z, D, X, N, B, Y, W, S = unpack(own)
+  use_callers_queue()
   cancel(ARGV[1])
   redis.call('ZREM', I, ARGV[1])
   redis.call('ZREM', U, ARGV[1])

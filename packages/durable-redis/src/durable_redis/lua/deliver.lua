@@ -19,7 +19,8 @@ local number, found = append(ARGV[1], ARGV[2], ARGV[3])
 if not number then
   return false
 end
-if redis.call('HEXISTS', R, OUTCOME) == 0 then
-  make_due(ARGV[1], false, 0)
+local known = redis.call('HMGET', R, OUTCOME, AHEAD)
+if not known[1] then
+  make_due(ARGV[1], false, 0, known[2])
 end
 return {number, found}

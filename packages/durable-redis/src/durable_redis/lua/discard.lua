@@ -7,6 +7,7 @@
 --@include keys
 --@include clock
 --@include claims
+--@include tags
 --@include discard
 local count, repeated = discard(ARGV[1], ARGV[2])
 if not repeated and not (Z and redis.call('ZSCORE', Z, ARGV[1])) then

@@ -1,14 +1,65 @@
 #!lua flags=no-writes
--- find: names the next workflows that may be in a state, without a look at each of them.
--- KEYS: all
--- ARGV: where to begin, state or '', how many ids to look at
+-- find: names the next workflows that have some tags and a text in their id, and that may be in a state, without a look at each of them.
+-- KEYS: all, with the names of an empty id, as in begin
+-- ARGV: where to begin, as '[' or '(' and an id; state or '', how many ids to look at, the text, then each tag as name NUL value NUL
 -- returns: how many ids there were, the last of them or nil, and the names
--- [CAT-LIST]
+-- [CAT-LIST] [TAG-FIND] [TAG-CONTAINS]
 --@include keys
 --@include clock
-local state, count = ARGV[2], tonumber(ARGV[3])
+--@include tags
+local MANY = 2 ^ 53
+local start, state, count, contains, tags = ARGV[1], ARGV[2], tonumber(ARGV[3]), ARGV[4], {unpack(ARGV, 5)}
+
+local function has_tags(workflow)
+  for _, tag in ipairs(tags) do
+    if not redis.call('ZSCORE', index, tag .. workflow) then
+      return false
+    end
+  end
+  return redis.call('HEXISTS', R .. workflow, TAGGED) == 1
+end
+
+local function matching(names)
+  if contains == '' and not tags[1] then
+    return names
+  end
+  local found, find = {}, string.find
+  for _, name in ipairs(names) do
+    if find(name, contains, 1, true) and (not tags[1] or has_tags(name)) then
+      table.insert(found, name)
+    end
+  end
+  return found
+end
+
+-- The end of a tag's range in the index: no id has the byte 255.
+local function after(tag)
+  return '(' .. tag .. '\255'
+end
+
+-- Returns the tag that the fewest workflows have, and how many have it.
+local function rarest_tag()
+  local rarest, fewest = nil, math.huge
+  for _, tag in ipairs(tags) do
+    local number = redis.pcall('ZLEXCOUNT', index, '[' .. tag, after(tag))
+    number = type(number) == 'number' and number or MANY -- an ACL may lack this command: then the first tag is taken
+    if number < fewest then
+      rarest, fewest = tag, number
+    end
+  end
+  return rarest, fewest
+end
+
+local function next_with(tag)
+  local names = redis.call('ZRANGEBYLEX', index, string.sub(start, 1, 1) .. tag .. string.sub(start, 2), after(tag), 'LIMIT', 0, count)
+  for place, member in ipairs(names) do
+    names[place] = string.sub(member, #tag + 1)
+  end
+  return names
+end
+
 if state == 'running' then -- there are only as many as there are running passes, so return them all at once
-  return {0, false, redis.call('ZRANGEBYSCORE', M, int(APART), '+inf'), redis.call('HVALS', X)}
+  return {0, false, matching(redis.call('ZRANGEBYSCORE', M, int(APART), '+inf')), matching(redis.call('HVALS', X))}
 end
 
 -- The sorted set that holds the workflows of this state, and the range of their times.
@@ -16,23 +67,26 @@ local later = '(' .. clock
 local times, from, to = unpack(({
   due = {Z, '-inf', clock}, sleeping = {Z, later, '+inf'}, retrying = {Y, later, '+inf'}, failed = {B, '-inf', '+inf'}, finished = {F, '-inf', '+inf'},
 })[state] or {})
-if times and redis.call('ZCOUNT', times, from, to) <= 4 * count then -- there are few: finding them among all ids would take long
-  return {0, false, redis.call('ZRANGEBYSCORE', times, from, to)}
+local tag, with_tag = rarest_tag()
+if times and redis.call('ZCOUNT', times, from, to) <= math.min(4 * count, with_tag) then -- there are few: finding them among all ids would take long
+  return {0, false, matching(redis.call('ZRANGEBYSCORE', times, from, to))}
 end
 
-local names = redis.call('ZRANGEBYLEX', (state == '' or state == 'finished') and I or U, ARGV[1], '+', 'LIMIT', 0, count)
+local read = tag and next_with(tag) or redis.call('ZRANGEBYLEX', (state == '' or state == 'finished') and I or U, start, '+', 'LIMIT', 0, count)
+local names = matching(read)
 if state == '' or not names[1] then
-  return {#names, names[#names] or false, names}
+  return {#read, read[#read] or false, names}
 end
 local found, known = {}, {redis.call('ZMSCORE', times or Z, unpack(names)), {}}
 if state == 'waiting' or state == 'sleeping' then
   known[2] = redis.call('ZMSCORE', state == 'waiting' and B or Y, unpack(names))
 end
+local unfinished = tag and state == 'waiting' and redis.call('ZMSCORE', U, unpack(names)) -- the index of tags has the finished too
 for place, name in ipairs(names) do
   local time, other = tonumber(known[1][place] or nil), tonumber(known[2][place] or nil)
   local is
   if state == 'waiting' then
-    is = not time and not other
+    is = not time and not other and (not unfinished or unfinished[place])
   elseif state == 'due' then
     is = time and time <= now
   elseif state == 'sleeping' then
@@ -44,4 +98,4 @@ for place, name in ipairs(names) do
     table.insert(found, name)
   end
 end
-return {#names, names[#names], found}
+return {#read, read[#read], found}

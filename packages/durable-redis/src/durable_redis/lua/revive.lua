@@ -6,6 +6,7 @@
 -- [DUR-REVIVE] [ANY-REPEAT]
 --@include keys
 --@include clock
+--@include records
 --@include wakeups
 go_home()
 if redis.call('HGET', C, 'rn') == ARGV[2] then
@@ -16,5 +17,5 @@ end
 if redis.call('EXISTS', C) == 1 then
   redis.call('HSET', C, 'rn', ARGV[2])
 end
-make_due(ARGV[1], true, 0)
+make_due(ARGV[1], true, 0, redis.call('HGET', R, AHEAD))
 return 1

@@ -1,23 +1,25 @@
 #!lua flags=allow-oom
 -- sweep: discards those workflows that finished before an instant, and that nobody holds or wakes.
--- KEYS: all, with the names of an empty id, as in begin; then where this call's answer is kept, and the queues
+-- KEYS: all, with the names of an empty id, as in begin; then where this call's answer is kept
 -- ARGV: the instant, '1' for those only whose records have expired, how many to pass over
 -- returns: how many were looked at, how many were discarded, how many were left
--- [CAT-SWEEP] [ANY-REPEAT]
+-- [CAT-SWEEP] [DUR-RETENTION] [TAG-KEPT] [ANY-REPEAT]
 --@include keys
 --@include clock
+--@include tags
+--@include queues
 local MOST = 100 -- so that the server does other things in between
 local KEPT = 60000 -- milliseconds: longer than the store repeats a call
-local ANSWER, QUEUES = KEYS[#KEYS - 1], KEYS[#KEYS]
+local ANSWER = KEYS[#KEYS]
 local answered = redis.call('GET', ANSWER)
 if answered then
   return cjson.decode(answered)
 end
-local queues, base = redis.call('HKEYS', QUEUES), string.sub(QUEUES, 1, -7) .. 'q:'
+local queues = all_queues()
 
 local function is_woken(workflow)
-  for _, queue in ipairs(queues) do
-    if redis.call('ZSCORE', base .. queue .. ':z', workflow) or redis.call('HEXISTS', base .. queue .. ':d', workflow) == 1 then
+  for _, queue in pairs(queues) do
+    if redis.call('ZSCORE', queue .. 'z', workflow) or redis.call('HEXISTS', queue .. 'd', workflow) == 1 then
       return true
     end
   end
@@ -29,13 +31,16 @@ local discarded, left = 0, 0
 for _, workflow in ipairs(names) do
   local gone, lapses = redis.call('EXISTS', L .. workflow) == 0, redis.call('HGET', C .. workflow, 'l')
   local woken = is_woken(workflow)
-  if not gone and (ARGV[2] == '1' or (lapses and now < tonumber(lapses)) or woken) then
+  if not gone and redis.call('HEXISTS', R .. workflow, 'outcome:') == 0 then -- it has expired, and its id was used again
+    redis.call('ZREM', F, workflow)
+  elseif not gone and (ARGV[2] == '1' or (lapses and now < tonumber(lapses)) or woken) then
     left = left + 1
   else
     if not gone then
       discarded = discarded + 1
       redis.call('UNLINK', R .. workflow, L .. workflow, C .. workflow, T .. workflow)
     end
+    remove_tags(workflow)
     redis.call('ZREM', M, workflow)
     redis.call('ZREM', F, workflow)
     if not woken then

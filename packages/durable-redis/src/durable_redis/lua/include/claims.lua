@@ -2,7 +2,7 @@
 -- n the nonce of the call that was granted, g when that was, o the worker. [CKP-CLAIM-LAPSE]
 -- p is what the last pass left: the time, 'f' and its failure or '-', and what it waits for, with NUL between them; b is the traceback.
 -- After a pass of format 1 it is the time and '?'. [DUR-PAUSE-SAID]
--- z is the set Z of the queue where it paused last or, before it ever did, where it first ran. [DUR-ARRIVE-QUEUE]
+-- z is the set Z of the queue where it paused last or, before it ever did, where it was started or first ran. [DUR-ARRIVE-QUEUE]
 -- e is set if the workflow had no records when the claim was granted. w is set if somebody wanted it meanwhile: then the field 'w:' plus the key of a
 -- queue's set holds the time until which the wakeup in that queue was put off.
 
@@ -68,6 +68,7 @@ local function let_others_look(c, workflow)
       local time = redis.call('ZSCORE', set, workflow)
       if time and tonumber(time) == tonumber(fields[place + 1]) then -- else something else has set its time since
         redis.call('ZADD', set, clock, workflow)
+        redis.call('ZADD', string.sub(set, 1, -2) .. 'p', 'XX', clock, workflow) -- P of include/wakeups.lua
         local bell = string.sub(set, 1, -2) .. 'n'
         if redis.call('LLEN', bell) == 0 then
           redis.call('RPUSH', bell, '1')

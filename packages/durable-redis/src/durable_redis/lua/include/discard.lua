@@ -1,4 +1,4 @@
--- Removes every record and the stream, and raises the token, so that a pass that is still running cannot write. The new token is at least as high as
+-- Removes every record, the tags and the stream, and raises the token, so that a pass that is still running cannot write. The new token is at least as high as
 -- every number of the stream. It is kept for an hour; after that the clock is higher anyway. The answer is kept just as long, for a repeat of this
 -- call. Returns how many records there were, and whether this call is a repeat. [STR-PUBLISH-RISING] [CKP-DISCARD-ALL] [CKP-DISCARD-FENCE]
 -- [CKP-DISCARD-UNKNOWN]
@@ -23,6 +23,7 @@ local function discard(workflow, nonce)
       let_others_look(C, workflow)
     end
   end
+  remove_tags(workflow)
   redis.call('ZREM', F, workflow)
   redis.call('ZREM', M, workflow)
   return count, false

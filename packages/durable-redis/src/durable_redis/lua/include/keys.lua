@@ -2,5 +2,10 @@
 -- L the list of records, C the claim, T its stream. Of its partition: I all workflows, U the unfinished, F those that have finished, by time, M
 -- when the last pass of each began or ended. Of the queue: Z when to look at each workflow, D the state of each, X what was given out, N the bell, B those
 -- that were given up, by time, Y those that are tried again, by the time of their next try, W when each worker was last heard of, and S, if there is one,
--- the stream.
+-- the stream. Keys that few calls need are not passed: their names are made from these, so they are in the same slot.
 local R, L, C, T, I, U, F, M, Z, D, X, N, B, Y, W, S = unpack(KEYS)
+
+-- Returns the name of another key of the partition.
+local function of_partition(name)
+  return string.sub(I, 1, -2) .. name
+end

@@ -2,8 +2,8 @@
 -- The mark says what the encoding is: a space for text, 'b' for bytes, 't' for torn, and then it is a reason. [CKP-HISTORY-MAKER]
 -- R is a hash that gives the place of each key in the list. A key cannot begin with NUL, so these fields are not keys: the number of the last
 -- message, up to which number messages went with a restart, the time of the first record, the time of the last one, the size of all encodings, and
--- the number of each message by its sender's id.
-local MESSAGES, GONE, FIRST, LAST, SIZE, SENT = '\0n', '\0g', '\0f', '\0l', '\0z', '\0s'
+-- the number of each message by its sender's id, and how far ahead of others each of its wakeups goes.
+local MESSAGES, GONE, FIRST, LAST, SIZE, SENT, AHEAD = '\0n', '\0g', '\0f', '\0l', '\0z', '\0s', '\0a'
 local INPUT, OUTCOME, MOST_MESSAGES = 'input', 'outcome:', 9007199254740992
 local size = 0
 
@@ -23,11 +23,12 @@ local function add(workflow, key, marked, maker)
   local mark, encoding = string.sub(marked, 1, 1), string.sub(marked, 2)
   local count = redis.call('RPUSH', L, key .. '\0' .. mark .. clock .. ' ' .. maker .. '\0' .. encoding)
   size = size + #encoding
-  redis.call('HSET', R, key, count - 1, LAST, clock, SIZE, int(size))
   if count == 1 then
-    redis.call('HSET', R, FIRST, clock)
-    redis.call('ZADD', I, 0, workflow)
-    redis.call('ZADD', U, 0, workflow)
+    redis.call('HSET', R, key, '0', FIRST, clock, LAST, clock, SIZE, int(size))
+    redis.call('ZADD', I, '0', workflow)
+    redis.call('ZADD', U, '0', workflow)
+  else
+    redis.call('HSET', R, key, int(count - 1), LAST, clock, SIZE, int(size))
   end
   if key == OUTCOME then
     redis.call('ZREM', U, workflow)

@@ -1,9 +1,16 @@
 -- Z: when to look at each workflow: since when it is due, until when it sleeps, or when the lease of its delivery ends.
 -- D: the state of each, as receipt|attempt|lapses|newer|since|reason. The receipt is '' while nobody has it, and '!' while it has failed; `newer` is 1
 -- when it was made due while somebody had it; `since` is when it became due, or when it was given up. Without a state nobody has it, at attempt one.
--- X: the workflow of each receipt, and the server's clock at the last look. N, the bell: a list that idle workers wait on, with one token at most.
-local LOOKED = '\0t'
-local looked
+-- While somebody has it, the place of `reason` holds its priority, if it has one: how far ahead of others each of its wakeups goes.
+-- X: the workflow of each receipt, the server's clock at the last look, whether the queue is paused, and whether P may have members.
+-- N, the bell: a list that idle workers wait on, with one token at most.
+-- P: the workflows with a priority whose time in Z is not moved ahead yet, because it has not come; by that time or an earlier one.
+local LOOKED, PAUSED, HAS_PRIORITIES = '\0t', '\0p', '\0a'
+local looked, is_paused, has_priorities
+
+local function priorities()
+  return string.sub(Z, 1, -2) .. 'p'
+end
 
 local function ring()
   if redis.call('LLEN', N) == 0 then
@@ -11,13 +18,27 @@ local function ring()
   end
 end
 
--- From here on, uses the queue where the workflow paused last or first ran. Its keys are in the same slot, but not in KEYS. [DUR-ARRIVE-QUEUE]
-local function go_home()
-  local set = redis.call('HGET', C, 'z')
+-- From here on, uses the queue whose Z this is. Its keys are in the same slot, but not in KEYS.
+local function use_queue(set)
   if set and set ~= '' and set ~= Z then
     local queue = string.sub(set, 1, -2)
     Z, D, X, N, B, Y, W, S = set, queue .. 'd', queue .. 'x', queue .. 'n', queue .. 'b', queue .. 'y', queue .. 'w', nil
   end
+end
+
+-- From here on, uses the queue where the workflow paused last, or else where it was started. [DUR-ARRIVE-QUEUE]
+local function go_home()
+  use_queue(redis.call('HGET', C, 'z'))
+end
+
+-- From here on, uses the queue of KEYS.
+local function use_callers_queue()
+  Z, D, X, N, B, Y, W, S = unpack(KEYS, 9, 16)
+end
+
+-- Notes the name of the queue, for one that no store has prepared: see include/queues.lua.
+local function note_queue()
+  redis.call('SADD', of_partition('named'), string.match(Z, '}:q:(.*):z$'))
 end
 
 local function state_of(workflow)
@@ -56,8 +77,20 @@ local function hide(workflow)
   end
 end
 
--- Sets when to look at a workflow that nobody has.
-local function set_time(workflow, when)
+-- Notes that a workflow with a priority has to be moved ahead when a time has come. [STA-AHEAD]
+local function move_ahead_at(workflow, when)
+  redis.call('ZADD', priorities(), when, workflow)
+  redis.call('HSET', X, HAS_PRIORITIES, '')
+end
+
+-- Sets when to look at a workflow that nobody has. `priority` is nil for one that has none.
+local function set_time(workflow, when, priority)
+  if priority and when > now then
+    move_ahead_at(workflow, int(when))
+  elseif priority then
+    redis.call('ZREM', priorities(), workflow)
+    when = when - priority
+  end
   redis.call('ZADD', Z, int(when), workflow)
   if when > now then
     hide(workflow)
@@ -70,8 +103,9 @@ local function set_time(workflow, when)
 end
 
 -- Lets a workflow run as soon as it can, and before those that were made due since `ahead` ago. [SCH-READY-EVENTUALLY] [SCH-READY-COALESCE]
--- [DUR-ARRIVE-AHEAD]
-local function make_due(workflow, revive, ahead)
+-- `priority` is the field AHEAD of its records. With `delay` it runs that much later, unless it has an earlier wakeup. [DUR-ARRIVE-AHEAD] [STA-AHEAD]
+-- [STA-DELAY]
+local function make_due(workflow, revive, ahead, priority, delay)
   local receipt, attempt, lapses, newer, since, reason = state_of(workflow)
   if receipt == '!' then
     if not revive then
@@ -81,24 +115,25 @@ local function make_due(workflow, revive, ahead)
     redis.call('ZREM', B, workflow)
   elseif receipt ~= '' then
     if newer == '0' then
-      set_state(workflow, receipt, attempt, lapses, '1', since, reason)
+      set_state(workflow, receipt, attempt, lapses, '1', since, priority or reason)
     end
     return
   end
-  local time, when = redis.call('ZSCORE', Z, workflow), now - tonumber(ahead)
-  if not time or tonumber(time) > when then
+  priority, delay = tonumber(priority or nil), delay or 0
+  local time, when = redis.call('ZSCORE', Z, workflow), now + delay - math.max(tonumber(ahead) - (priority or 0), 0)
+  if not time or tonumber(time) > when - (delay == 0 and priority or 0) then
     if time then
       redis.call('ZREM', Y, workflow)
     end
-    set_time(workflow, when)
+    set_time(workflow, when, priority)
   end
 end
 
 -- Returns what was already taken under this receipt, or nil, so that a repeated call gets the same answer. [SCH-NEXT-REPEAT]
 local function taken(receipt)
-  local found = redis.call('HMGET', X, receipt, LOOKED)
+  local found = redis.call('HMGET', X, receipt, LOOKED, PAUSED, HAS_PRIORITIES)
   local workflow = found[1]
-  looked = found[2]
+  looked, is_paused, has_priorities = found[2], found[3], found[4]
   if workflow then
     local _, attempt, lapses, _, since = state_of(workflow)
     return workflow, attempt, lapses, since
@@ -120,10 +155,32 @@ local function follow_clock(lease)
   end
 end
 
--- Returns the due workflows with their times, oldest first. Call `taken` first: it reads the time of the last look. [SCH-NEXT-OLDEST] [SCH-NEXT-DEEP]
+-- Moves ahead the workflows with a priority whose time has come. R has an empty id here. [STA-AHEAD]
+local function apply_priorities()
+  local set = priorities()
+  for _, workflow in ipairs(redis.call('ZRANGEBYSCORE', set, '-inf', clock, 'LIMIT', 0, 256)) do
+    local time, priority = redis.call('ZSCORE', Z, workflow), redis.call('HGET', R .. workflow, '\0a') -- AHEAD of include/records.lua
+    if time and priority and tonumber(time) > now then -- its lease was renewed
+      redis.call('ZADD', set, time, workflow)
+    else
+      redis.call('ZREM', set, workflow)
+      if time and priority then
+        redis.call('ZADD', Z, int(tonumber(time) - tonumber(priority)), workflow)
+      end
+    end
+  end
+  if redis.call('EXISTS', set) == 0 then
+    redis.call('HDEL', X, HAS_PRIORITIES)
+  end
+end
+
+-- Returns the due workflows with their times, oldest first. Call `taken` first: it reads the state of the queue. [SCH-NEXT-OLDEST] [SCH-NEXT-DEEP]
 local function due_now(limit, lease)
   if looked and tonumber(looked) > now + 1000000 then
     follow_clock(lease)
+  end
+  if has_priorities then
+    apply_priorities()
   end
   return redis.call('ZRANGEBYSCORE', Z, '-inf', clock, 'WITHSCORES', 'LIMIT', 0, limit)
 end
@@ -146,16 +203,20 @@ local function next_time(busy)
 end
 
 -- Gives a workflow out under a receipt. [SCH-NEXT-ONE] [SCH-NEXT-LAPSED]
-local function take(workflow, time, receipt, lease)
+local function take(workflow, time, receipt, lease, priority)
   local old, attempt, lapses = state_of(workflow)
   if old ~= '' then
     attempt, lapses = int(tonumber(attempt) + 1), int(tonumber(lapses) + 1)
     redis.call('HDEL', X, old)
   end
   local since = int(tonumber(time))
-  set_state(workflow, receipt, attempt, lapses, '0', since, '')
+  set_state(workflow, receipt, attempt, lapses, '0', since, priority or '')
   redis.call('HSET', X, receipt, workflow, LOOKED, clock)
-  redis.call('ZADD', Z, int(now + tonumber(lease)), workflow)
+  local lease_ends = int(now + tonumber(lease))
+  redis.call('ZADD', Z, lease_ends, workflow)
+  if priority then
+    move_ahead_at(workflow, lease_ends)
+  end
   if S then
     show(workflow, true)
   end
@@ -178,7 +239,7 @@ end
 
 -- Answers, and sets the next wakeup; `failed` says that it is another try. [SCH-WAKE-ANSWERS] [SCH-WAKE-NEWER] [SCH-WAKE-STALE] [SCH-WAKE-CANCELLED]
 local function wake_at(workflow, receipt, when, attempt, lapses, failed)
-  local current, _, _, newer = state_of(workflow)
+  local current, _, _, newer, _, priority = state_of(workflow)
   if current ~= receipt then
     return
   end
@@ -190,7 +251,7 @@ local function wake_at(workflow, receipt, when, attempt, lapses, failed)
   end
   hide(workflow)
   when = newer == '1' and math.min(when, now) or when
-  set_time(workflow, when)
+  set_time(workflow, when, tonumber(priority))
   if failed and when > now then
     redis.call('ZREMRANGEBYSCORE', Y, '-inf', clock)
     redis.call('ZADD', Y, int(when), workflow)
@@ -214,6 +275,7 @@ local function give_up(workflow, receipt, reason)
     forget(workflow, receipt)
     set_state(workflow, '!', attempt, lapses, newer, clock, reason)
     redis.call('ZADD', B, clock, workflow)
+    note_queue()
   end
 end
 
@@ -222,6 +284,7 @@ local function cancel(workflow)
   local receipt = state_of(workflow)
   forget(workflow, receipt)
   redis.call('ZREM', Y, workflow)
+  redis.call('ZREM', priorities(), workflow)
   if receipt == '!' then
     redis.call('ZREM', B, workflow)
   end

@@ -1,0 +1,34 @@
+-- Starts a workflow that has no input. ARGV begins with: workflow, marked encoding of the input, that of the note or '', name of the queue or '',
+-- delay, priority, and the tags as in include/tags.lua. [STA-ATOMIC] [STA-QUEUE] [STA-DELAY] [STA-AHEAD]
+local function start()
+  local workflow, input, note, queue, delay, priority, tags = unpack(ARGV, 1, 7)
+  if note ~= '' then
+    supply(workflow, 'life:start', note, '')
+  end
+  supply(workflow, INPUT, input, '')
+  if tags ~= '' then
+    change_tags(workflow, tags)
+  end
+  if redis.call('HEXISTS', R, OUTCOME) == 1 then
+    return
+  end
+  if priority ~= '0' then
+    redis.call('HSET', R, AHEAD, priority)
+  end
+
+  local callers = KEYS[9]
+  local wanted = queue == '' and callers or of_partition('q:' .. queue .. ':z')
+  go_home()
+  if Z ~= wanted then
+    cancel(workflow) -- a message that came before the input has woken it there
+    use_callers_queue()
+    use_queue(wanted)
+  end
+  if wanted ~= callers then
+    note_queue()
+  end
+  if redis.call('HSET', C, 'z', wanted) == 0 then
+    redis.call('PERSIST', C) -- a discard may have given it a time to live
+  end
+  make_due(workflow, false, 0, priority ~= '0' and priority, tonumber(delay))
+end

@@ -1,0 +1,17 @@
+#!lua flags=allow-oom
+-- pause_queue: stops giving out the workflows of a queue in one partition, or gives them out again.
+-- KEYS: all
+-- ARGV: name of the queue, '1' to pause it or '' to resume it
+-- returns: 1
+-- [QUE-PAUSE] [QUE-RESUME]
+--@include keys
+--@include clock
+--@include wakeups
+use_queue(of_partition('q:' .. ARGV[1] .. ':z'))
+if ARGV[2] == '1' then
+  redis.call('HSET', X, PAUSED, '')
+  note_queue()
+elseif redis.call('HDEL', X, PAUSED) == 1 then
+  ring()
+end
+return 1
