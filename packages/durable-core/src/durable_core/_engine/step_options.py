@@ -126,6 +126,6 @@ def _check_effect(key: str, effect: object) -> None:
         raise Misconfigured(f"step {key!r} was given a lambda: {advice}")
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
         raise Misconfigured(
-            f"the function of step {key!r} has a `yield`: a step returns its result, and "
+            f"step {key!r} was given a function with a `yield`: a step returns its result, and "
             "publishes what comes before with `tell`"
         )
