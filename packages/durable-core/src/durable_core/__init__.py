@@ -10,6 +10,8 @@ from typing import TYPE_CHECKING
 
 from durable_core._engine.streams import tell
 from durable_core._limits import set_limits
+from durable_core.asking import ask
+from durable_core.bulk import start_many, workflows
 from durable_core.client import (
     Store,
     answer,
@@ -46,6 +48,7 @@ from durable_core.errors import (
     EffectTorn,
     Fenced,
     GiveUp,
+    NoReply,
     NotAsked,
     NotEncodable,
     NotParsed,
@@ -61,16 +64,20 @@ from durable_core.sizes import SizeLimits
 if TYPE_CHECKING:
     from durable_core._engine.threads import in_thread
     from durable_core.execution import Blocked, Completed, Outcome, Sleeping, resume
+    from durable_core.progress import checkpoint, last_checkpoint, raise_if_cancelled
     from durable_core.run import Again, Run
     from durable_core.worker import Retry, Worker, serve
 
 # What a workflow is written with, and what runs it
 __all__ = ["Again", "JsonCodec", "Retry", "Run", "Worker", "in_thread", "optional", "serve", "tell"]
+# What the function of a long step can call
+__all__ += ["checkpoint", "last_checkpoint", "raise_if_cancelled"]
 # One pass, for an application with a queue of its own
 __all__ += ["Blocked", "Completed", "Outcome", "Sleeping", "resume"]
 # What an application does with workflows, and what it is told
 __all__ += [
     "answer",
+    "ask",
     "cancel",
     "delete",
     "joined",
@@ -80,8 +87,10 @@ __all__ += [
     "send",
     "signal",
     "start",
+    "start_many",
     "status",
     "told",
+    "workflows",
 ]
 __all__ += ["Entry", "Failed", "Finished", "Listed", "Recorded"]
 # What can go wrong; `durable_core.errors` has the others
@@ -91,6 +100,7 @@ __all__ += [
     "EffectTorn",
     "Fenced",
     "GiveUp",
+    "NoReply",
     "NotAsked",
     "NotEncodable",
     "NotParsed",
@@ -112,6 +122,7 @@ _ENGINE = {
 _ENGINE.update(
     dict.fromkeys(("Blocked", "Completed", "Outcome", "Sleeping", "resume"), "execution")
 )
+_ENGINE.update(dict.fromkeys(("checkpoint", "last_checkpoint", "raise_if_cancelled"), "progress"))
 
 _DEPRECATED = ("dict_of", "fork", "list_of", "moment", "nothing")
 # deprecated modules, such as `memory`

@@ -28,16 +28,18 @@
 import asyncio
 import os
 import time
-from collections.abc import AsyncGenerator, Callable, Iterable
+from collections.abc import AsyncGenerator, Callable, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager, suppress
-from datetime import timedelta
-from typing import TYPE_CHECKING, Protocol, cast, overload
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING, Protocol, Unpack, cast, overload
 
 from durable_core import keys, urls
 from durable_core._answers import check_answer
 from durable_core._failure_report import log
-from durable_core._limits import check_inbox, with_limits
+from durable_core._limits import with_limits
+from durable_core._send_message import delete_replies, deliver
 from durable_core._send_signal import keep_signal, waits_only_for
+from durable_core._starts import check_client, compare_input, write_starts
 from durable_core._store_calls import revive_failed, send_to_engine, streams_of
 from durable_core.codec import first_by_value
 from durable_core.contract import (
@@ -55,12 +57,14 @@ from durable_core.contract import (
     T,
 )
 from durable_core.deprecation import accepts_former_name, current_store, former_names
-from durable_core.errors import Misconfigured, NotAsked, NotEncodable, ReservedKey, shortened
+from durable_core.errors import Misconfigured, NotAsked, ReservedKey
 from durable_core.history import RecordedFailure, parent_of, read_outcome
+from durable_core.messages import NO_START, Envelope
 from durable_core.parsing import Parser, check_parser, parsed
 from durable_core.sealing import Sealer
-from durable_core.signalling import is_signal
 from durable_core.sizes import SizeLimits
+from durable_core.starting import StartOptions, describe_start
+from durable_core.tagging import TagValue
 
 ENTRY_POINTS = urls.ENTRY_POINTS
 _ZERO = timedelta(0)
@@ -69,44 +73,52 @@ _RECHECK = 2.0  # seconds between two checks for what a store does not announce
 
 
 async def start(
-    client: Client, workflow: str, value: object = None, /, *, ahead: timedelta = _ZERO
+    client: Client,
+    workflow: str,
+    value: object = None,
+    /,
+    *,
+    ahead: timedelta = _ZERO,
+    delay: timedelta | None = None,
+    deadline: timedelta | datetime | None = None,
+    queue: str | None = None,
+    tags: Mapping[str, TagValue] | None = None,
 ) -> Recorded:
     """Starts a workflow, which reads `value` with `run.input`.
 
     Starting the same id again with the same input changes nothing, so the call is safe to repeat.
+    The workflow keeps the options of its first start.
 
     Args:
         client: A store, or a client from `joined`.
         workflow: The id. The part before the first `/` names the workflow function.
         value: The input.
-        ahead: A priority: the workflow is queued as if it had been started that much earlier.
+        ahead: A priority: the workflow and its children are queued as if they had become due that
+            much earlier.
+        delay: How long the workflow waits before it begins.
+        deadline: When it is cancelled: an aware `datetime`, or how long after the delay.
+        queue: The queue whose workers run it. By default, that of `client`.
+        tags: Names and values by which `workflows` finds it. They are not encrypted.
 
     Returns:
         The stored input. Its `first` is false if the id was started with another input before.
 
     Raises:
         NotEncodable: The store's codec cannot carry the value.
-        Misconfigured: `client` is not a store.
+        Misconfigured: `client` is not a store, or does not support an option.
 
     Example:
         ```python
         await start(store, "order/42", {"item": "book"})
         ```
     """
-    if not hasattr(client, "arrive"):
-        raise Misconfigured(
-            f"start() was given {shortened(client)} for a store: write start(store, 'order/42', "
-            "value)"
-        )
-    written = await current_store(client).arrive(workflow, keys.INPUT, value, ahead=ahead)
-    recorded = first_by_value(client, value, written)
-    if not recorded.first:
-        log.warning(
-            "%s was started before with another input, and keeps it: take another id for another "
-            "workflow",
-            workflow,
-        )
-    return recorded
+    check_client(client, "start", "'order/42', value")
+    if ahead == _ZERO and delay is None and deadline is None and queue is None and tags is None:
+        written = await current_store(client).arrive(workflow, keys.INPUT, value, ahead=ahead)
+    else:
+        options = StartOptions(ahead=ahead, delay=delay, deadline=deadline, queue=queue, tags=tags)
+        (written,) = await write_starts(client, [describe_start(workflow, value, options)], options)
+    return compare_input(client, workflow, value, written)
 
 
 async def answer(client: Client, workflow: str, key: str, value: object, /) -> Recorded:
@@ -196,7 +208,14 @@ async def signal(
 
 
 async def send(
-    client: Client, workflow: str, message: object, /, *, once: str | None = None
+    client: Client,
+    workflow: str,
+    message: object,
+    /,
+    *,
+    once: str | None = None,
+    start: object = NO_START,
+    **options: Unpack[StartOptions],
 ) -> None:
     """Adds a message to a workflow's inbox, which it reads with `run.receive`.
 
@@ -205,9 +224,12 @@ async def send(
         workflow: The id of the workflow.
         message: The message.
         once: An idempotency key: calls with the same one deliver one message.
+        start: An input. In the same commit, a workflow that is unknown or has finished is started
+            with it. A new run replaces the records and the result of the last one.
+        **options: With `start`, the options of `durable_core.start`.
 
     Raises:
-        NotAsked: The workflow is unknown, has finished or has failed.
+        NotAsked: The workflow has failed or, without `start`, is unknown or has finished.
         NotEncodable: The store's codec cannot carry the message, or it is a dict with a key that
             marks a signal, such as "durable:signal".
         TooLarge: The message or the inbox is past a size limit.
@@ -217,14 +239,7 @@ async def send(
         await send(store, "chat/1", "Hello", once=message_id)
         ```
     """
-    if is_signal(message):
-        raise NotEncodable(
-            "a dict with the key 'durable:signal' or 'durable:signals' is kept for signals",
-            workflow,
-            keys.INBOX,
-        )
-    await check_inbox(client, workflow)
-    await current_store(client).deliver(workflow, message, once=once, asked=True)
+    await deliver(client, workflow, Envelope(message, start), once, options)
 
 
 async def cancel(client: Client, workflow: str, reason: str = "", /) -> None:
@@ -453,7 +468,9 @@ async def delete(durable: Durable[E], workflow: str, /) -> int:
     if parent is not None:
         gone = RecordedFailure("Deleted", f"somebody deleted {workflow!r}").as_record()
         await send_to_engine(current_store(durable), parent, keys.ENDED + workflow, gone)
-    return await durable.delete(workflow)
+    count = await durable.delete(workflow)
+    await delete_replies(durable, workflow)
+    return count
 
 
 async def told(

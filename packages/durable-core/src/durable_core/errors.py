@@ -203,6 +203,15 @@ class NotAsked(_WithAttributes, DurableError):
         )
 
 
+class NoReply(_WithAttributes, DurableError):
+    """The workflow ended without replying to the message of an `ask`. `end` says how. [RUN-ASK]"""
+
+    workflow: str
+    end: str
+
+    _text = "workflow {workflow!r} {end} without replying"
+
+
 class Swallowed(_WithAttributes, DurableError):
     """The body returned after it had hidden a suspension.
 

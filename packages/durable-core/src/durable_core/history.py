@@ -12,6 +12,7 @@ records have a prefix from `durable_core.keys`:
 | `sleep:<call>`, `until:<call>`, `clock:<call>` | a deadline or the time, in ISO 8601 |
 | `inbox:<n>`; `read:<call>` | a message; the key of the last one that the call has read |
 | `life:`; `life:<note>` | the run's id after an `Again`; notes, which `keys` lists |
+| `life:start`; `life:checkpoint:<n>:<step>` | see `durable_core.starting`; a step's progress |
 | `child:<call>` | the id of the child workflow |
 | `ended:<child id>` | `{value}`, or `{kind, message}`: "Failed", "Cancelled" or "Deleted" |
 | `parent:` | `[workflow, call]`, followed by the parent's life after its first `Again` |
@@ -51,6 +52,8 @@ __all__ = [
     "call_of",
     "cancellation_point",
     "cancelled_outcome",
+    "checkpoint_count",
+    "checkpoint_key",
     "child_end_key",
     "child_end_record",
     "child_failure_kind",
@@ -173,6 +176,22 @@ def exhausted_key(records: History, call: str) -> str | None:
     if attempt is None or attempt.due is not None:
         return None
     return attempt_key(call, attempt_count(records, call))
+
+
+# The progress of a step [RUN-CHECKPOINT]
+
+
+def checkpoint_key(step: str, position: int) -> str:
+    """Returns the key of a step's checkpoint. `position` counts from 1, over all attempts."""
+    return f"{keys.CHECKPOINT}{position}:{step}"
+
+
+def checkpoint_count(records: History, step: str) -> int:
+    """Returns how many checkpoints of a step are stored."""
+    count = 0
+    while checkpoint_key(step, count + 1) in records:
+        count += 1
+    return count
 
 
 # Recorded failures [RUN-STEP-FAILURES]

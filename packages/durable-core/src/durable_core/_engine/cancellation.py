@@ -57,6 +57,7 @@ class Cancellation(Generic[E_contra]):
         self._chosen_at = records.claim.holder.at
         self._after_choice: set[str] = set()  # the keys that were recorded later
         self._expected_children: dict[str, str] = {}  # ids, by the names of calls at the gate
+        self._for_other_queues: set[str] = set()  # those of the names whose child has `queue=`
         self._overlooked = Overlooked()
         self.notice()
 
@@ -83,12 +84,19 @@ class Cancellation(Generic[E_contra]):
     async def check(self, call: Call) -> Wait | None:
         """Returns the gate if a call may not begin anything. A long pass polls the store here."""
         if not self.is_noticed:
-            if not self._records.is_stale:
+            records = self._records
+            if not records.is_stale and (records.deadline is None or not records.is_overdue):
                 return None
             self._calls.raise_if_over()
-            await self._records.refresh()
-            self.notice()
+            await self.poll()
         return self.gate_for(call)
+
+    async def poll(self) -> None:
+        """Looks for a cancellation in the store, and records one if the deadline has passed."""
+        await self._records.refresh()
+        if self._records.is_overdue and keys.CANCEL not in self._records:
+            await self._records.cancel_for_deadline()
+        self.notice()
 
     def gate_for(self, call: Call) -> Wait | None:
         """Returns the gate if a call may not begin anything before the choice is recorded."""
@@ -134,8 +142,10 @@ class Cancellation(Generic[E_contra]):
                 names.append(step_of(leaf) or leaf.key)
         return tuple(_gate(name) for name in names if name != keys.INPUT and name in called)
 
-    def expect_child(self, key: str, child: str) -> None:
+    def expect_child(self, key: str, child: str, queue: str) -> None:
         """Notes the child of a call at the gate: a pass that died may have started it."""
+        if queue:
+            self._for_other_queues.add(key)
         self._expected_children[key] = child
 
     async def choose_call(self) -> None:
@@ -166,7 +176,12 @@ class Cancellation(Generic[E_contra]):
             if key in recorded:
                 continue
             child_records = await durable.checkpointer.load(child)
-            if child_records.get(keys.PARENT) == self._records.parent_record(key):
+            if child_records.get(keys.PARENT) != self._records.parent_record(key):
+                continue
+            if keys.INPUT not in child_records and key in self._for_other_queues:
+                # a cancellation would wake it in this queue, where no worker may know it
+                await durable.delete(child)
+            else:
                 await self._records.record(keys.CHILD + key, child)
 
     # 3. Deliver

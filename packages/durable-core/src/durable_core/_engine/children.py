@@ -7,19 +7,23 @@
     A child that has not ended when this workflow returns is cancelled too. When a child's failure
     makes this workflow fail, whoever revives this one lets the child run again, and its new end
     counts.
+[RUN-CHILD-QUEUE] A child with `queue` runs in that queue, and is cancelled and revived there.
 """
 
+from dataclasses import replace
 from functools import partial
 from typing import Generic, cast
 
 from durable_core import history, keys
 from durable_core._engine.replay import Replay, step_failed
 from durable_core._engine.suspension import Call
+from durable_core._store_calls import revive_failed
 from durable_core.codec import first_by_value
-from durable_core.contract import Durable, E_contra, Failed, T, Wait
+from durable_core.contract import Durable, E_contra, Failed, Recorded, Start, Starter, T, Wait
 from durable_core.errors import Misconfigured
 from durable_core.parsing import Parser, check_parser, parsed
 from durable_core.sealing import Sealer
+from durable_core.starting import StartNote, start_note
 
 
 class Children(Generic[E_contra]):
@@ -31,27 +35,33 @@ class Children(Generic[E_contra]):
         self._workflow = replay.workflow
         self._durable = durable
 
-    async def call(self, key: str, child: str, value: object, returns: Parser[T]) -> T:
-        """Starts a child unless it is started, and returns its result."""
+    async def call(
+        self, key: str, child: str, value: object, returns: Parser[T] | None, queue: str = ""
+    ) -> T:
+        """Starts a child unless it is started, and returns its result.
+
+        Without `returns` that is the stored form, with its notes. An empty `queue` is the parent's.
+        """
         keys.check_workflow(child)
-        check_parser(returns)
+        if returns is not None:
+            check_parser(returns)
         self._records.reserve(keys.CHILD, key)
         must_wait = self._replay.reserve(key, child, value)
-        return await self._replay.in_order(
-            key, self._resolve(key, must_wait, child, value, returns)
-        )
+        result = self._resolve(key, must_wait, Start(child, value, queue), returns)
+        return await self._replay.in_order(key, result)
 
     async def _resolve(
-        self, key: str, must_wait: bool, child: str, value: object, returns: Parser[T]
+        self, key: str, must_wait: bool, start: Start, returns: Parser[T] | None
     ) -> T:
+        child = start.workflow
         replay = self._replay
         records = self._records
         if must_wait:
-            replay.cancellation.expect_child(key, child)
+            replay.cancellation.expect_child(key, child, start.queue)
             await replay.wait_at_gate(key)
         record = history.child_end_key(records, key) or keys.ENDED + child
         if keys.CHILD + key not in records or record not in records:
-            await replay.execute(key, record, self._start_and_wait, child, value)
+            await replay.execute(key, record, self._start_and_wait, start)
             replay.cancellation.notice()  # it may have come together with the end
             if replay.cancellation.must_wait(key):
                 await replay.wait_at_gate(key)
@@ -64,25 +74,28 @@ class Children(Generic[E_contra]):
             replay.just_failed.add(key)
         match end:
             case {"value": object() as result}:
+                if returns is None:
+                    return cast("T", result)
                 return parsed(self._workflow, key, returns, result)
             case failure:
                 raise step_failed(self._workflow, key, failure)
 
     # Starting
 
-    async def _start_and_wait(self, call: Call, child: str, value: object) -> None:
+    async def _start_and_wait(self, call: Call, start: Start) -> None:
         """Starts the child if needed, and waits until its end is recorded."""
         key = call.key
         if keys.CHILD + key not in self._records:
             await self._replay.before_write(call)
-            end = await self._start_once(key, child, value)
-            await self._records.record(keys.CHILD + key, child)
+            end = await self._start_once(key, start)
+            await self._records.record(keys.CHILD + key, start.workflow)
             if end is not None:
                 return
         await self._replay.calls.hold(call, Wait("child", key, None))
 
-    async def _start_once(self, key: str, child: str, value: object) -> object:
+    async def _start_once(self, key: str, start: Start) -> object:
         """Starts the child, and records and returns its end if it has one already."""
+        child = start.workflow
         records = self._records
         # An earlier pass may have started it, and died before it could record that.
         end = records.get(keys.ENDED + child)
@@ -90,8 +103,8 @@ class Children(Generic[E_contra]):
             self._check_unused(key, child)
         if history.child_failure_kind(end) == "Deleted":
             return end
-        start = self._replay.intercept(key, partial(self._start, key, child, value))
-        end = await records.claim.insist(key, start)
+        work = self._replay.intercept(key, partial(self._start, key, start))
+        end = await records.claim.insist(key, work)
         if isinstance(end, Misconfigured):
             raise end
         if end is not None:
@@ -107,7 +120,7 @@ class Children(Generic[E_contra]):
                     f"{other!r} has started before: take another id for another workflow"
                 )
 
-    async def _start(self, key: str, child: str, value: object) -> object:
+    async def _start(self, key: str, start: Start) -> object:
         """Starts a child, and returns its end, or `None` while it has none. It is idempotent.
 
         The child's first record says who waits for it, so that each of its passes knows. A mistake
@@ -116,10 +129,16 @@ class Children(Generic[E_contra]):
         """
         durable = self._durable
         parent = self._workflow
+        child = start.workflow
         if durable is None:
             return Misconfigured(
                 f"only a worker can start {child!r}, and this pass of {parent!r} was given a "
                 "checkpointer alone"
+            )
+        if start.queue and not isinstance(durable, Starter):
+            return Misconfigured(
+                f"{key!r} of workflow {parent!r} has queue=, which {type(durable).__name__} does "
+                "not support: that needs a store with the protocol durable_core.contract.Starter"
             )
         checkpointer = durable.checkpointer
         link = self._records.parent_record(key)
@@ -130,8 +149,11 @@ class Children(Generic[E_contra]):
                 f"{key!r} of workflow {parent!r} cannot be the parent of {child!r}, which was "
                 "started before: take another id for another workflow, also in each turn of `Again`"
             )
-        write = checkpointer.supply if keys.OUTCOME in child_records else durable.arrive
-        given = first_by_value(durable, value, await write(child, keys.INPUT, value))
+        if keys.OUTCOME in child_records:
+            written = await checkpointer.supply(child, keys.INPUT, start.value)
+        else:
+            written = await self._write_input(durable, start)
+        given = first_by_value(durable, start.value, written)
         # an input that has a token comes from the child's own `Again`
         if not given.first and (await checkpointer.history(child))[keys.INPUT].token is None:
             return Misconfigured(
@@ -142,6 +164,15 @@ class Children(Generic[E_contra]):
         if is_new or (ended := await durable.result(child)) is None:
             return None
         return history.child_end_record(Sealer.of(durable).reveal(ended))
+
+    async def _write_input(self, durable: Durable[E_contra], start: Start) -> Recorded:
+        """Starts a child in its queue, with the priority of this workflow. [RUN-START-AHEAD]"""
+        ahead = start_note(self._records).ahead
+        if not (ahead or start.queue) or not isinstance(durable, Starter):
+            return await durable.arrive(start.workflow, keys.INPUT, start.value)
+        note = StartNote(ahead=ahead).as_record()
+        (written,) = await durable.start_many([replace(start, ahead=ahead, note=note)])
+        return written
 
     # Reviving. A child reports its end only once, so later ends are recorded as attempts.
 
@@ -161,7 +192,7 @@ class Children(Generic[E_contra]):
         stored = await records.claim.insist(key, partial(durable.result, child))
         ended = Sealer.of(durable).reveal(stored)
         if isinstance(ended, Failed) and history.last_attempt(records, key) is None:
-            await records.claim.insist(key, partial(durable.scheduler.make_due, child, revive=True))
+            await records.claim.insist(key, partial(revive_failed, durable, child))
             attempt = history.Attempt("Failed", ended.reason, 1, records.claim.now())
             await records.record_attempt(key, attempt)
             ended = None

@@ -16,6 +16,7 @@ from durable_core._engine.children import Children
 from durable_core._engine.early_answers import EarlyAnswers
 from durable_core._engine.interception import StepInterceptor
 from durable_core._engine.introspection import until_done
+from durable_core._engine.patterns import Patterns
 from durable_core._engine.quiet import begin_body
 from durable_core._engine.records import Records
 from durable_core._engine.rejections import Rejections
@@ -86,12 +87,18 @@ class ActivePass(Generic[E_contra]):
         self.steps: Steps[E_contra] = Steps(self.replay)
         self.waits: Waits[E_contra] = Waits(self.replay)
         self.children: Children[E_contra] = Children(self.replay, durable)
+        self._durable = durable
         self.patches: Patches[E_contra] = Patches(self.replay)
         self.early: EarlyAnswers[E_contra] = self.waits.early
         self.rejections: Rejections[E_contra] = self.replay.rejections
         self._hidden: tuple[str, ...] = ()  # as in `PassResult`
         # whether a cancellation is left to a version of the body that reads more records
         self.waits_for_other_code: bool = True
+
+    @property
+    def patterns(self) -> Patterns[E_contra]:
+        """The calls that are made of other calls."""
+        return Patterns(self.replay, self.steps, self.children, self._durable)
 
     @property
     def called(self) -> Collection[str]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_right, insort
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from datetime import timedelta
+from datetime import datetime, timedelta
 from functools import cached_property, partial
 from itertools import takewhile
 from typing import TYPE_CHECKING, Generic, TypeAlias
@@ -17,7 +17,18 @@ from durable_core._store_calls import as_stored
 from durable_core.codec import first_by_value
 from durable_core.contract import Checkpointer, E_contra, Recorded
 from durable_core.errors import StepFailed, TooLarge
-from durable_core.keys import AGAIN, CANCELLED, CHILD, CLOCK, FAILED, FORMAT, INBOX, LIFE, READ
+from durable_core.keys import (
+    AGAIN,
+    CANCEL,
+    CANCELLED,
+    CHILD,
+    CLOCK,
+    FAILED,
+    FORMAT,
+    INBOX,
+    LIFE,
+    READ,
+)
 from durable_core.signalling import holds_signals
 
 if TYPE_CHECKING:
@@ -67,6 +78,7 @@ class Records(Generic[E_contra]):
         self.stream: Stream[E_contra] = Stream(checkpointer, claim.holder)
         self._refreshed_at = claim.monotonic()
         self._stale_after = claim.alive.total_seconds() / 20
+        self.deadline: datetime | None = None  # of the whole workflow; the worker sets it
         self.is_new: bool = False  # whether this pass recorded something
         self._former_names: FormerNames | None = None
         if has_format_1:
@@ -165,6 +177,15 @@ class Records(Generic[E_contra]):
     def is_stale(self) -> bool:
         """Whether the last refresh was a while ago: three seconds with a window of a minute."""
         return self.claim.monotonic() - self._refreshed_at > self._stale_after
+
+    @property
+    def is_overdue(self) -> bool:
+        """Whether the workflow's deadline has passed."""
+        return self.deadline is not None and self.deadline <= self.claim.now()
+
+    async def cancel_for_deadline(self) -> None:
+        """Cancels the workflow, unless somebody has. [RUN-START-DEADLINE]"""
+        await self.note(CANCEL, "its deadline has passed")
 
     def after(self, key: str) -> set[str]:
         """Returns the keys that were recorded after another one."""

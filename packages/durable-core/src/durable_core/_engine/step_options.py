@@ -27,6 +27,8 @@ class Options(TypedDict, total=False):
     """When to end the effect."""
     at_most_once: bool
     """Whether the effect must not run again when nobody knows how it ended."""
+    cancellable: bool
+    """Whether the effect is stopped when the workflow is cancelled."""
     failures: tuple[type[Exception], ...]
     """The exceptions that are a result: they are recorded, and the effect does not run again."""
     retry: Retry | None
@@ -65,6 +67,13 @@ def check_options(key: str, options: Options) -> None:
     for what in "within", "timeout":
         if (duration := options.get(what)) is not None:
             check_duration(cast("timedelta", duration), what)  # which refuses anything else
+    if type(cancellable := options.get("cancellable", False)) is not bool:
+        raise TypeError(f"step {key!r} was given cancellable={shortened(cancellable)}: write True")
+    if options.get("at_most_once") and cancellable:
+        raise Misconfigured(
+            f"step {key!r} is to run at most once, and is cancellable: nobody would know how it "
+            "ended. Leave one of them out"
+        )
     if options.get("at_most_once") and retry is not None:
         raise Misconfigured(
             f"step {key!r} is to run at most once, and has a `retry`: leave one of them out"

@@ -13,6 +13,8 @@ from typing import Generic, TypeAlias, TypeGuard, TypeVar, TypeVarTuple
 from durable_core import history, keys
 from durable_core._backoff import Retry
 from durable_core._engine.branches import scope
+from durable_core._engine.cancellable import CancellableSteps
+from durable_core._engine.checkpoints import StepCheckpoints
 from durable_core._engine.each import Window, items_of
 from durable_core._engine.introspection import until_done
 from durable_core._engine.limits import Entrance, Limiting
@@ -69,6 +71,11 @@ class Steps(Generic[E_contra]):
         self._entrances: dict[Limiting, Entrance] = {}
         # for each running `each`, by its semaphore
         self._make_room: dict[asyncio.Semaphore | None, Callable[[str], None]] = {}
+        self._cancellable: CancellableSteps[E_contra] | None = None
+        # by the keys of running steps, for `durable_core.progress`
+        self.attempts: dict[str, StepAttempt[E_contra]] = {}
+        self.checkpoints: dict[str, StepCheckpoints[E_contra]] = {}
+        self.loop: asyncio.AbstractEventLoop = asyncio.get_running_loop()
         # The parser is looked up again only if one of these changes: in a loop they stay the same.
         self._last_effect: object = NOTHING
         self._last_returns: Returns = None
@@ -159,14 +166,28 @@ class Steps(Generic[E_contra]):
                 if wait is not None:
                     continue
                 records.check_length(key)
-                attempt = StepAttempt(self._calls, call, records, effect, options, parse).run
-                ended = await (attempt() if entrance is None else entrance.run(call, attempt))
+                self.attempts[key] = StepAttempt(self._calls, call, records, effect, options, parse)
+                attempt = self.attempts[key].run
+                work = attempt() if entrance is None else entrance.run(call, attempt)
+                is_cancellable = options.get("cancellable")
+                ended = await (self._run_cancellable(call, work) if is_cancellable else work)
                 if isinstance(ended, Recorded) and key in records:
                     return ended
                 wait = ended if isinstance(ended, Wait) else self._backoff(key)
             finally:
                 if each_slots is not None:
                     each_slots.release()
+                self.attempts.pop(key, None)
+                if key in self.checkpoints:
+                    await self.checkpoints.pop(key).close()
+
+    async def _run_cancellable(
+        self, call: Call, work: Awaitable[Recorded | Wait]
+    ) -> Recorded | Wait:
+        if self._cancellable is None:
+            window = self._records.claim.alive.total_seconds()
+            self._cancellable = CancellableSteps(self._replay.cancellation, window)
+        return await self._cancellable.run(call, work, self.attempts[call.key].stop)
 
     def _enter_limit(self, call: Call, limit: Limiting) -> Entrance:
         call.interrupted = partial(self._replay.order.interrupt, call.key)
@@ -347,6 +368,8 @@ class StepAttempt(Generic[E_contra]):
 
     async def run(self) -> Recorded:
         """Returns the record. Raises the effect's error, `StepFailed`, or `OutcomeUnknown`."""
+        if self._is_cancelled:  # by `stop`, while it asked for a slot of its limit
+            raise asyncio.CancelledError
         order = self._calls.order
         # the next call need not wait for it
         context = context_for_effect() if order is not None and order.is_moving else None
@@ -376,6 +399,17 @@ class StepAttempt(Generic[E_contra]):
             self._call.spared = task.cancel
         elif not self._has_returned:
             task.cancel()
+
+    def stop(self) -> None:
+        """Cancels the effect, because the workflow is cancelled. [RUN-STEP-CANCELLABLE]"""
+        self._is_cancelled = True
+        if self._task is not None and not self._has_returned:
+            self._task.cancel()
+
+    @property
+    def is_to_stop(self) -> bool:
+        """Whether the effect was cancelled, which one in a thread has to ask."""
+        return self._is_timed_out or (self._is_cancelled and not self._calls.spares(self._call))
 
     async def _run_in_slot(self) -> Recorded:
         """Waits for a free thread first: until then the step can be left to another worker.

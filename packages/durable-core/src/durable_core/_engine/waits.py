@@ -14,6 +14,7 @@ from durable_core._engine.replay import NOTHING, Replay
 from durable_core._engine.suspension import Call
 from durable_core.contract import E_contra, Entry, Recorded, T, Wait
 from durable_core.errors import Misconfigured, NotParsed
+from durable_core.messages import message_in
 from durable_core.parsing import Parser, check_parser, moment, optional, parsed, type_stored
 
 _WRONG_ANSWER = (
@@ -205,7 +206,9 @@ class Waits(Generic[E_contra]):
             return ()
         try:
             return tuple(
-                Entry(entry, parsed(self._workflow, entry, returns, self._records[entry]))
+                Entry(
+                    entry, parsed(self._workflow, entry, returns, message_in(self._records[entry]))
+                )
                 for entry in self._records.entries(after, upto=last)
             )
         except NotParsed as refused:

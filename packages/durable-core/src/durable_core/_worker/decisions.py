@@ -28,11 +28,13 @@ class Finish(Value):
     """The workflow has an outcome, or continues as new if the value is `Again`. [RUN-AGAIN]
 
     `seen` is the last message that the workflow function read. [DUR-FINISH-UNREAD]
+    `has_unread` says that the store has a later one, which another pass would not read either.
     """
 
     value: object
     seen: str | None
     ending: str = "completed"
+    has_unread: bool = False
 
     @classmethod
     def cancelled(cls, reason: str) -> "Finish":

@@ -10,6 +10,7 @@ from durable_core._engine.cancellation import cancel_children
 from durable_core._engine.records import Records
 from durable_core._store_calls import revive_failed
 from durable_core._worker.decisions import Decision, Fail, Finish, HandBack
+from durable_core._worker.next_run import may_run_again, next_run
 from durable_core._worker.parent import ParentLink
 from durable_core._worker.sealing import kind_of
 from durable_core._worker.settings import WorkerSettings, may_log_messages
@@ -17,7 +18,7 @@ from durable_core.contract import E, Finished
 from durable_core.errors import Unread
 from durable_core.events import log
 from durable_core.execution import ActivePass
-from durable_core.keys import CANCEL, CANCELLED
+from durable_core.keys import CANCEL, CANCELLED, INBOX
 from durable_core.run import Again
 
 
@@ -66,6 +67,14 @@ class Finalizer(Generic[E]):
 
         After that the end is final: a late message does not make the workflow run again.
         """
+        seen = None if self._pass is None else self._pass.waits.seen
+        if finish.has_unread:
+            await records.refresh()
+        if may_run_again(records, seen):
+            return await self._finish_or_run_again(finish, records, seen)
+        if finish.has_unread:
+            self._log_unread()
+            finish = replace(finish, seen=None, has_unread=False)
         if not self._parent.is_waiting and not records.children():
             return finish
         if finish.seen is not None and self._pass is not None:
@@ -74,10 +83,45 @@ class Finalizer(Generic[E]):
                 raise Unread(self._workflow)
             # should this worker die now, the next pass reads no more than this one
             await self._pass.record_empty_reads()
+        await self._end_family(finish, records)
+        return replace(finish, seen=None)
+
+    async def _end_family(self, finish: Finish, records: Records[E]) -> None:
         reason = "the workflow that started it has ended"
         await cancel_children(self._settings.durable, records, reason)
         await self._parent.report(Finished(finish.value))
-        return replace(finish, seen=None)
+
+    async def _finish_or_run_again(
+        self, finish: Finish, records: Records[E], seen: str | None
+    ) -> Finish:
+        """Is `_prepare_finish` for a workflow that messages start. [RUN-SEND-UNREAD]"""
+        active = self._pass
+        has_family = self._parent.is_waiting or bool(records.children())
+        if has_family or active is None:
+            await records.refresh()
+        if active is not None and active.has_unrecorded_reads:
+            if records.entries(seen):
+                raise Unread(self._workflow)
+            if has_family:
+                await active.record_empty_reads()
+        if has_family:
+            await self._end_family(finish, records)
+        following = await next_run(records, seen)
+        unread = records.entries(seen, upto=None if following is None else following.after)
+        if unread:
+            self._log_unread()
+        if following is None:
+            inbox = (key for key in records if key.startswith(INBOX))
+            return replace(finish, seen=max(inbox, default=""), has_unread=False)
+        if CANCEL in records and CANCELLED not in records:  # or the next run would be cancelled
+            await records.note(CANCELLED, None)
+        after = (
+            following.after if active is None else await active.early.carry_over(following.after)
+        )
+        return Finish(Again(following.input), after, "began again")
+
+    def _log_unread(self) -> None:
+        log.warning("%s: ended, and its body has not read all its messages", self._workflow)
 
     async def _prepare_failure(self, failure: Fail) -> None:
         if self._pass is not None:

@@ -13,6 +13,7 @@ from typing import Generic, NamedTuple, cast
 
 from durable_core._backoff import while_function_is_missing
 from durable_core._engine.bodies import check_body
+from durable_core._engine.fan_out import GROUPS
 from durable_core._failure_report import reason_of
 from durable_core._worker.decisions import HandBack
 from durable_core._worker.settings import Bodies, Body, WorkerSettings
@@ -20,6 +21,7 @@ from durable_core.contract import E, Listed
 from durable_core.errors import Misconfigured, shortened
 from durable_core.events import log
 from durable_core.keys import SCHEDULE
+from durable_core.run import Run
 
 # A stored format, not a message to reword: the reason is all that a catalog keeps about a
 # postponed workflow, and released workers write and recognize this beginning.
@@ -61,6 +63,8 @@ class Router(Generic[E]):
         if workflow.startswith(SCHEDULE):
             return self._for_schedules()
         name = _name_of(workflow)
+        if name == GROUPS:
+            return _run_group
         body = self._for_all or self._by_name.get(name)
         if body is None and name == workflow:
             return self._by_name.get("")
@@ -125,6 +129,11 @@ def by_name(bodies: Bodies[E]) -> Mapping[str, Body[E]]:
         for body in named.values():
             check_body(body)
     return named
+
+
+async def _run_group(run: Run[E]) -> list[object]:
+    """The function of the workflows among which `Run.children` divides its items."""
+    return await run._pass.patterns.group()  # pyright: ignore[reportPrivateUsage]
 
 
 def is_postponed(listed: Listed) -> bool:

@@ -43,6 +43,7 @@ from durable_core._worker.parent import ParentLink
 from durable_core._worker.reporting import report_decision
 from durable_core._worker.sealing import note_codec, seal_retry
 from durable_core._worker.settings import Body, WorkerSettings, may_log_messages
+from durable_core._worker.timing import apply_start_options, wake_by_deadline
 from durable_core.contract import E, Finished, Turn, Value, Wait
 from durable_core.errors import Cancelled, DurableError, Fenced, Unread
 from durable_core.events import ClaimLost, PassBegan, PassEnded, log, notify
@@ -135,6 +136,8 @@ class ActiveTurn(Generic[E]):
         except BaseException as error:
             decision = self._decide_failure(reason_of(error), error)
         self._crash_loops.release(self._turn.holder)
+        if self._records is not None:
+            decision = wake_by_deadline(decision, self._records)
         await self.acknowledge(decision)
         # Breaks reference cycles, which would keep all records until the garbage collector runs.
         self._pass = None
@@ -223,6 +226,7 @@ class ActiveTurn(Generic[E]):
             raise asyncio.CancelledError
         checkpointer = self._settings.durable.checkpointer
         self._records = Records(checkpointer, self.lease.claim, records, self._settings.observer)
+        refusal = refusal or await apply_start_options(self._records)
         if refusal is not None:
             return refusal
 
@@ -407,8 +411,7 @@ class ActiveTurn(Generic[E]):
             # the next pass checks the inbox again, and reads the message [RUN-RECEIVE-NONE]
             if self._pass is None or self._pass.has_unrecorded_reads:
                 return HandBack("a message came that the body has not read")
-            log.warning("%s: ended, and its body has not read all its messages", self.workflow)
-            return replace(refused, seen=None)
+            return replace(refused, has_unread=True)
         reason = f"the outcome was refused: {reason_of(error)}"
         return self._decide_failure(reason[:MAX_REASON], error)
 

@@ -1,0 +1,65 @@
+"""Stops the running steps that have `cancellable=True` when their workflow is cancelled.
+
+[RUN-STEP-CANCELLABLE] Within a second of a cancellation or of the deadline, the effect of such a
+    step is cancelled. The step then counts as one that has not begun: no result and no failed
+    attempt is recorded, and the body gets `Cancelled`. If the effect returns all the same, as a
+    thread may, that is its result. A step of the cleanup is not stopped.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from typing import Generic
+
+from durable_core._engine.cancellation import Cancellation
+from durable_core._engine.suspension import Call
+from durable_core.contract import E_contra, Recorded, Wait
+from durable_core.errors import Fenced
+
+_POLL = 1.0  # seconds; no store announces a record to the pass that holds the workflow
+
+
+class CancellableSteps(Generic[E_contra]):
+    """The cancellable steps of one pass. One task polls the store while any of them runs."""
+
+    def __init__(self, cancellation: Cancellation[E_contra], window: float) -> None:
+        self._cancellation = cancellation
+        self._poll = min(_POLL, window / 20)
+        self._running: dict[Call, Callable[[], None]] = {}
+        self._watcher: asyncio.Task[None] | None = None
+        self._stopped: set[str] = set()  # the keys of the steps that are being stopped
+
+    async def run(
+        self, call: Call, attempt: Awaitable[Recorded | Wait], stop: Callable[[], None]
+    ) -> Recorded | Wait:
+        """Returns the record of an attempt, or the gate if `stop` has ended it."""
+        if self._cancellation.is_noticed:  # so this is a step of the cleanup
+            return await attempt
+        self._running[call] = stop
+        if self._watcher is None:
+            self._watcher = asyncio.create_task(self._watch())
+        cancellations = call.task.cancelling()
+        try:
+            return await attempt
+        except asyncio.CancelledError:
+            gate = self._cancellation.gate_for(call)
+            is_only_stopped = call.key in self._stopped and call.task.cancelling() == cancellations
+            if gate is None or not is_only_stopped:
+                raise
+            return gate
+        finally:
+            self._stopped.discard(call.key)
+            del self._running[call]
+            if not self._running and self._watcher is not None:
+                self._watcher.cancel()
+                self._watcher = None
+
+    async def _watch(self) -> None:
+        while not self._cancellation.is_noticed:
+            await asyncio.sleep(self._poll)
+            with suppress(Exception, Fenced):  # the heartbeat, or the step's record, meets it too
+                await self._cancellation.poll()
+        for call, stop in list(self._running.items()):
+            if self._cancellation.gate_for(call) is not None:
+                self._stopped.add(call.key)
+                stop()

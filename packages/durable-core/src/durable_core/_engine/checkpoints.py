@@ -1,0 +1,87 @@
+"""The progress of a running step, which its next attempt reads.
+
+[RUN-CHECKPOINT] The next attempt of a step reads its last stored checkpoint, also after a crash.
+    The first hundred of a step are stored at once. After that the time between two writes grows
+    from a tenth of a second by a fiftieth each time, and a checkpoint that comes too soon waits
+    for the next write or for the end of the attempt. So a step that checkpoints all the time for a
+    year has fewer than a thousand records, and a crash loses about a fiftieth of its time.
+"""
+
+import asyncio
+from contextlib import suppress
+from typing import Generic
+
+from durable_core import history
+from durable_core._engine.records import Records
+from durable_core.contract import E_contra
+from durable_core.errors import Fenced
+
+_AT_ONCE = 100
+_FIRST_GAP = 0.1  # seconds
+_GROWTH = 1.02
+
+
+class StepCheckpoints(Generic[E_contra]):
+    """Writes the checkpoints of one attempt of a step. Only the event loop's thread uses it."""
+
+    def __init__(self, records: Records[E_contra], step: str) -> None:
+        self._records = records
+        self._step = step
+        self._loop = asyncio.get_running_loop()
+        self._count = history.checkpoint_count(records, step)
+        self._written_at = self._loop.time()
+        self._unwritten: list[object] = []  # one value at most
+        self._writing = asyncio.Lock()
+        self._timer: asyncio.TimerHandle | None = None
+        self._writes: set[asyncio.Task[None]] = set()
+        self.latest: object = None
+
+    def add(self, value: object) -> asyncio.Future[None]:
+        """Takes a checkpoint. The future is done once that is stored, or left for later."""
+        self._unwritten = [value]
+        self.latest = value
+        too_soon_by = self._written_at + self._gap() - self._loop.time()
+        if too_soon_by <= 0:
+            return asyncio.shield(self._write_soon())
+        if self._timer is None:
+            self._timer = self._loop.call_later(too_soon_by, self._write_soon)
+        deferred: asyncio.Future[None] = self._loop.create_future()
+        # through the loop, so that an effect which awaits nothing else lets the timer fire
+        self._loop.call_soon(lambda: deferred.done() or deferred.set_result(None))
+        return deferred
+
+    def _gap(self) -> float:
+        return 0.0 if self._count < _AT_ONCE else _FIRST_GAP * _GROWTH ** (self._count - _AT_ONCE)
+
+    def _write_soon(self) -> asyncio.Task[None]:
+        self._stop_timer()
+        self._written_at = self._loop.time()
+        task = self._loop.create_task(self._write())
+        self._writes.add(task)
+        task.add_done_callback(self._forget)
+        return task
+
+    def _stop_timer(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+
+    def _forget(self, task: asyncio.Task[None]) -> None:
+        self._writes.discard(task)
+        if not task.cancelled():
+            task.exception()  # an effect that awaits the write gets it, and else the next write
+
+    async def _write(self) -> None:
+        async with self._writing:
+            if self._unwritten:
+                key = history.checkpoint_key(self._step, self._count + 1)
+                await self._records.note(key, self._unwritten.pop())
+                self._count += 1
+
+    async def close(self) -> None:
+        """Ends the attempt. What is unwritten is stored, unless the step has a result."""
+        self._stop_timer()
+        if self._step in self._records:
+            self._unwritten.clear()
+        with suppress(Fenced):  # the next write of the pass finds out, and says so
+            await self._write()

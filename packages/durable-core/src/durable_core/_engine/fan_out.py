@@ -1,0 +1,174 @@
+"""Many children, a few at a time.
+
+Each child that ends wakes its parent, which replays: with all children under one parent the cost
+would be quadratic. So a parent has a bounded number of children, and hands the items beyond that to
+*groups*. A group is a child workflow that every worker can run, and which does the same.
+
+[RUN-CHILDREN] Each item gets one child, at most `at_once` run at a time, and the results come in
+    the order of the items. A child that fails does not stop the others. No workflow involved has
+    more than fifty children of the call, so the cost is linear in their number.
+"""
+
+import asyncio
+from collections.abc import Callable, Coroutine, Iterator, Sequence
+from dataclasses import dataclass, replace
+from math import ceil
+from typing import Generic, TypedDict, cast
+
+from durable_core import history, keys
+from durable_core._engine.children import Children
+from durable_core._engine.replay import Replay, step_failed
+from durable_core._failure_report import leaves
+from durable_core.contract import E_contra
+from durable_core.errors import StepFailed, Suspended
+from durable_core.parsing import Parser, parsed
+
+GROUPS = "durable:children"  # the name in the ids of groups
+_MOST_CHILDREN = 50
+
+
+class _Settings(TypedDict):
+    """What all groups of one call share. `prefix` and an item's number are the id of its child."""
+
+    key: str
+    prefix: str
+    queue: str
+    return_failures: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Batch:
+    """Items, their numbers in the whole call, and how many of their children run at a time."""
+
+    settings: _Settings
+    numbers: range
+    items: Sequence[object]
+    at_once: int
+
+    def part(self, positions: slice, at_once: int) -> "Batch":
+        """Returns a batch of some of the items."""
+        numbers = self.numbers[positions]
+        return replace(self, numbers=numbers, items=self.items[positions], at_once=at_once)
+
+    def as_input(self) -> list[object]:
+        """Returns the input of the group that runs this batch."""
+        numbers = [self.numbers.start, self.numbers.stop, self.numbers.step]
+        return [self.settings, numbers, list(self.items), self.at_once]
+
+    @classmethod
+    def from_input(cls, stored: object) -> "Batch":
+        """Reads what `as_input` has returned."""
+        settings, numbers, items, at_once = cast(
+            "tuple[_Settings, list[int], list[object], int]", stored
+        )
+        return cls(settings, range(*numbers), items, at_once)
+
+
+class FanOut(Generic[E_contra]):
+    """Runs the children of a batch in one workflow. An *end* is as in an `ended:` record."""
+
+    def __init__(
+        self,
+        replay: Replay[E_contra],
+        children: Children[E_contra],
+        child_id: Callable[[str, str], str],
+        batch: Batch,
+    ) -> None:
+        self._replay = replay
+        self._children = children
+        self._child_id = child_id
+        self._batch = batch
+        self._key = batch.settings["key"]
+        self._ends: list[object] = [None] * len(batch.items)
+        self._failures: dict[int, StepFailed] = {}  # of calls, by the position of their first item
+
+    async def results(self, returns: Parser[object]) -> list[object]:
+        """Returns the result or the `StepFailed` of each item."""
+        workflow = self._replay.workflow
+        results: list[object] = []
+        for number, end in zip(self._batch.numbers, await self.ends(), strict=True):
+            key = f"{self._key} {number}"
+            match end:
+                case {"value": object() as value}:
+                    results.append(parsed(workflow, key, returns, value))
+                case _:
+                    results.append(step_failed(workflow, key, end))
+        return results
+
+    async def ends(self) -> list[object]:
+        """Returns the end of each item's child. Raises a failure, unless they are returned."""
+        count = len(self._batch.items)
+        at_once = min(self._batch.at_once, count)
+        if count <= _MOST_CHILDREN:
+            positions = iter(range(count))
+            await _run_all([self._run_items(positions) for _ in range(at_once)])
+        elif at_once == 1:
+            size = max(_MOST_CHILDREN, ceil(count / _MOST_CHILDREN))
+            for first in range(0, count, size):
+                await self._run_group(slice(first, first + size), 1)
+        else:
+            # every group takes items from all over the list, so that the first ones begin first
+            groups = min(at_once, _MOST_CHILDREN, ceil(count / _MOST_CHILDREN))
+            shares = [len(range(first, at_once, groups)) for first in range(groups)]
+            parts = [slice(first, None, groups) for first in range(groups)]
+            await _run_all(list(map(self._run_group, parts, shares)))
+        if self._failures and not self._batch.settings["return_failures"]:
+            # so that reviving this workflow revives them
+            self._replay.just_failed.update(failed.key for failed in self._failures.values())
+            raise self._failures[min(self._failures)]
+        return self._ends
+
+    async def _run_items(self, positions: Iterator[int]) -> None:
+        """Runs one child after the other. Several of these share the positions."""
+        batch = self._batch
+        for position in positions:
+            number = batch.numbers[position]
+            child = f"{batch.settings['prefix']}{number}"
+            try:
+                value = await self._children.call(
+                    f"{self._key} {number}",
+                    child,
+                    batch.items[position],
+                    None,
+                    batch.settings["queue"],
+                )
+            except StepFailed as failed:
+                self._note_failure(slice(position, position + 1), failed)
+            else:
+                self._ends[position] = {"value": value}
+
+    async def _run_group(self, positions: slice, at_once: int) -> None:
+        part = self._batch.part(positions, at_once)
+        key = f"{self._key}, group {part.numbers[0]}"
+        try:
+            ends = await self._children.call(
+                key, self._child_id(GROUPS, key), part.as_input(), None
+            )
+        except StepFailed as failed:
+            self._note_failure(positions, failed)
+        else:
+            self._ends[positions] = cast("list[object]", ends)  # as `ends` has returned them there
+
+    def _note_failure(self, positions: slice, failed: StepFailed) -> None:
+        self._failures[positions.start] = failed
+        end = history.RecordedFailure(failed.kind, failed.message).as_record()
+        self._ends[positions] = [end] * len(self._batch.numbers[positions])
+
+
+def describe_batch(
+    key: str, prefix: str, items: list[object], at_once: int, queue: str, return_failures: bool
+) -> Batch:
+    """Returns the batch of a whole call."""
+    keys.check_workflow(f"{prefix}{len(items)}")
+    settings = _Settings(key=key, prefix=prefix, queue=queue, return_failures=return_failures)
+    return Batch(settings, range(len(items)), items, at_once)
+
+
+async def _run_all(branches: Sequence[Coroutine[object, object, None]]) -> None:
+    """Runs branches in parallel. The first error cancels the others, and is raised as it is."""
+    try:
+        async with asyncio.TaskGroup() as group:
+            for branch in branches:
+                group.create_task(branch)
+    except BaseExceptionGroup as errors:
+        raise min(leaves(errors), key=lambda error: isinstance(error, Suspended)) from None

@@ -1,0 +1,103 @@
+"""The calls of a run that are made of other calls: `children`, `reply` and `tag`."""
+
+from collections.abc import Iterable, Mapping
+from functools import partial
+from typing import Generic
+
+from durable_core import keys
+from durable_core._engine.children import Children
+from durable_core._engine.fan_out import Batch, FanOut, describe_batch
+from durable_core._engine.replay import Replay
+from durable_core._engine.steps import Steps
+from durable_core.contract import Durable, E_contra, Entry, Tags
+from durable_core.errors import Misconfigured, shortened
+from durable_core.messages import open_envelope
+from durable_core.parsing import Parser, check_parser
+from durable_core.tagging import TagValue, changes_as_text, tags_in
+
+
+class Patterns(Generic[E_contra]):
+    """Implements these calls for one pass."""
+
+    def __init__(
+        self,
+        replay: Replay[E_contra],
+        steps: Steps[E_contra],
+        children: Children[E_contra],
+        durable: Durable[E_contra] | None,
+    ) -> None:
+        self._replay = replay
+        self._steps = steps
+        self._children = children
+        self._durable = durable
+        self._records = replay.records
+        self._workflow = replay.workflow
+
+    def child_id(self, name: str, key: str) -> str:
+        """Implements `Run.child_id`."""
+        keys.check_name(name, "the name of a child's function", workflow=self._workflow)
+        return f"{name}/{self._steps.idempotency_key(key)[:32]}"
+
+    async def children(
+        self,
+        key: str,
+        name: str,
+        items: Iterable[object],
+        returns: Parser[object],
+        at_once: int,
+        queue: str | None,
+        return_failures: bool,
+    ) -> list[object]:
+        """Implements `Run.children`."""
+        prefix = f"{self.child_id(name, key)}/"
+        self._replay.not_awaited.pop(key, None)
+        check_parser(returns)
+        keys.check_limit(at_once, "at_once")
+        if queue is not None:
+            keys.check_name(queue, f"the queue of {key!r}", workflow=self._workflow)
+        if isinstance(items, (set, frozenset)):
+            raise Misconfigured(
+                f"run.children({key!r}, ...) was given a set, which has another order in each "
+                "process: write sorted(items)"
+            )
+        batch = describe_batch(key, prefix, list(items), at_once, queue or "", return_failures)
+        if f"{keys.CHILD}{key} 0" not in self._records:  # refuses an item before any child starts
+            self._records.as_stored(key, batch.items)
+        return await FanOut(self._replay, self._children, self.child_id, batch).results(returns)
+
+    async def group(self) -> list[object]:
+        """Runs the children of a group, whose input is a batch, and returns their ends."""
+        batch = Batch.from_input(self._records[keys.INPUT])
+        return await FanOut(self._replay, self._children, self.child_id, batch).ends()
+
+    async def reply(self, entry: Entry[object], value: object) -> None:
+        """Implements `Run.reply`. [RUN-ASK]"""
+        if not isinstance(entry, Entry) or entry.key not in self._records:  # pyright: ignore[reportUnnecessaryIsInstance]
+            raise Misconfigured(
+                f"run.reply() of workflow {self._workflow!r} was given {shortened(entry)}: it "
+                "takes an entry that run.receive() has returned since the last Again"
+            )
+        self._replay.not_awaited.pop(keys.INPUT, None)  # where a call without a key is noted
+        key = f"reply to message {keys.inbox_number(entry.key)}"
+        await self._steps.step(key, self._write_reply, (key, entry.key, value), object, {})
+
+    async def _write_reply(self, key: str, entry: str, value: object) -> object:
+        records = self._records
+        stored = records.as_stored(key, value)
+        envelope = open_envelope(records[entry])
+        if envelope.request:
+            reply = envelope.reply_id(self._workflow, entry)
+            write = partial(records.checkpointer.supply, reply, keys.OUTCOME, {"value": stored})
+            await records.claim.insist(key, write)
+        return stored
+
+    async def tag(self, key: str, tags: Mapping[str, TagValue | None]) -> None:
+        """Implements `Run.tag`. [RUN-TAG]"""
+        changes = changes_as_text(self._workflow, tags)
+        await self._steps.step(key, self._write_tags, (key, changes), object, {})
+
+    async def _write_tags(self, key: str, changes: dict[str, str | None]) -> object:
+        claim = self._records.claim
+        store: Tags = tags_in(self._durable or self._records.checkpointer)
+        await claim.insist(key, partial(store.tag, claim.holder, changes))
+        return changes

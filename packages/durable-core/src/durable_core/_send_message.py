@@ -1,0 +1,45 @@
+"""The client's half of a message: see `durable_core.messages` for how it is stored.
+
+[RUN-SEND-START] With `start`, one commit starts a workflow that is unknown or has finished, and
+    delivers the message. Each run has its own idempotency keys and ids from `child_id`.
+"""
+
+from durable_core import keys
+from durable_core.contract import Catalog, Client, Entry
+from durable_core.deprecation import current_store
+from durable_core.errors import NotEncodable
+from durable_core.messages import NO_START, Envelope, is_envelope, replies_of
+from durable_core.signalling import is_signal
+from durable_core.starting import StartOptions, describe_start, starter_of
+
+
+async def deliver(
+    client: Client, workflow: str, envelope: Envelope, once: str | None, options: StartOptions
+) -> Entry[object]:
+    """Adds a message to an inbox, wrapped only if it has to be, and returns its entry."""
+    message = envelope.message
+    if is_signal(message):
+        reason = "a dict with the key 'durable:signal' or 'durable:signals' is kept for signals"
+        raise NotEncodable(reason, workflow, keys.INBOX)
+    if envelope.start is not NO_START:
+        start = describe_start(workflow, envelope.start, options, by_message=True)
+        starter = starter_of(client, "start= with a message")
+        return await starter.deliver_or_start(start, envelope.as_record(), once=once)
+    if options:
+        raise TypeError(
+            f"the message to workflow {workflow!r} was given {next(iter(options))}=, which is "
+            "not an option of a message without start="
+        )
+    if envelope.request or is_envelope(message):
+        message = envelope.as_record()
+    return await current_store(client).deliver(workflow, message, once=once, asked=True)
+
+
+async def delete_replies(client: Client, workflow: str) -> None:
+    """Deletes the replies of a workflow, if the store can list them."""
+    if not isinstance(client, Catalog):
+        return
+    prefix = replies_of(workflow)
+    while replies := await current_store(client).workflows(prefix=prefix):
+        for reply in replies:
+            await client.delete(reply.workflow)

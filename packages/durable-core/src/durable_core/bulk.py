@@ -1,0 +1,123 @@
+"""Calls about many workflows at once: to start them, and to find them.
+
+[RUN-START-MANY] It is `start` for each workflow. If an id, an option or, given a store, an input is
+    invalid, none is started.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Unpack, cast
+
+from durable_core import keys
+from durable_core._starts import check_client, compare_input, write_starts
+from durable_core._store_calls import plain_form_in
+from durable_core.contract import Catalog, Client, Durable, Listed, Recorded, State
+from durable_core.deprecation import current_store
+from durable_core.errors import shortened
+from durable_core.sealing import Sealer
+from durable_core.starting import StartOptions, describe_start
+from durable_core.tagging import TagValue, tags_as_text, tags_in
+
+__all__ = ["start_many", "workflows"]
+
+_CHUNK = 500  # starts in one call to the store
+
+
+async def start_many(
+    client: Client,
+    inputs: Mapping[str, object] | Iterable[tuple[str, object]],
+    /,
+    **options: Unpack[StartOptions],
+) -> list[Recorded]:
+    """Starts many workflows, with far fewer commits than a loop around `start`.
+
+    They are not one transaction. If the call is interrupted, repeat it.
+
+    Args:
+        client: A store, or a client from `joined`.
+        inputs: The input of each workflow by its id, or pairs of id and input.
+        **options: Those of `start`, which apply to each workflow.
+
+    Returns:
+        The stored input of each, in order, as `start` returns it.
+
+    Raises:
+        NotEncodable: The store's codec cannot carry an input.
+        Misconfigured: `client` is not a store, or does not support an option.
+
+    Example:
+        ```python
+        await start_many(store, {f"invoice/{customer}": customer for customer in customers})
+        ```
+    """
+    check_client(client, "start_many", "{'order/42': value}")
+    starts = [describe_start(workflow, value, options) for workflow, value in _pairs(inputs)]
+    # a `Starter` checks one chunk itself, and a joined client does not show its codec
+    is_one_call = len(starts) <= _CHUNK and hasattr(client, "start_many")
+    if not is_one_call and hasattr(client, "checkpointer"):
+        checkpointer = current_store(cast("Durable", client).checkpointer)
+        for one in starts:
+            plain_form_in(checkpointer, one.workflow, keys.INPUT, one.value)
+    recorded: list[Recorded] = []
+    for first in range(0, len(starts), _CHUNK):
+        chunk = starts[first : first + _CHUNK]
+        for one, written in zip(chunk, await write_starts(client, chunk, options), strict=True):
+            recorded.append(compare_input(client, one.workflow, one.value, written))
+    return recorded
+
+
+def _pairs(inputs: object) -> Iterable[tuple[str, object]]:
+    if isinstance(inputs, Mapping):
+        yield from cast("Mapping[str, object]", inputs).items()  # the ids are checked later
+        return
+    for pair in cast("Iterable[object]", inputs) if isinstance(inputs, Iterable) else [inputs]:
+        match pair:
+            case [workflow, value]:
+                yield cast("tuple[str, object]", (workflow, value))
+            case _:
+                raise TypeError(
+                    "start_many() takes a mapping from id to input, or pairs of both, and was "
+                    f"given {shortened(pair)}"
+                )
+
+
+async def workflows(
+    store: Catalog,
+    /,
+    *,
+    tags: Mapping[str, TagValue] | None = None,
+    prefix: str = "",
+    contains: str = "",
+    state: State | None = None,
+    after: str | None = None,
+    limit: int = 100,
+) -> Sequence[Listed]:
+    """Returns a page of the workflows that match every filter.
+
+    Args:
+        store: The store.
+        tags: Tags that a workflow must have, with exactly these values. The search uses an index.
+        prefix: How its id begins.
+        contains: Text in its id. The search may read every id.
+        state: Its state, such as "failed".
+        after: The last id of the previous page.
+        limit: The size of a page.
+
+    Raises:
+        Misconfigured: `tags` or `contains` is given, and the store has no tags.
+
+    Example:
+        ```python
+        for listed in await workflows(store, tags={"customer": 42}):
+            print(listed.workflow, listed.state)
+        ```
+    """
+    texts = None if tags is None else tags_as_text("", tags)
+    if texts or contains != "":
+        page = await tags_in(store).workflows(
+            prefix=prefix, state=state, after=after, limit=limit, tags=texts, contains=contains
+        )
+    else:
+        catalog = current_store(store)
+        page = await catalog.workflows(prefix=prefix, state=state, after=after, limit=limit)
+    sealer = Sealer.of(store)
+    return [sealer.reveal(listed) for listed in page]

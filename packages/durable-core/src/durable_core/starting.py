@@ -1,0 +1,149 @@
+"""The options of a start, and the record in which a workflow keeps them.
+
+[RUN-START-OPTIONS] A workflow keeps the options of its first start, also across `Again`. Invalid
+    ones, and those that the store cannot honour, are refused before anything is written.
+[RUN-START-AHEAD] A child has the priority of its parent.
+"""
+
+from collections.abc import Mapping
+from datetime import UTC, datetime, timedelta
+from typing import TypedDict
+
+from durable_core import keys
+from durable_core._plain_form import is_dict
+from durable_core.contract import Start, Starter, Value
+from durable_core.errors import Misconfigured
+from durable_core.history import History
+from durable_core.tagging import TagValue, tags_as_text
+
+__all__ = ["StartNote", "StartOptions", "describe_start", "start_note", "starter_of"]
+
+_ZERO = timedelta(0)
+
+
+class StartOptions(TypedDict, total=False):
+    """How a workflow is started: see `durable_core.start`."""
+
+    delay: timedelta | None
+    """How long the workflow waits before it begins."""
+    deadline: timedelta | datetime | None
+    """When it is cancelled: a time, or how long after the delay."""
+    queue: str | None
+    """The queue whose workers run it."""
+    tags: Mapping[str, TagValue] | None
+    """Names and values by which `workflows` finds it."""
+    ahead: timedelta
+    """Its priority, and that of its children."""
+
+
+class StartNote(Value):
+    """The options that the engine needs after the start: the value of `life:start`.
+
+    `by_message` says that `send` or `ask` has started the workflow.
+    """
+
+    delay: timedelta = _ZERO
+    deadline: timedelta | datetime | None = None
+    ahead: timedelta = _ZERO
+    by_message: bool = False
+
+    def as_record(self) -> dict[str, object] | None:
+        """Returns the value to record, or `None` if there is nothing to note."""
+        record: dict[str, object] = {}
+        if self.delay:
+            record["delay"] = self.delay.total_seconds()
+        if isinstance(self.deadline, timedelta):
+            record["deadline"] = self.deadline.total_seconds()
+        elif self.deadline is not None:
+            record["deadline"] = self.deadline.isoformat()
+        if self.ahead:
+            record["ahead"] = self.ahead.total_seconds()
+        if self.by_message:
+            record["by_message"] = True
+        return record or None
+
+    def deadline_after(self, started: datetime) -> datetime | None:
+        """Returns when a workflow that was started at that time is cancelled, if ever."""
+        if isinstance(self.deadline, timedelta):
+            return started + self.delay + self.deadline
+        return self.deadline
+
+
+_NO_NOTE = StartNote()
+
+
+def start_note(records: History) -> StartNote:
+    """Returns the options that a workflow was started with."""
+    if keys.STARTED not in records or not is_dict(record := records[keys.STARTED]):
+        return _NO_NOTE
+    deadline = record.get("deadline")
+    return StartNote(
+        _duration(record.get("delay")),
+        datetime.fromisoformat(deadline)
+        if isinstance(deadline, str)
+        else _duration(deadline) or None,
+        _duration(record.get("ahead")),
+        bool(record.get("by_message")),
+    )
+
+
+def _duration(seconds: object) -> timedelta:
+    return timedelta(seconds=seconds) if isinstance(seconds, int | float) else _ZERO
+
+
+def describe_start(
+    workflow: str, value: object, options: StartOptions, *, by_message: bool = False
+) -> Start:
+    """Returns a start as a `Starter` takes it.
+
+    Raises:
+        TypeError: An option is unknown or of a wrong type.
+        ValueError: The id or an option is invalid.
+    """
+    keys.check_workflow(workflow)
+    if unknown := sorted(options.keys() - StartOptions.__annotations__.keys()):
+        raise TypeError(
+            f"{unknown[0]!r} is no option for the start of workflow {workflow[:80]!r}: there are "
+            f"{', '.join(StartOptions.__annotations__)}"
+        )
+    delay = options.get("delay")
+    if delay is None or delay == _ZERO:
+        delay = _ZERO
+    else:
+        keys.check_duration(delay, f"the delay of workflow {workflow[:80]!r}")
+    ahead = options.get("ahead", _ZERO)
+    keys.check_ahead(ahead)
+    if (queue := options.get("queue")) is not None:
+        keys.check_name(queue, "the queue", workflow=workflow)
+    tags = options.get("tags")
+    texts = {} if tags is None else tags_as_text(workflow, tags)
+    deadline = _checked_deadline(workflow, options.get("deadline"))
+    note = StartNote(delay, deadline, ahead, by_message)
+    return Start(workflow, value, queue or "", delay, ahead, texts, note.as_record())
+
+
+def _checked_deadline(workflow: str, deadline: object) -> timedelta | datetime | None:
+    if deadline is None:
+        return None
+    what = f"the deadline of workflow {workflow[:80]!r}"
+    if isinstance(deadline, timedelta):
+        keys.check_duration(deadline, what)
+        return deadline
+    if not isinstance(deadline, datetime):
+        raise TypeError(f"{what} must be a timedelta or a datetime, not {type(deadline).__name__}")
+    if deadline.utcoffset() is None:
+        raise ValueError(f"{what} has no time zone: write datetime(..., tzinfo=UTC)")
+    try:
+        return deadline.astimezone(UTC)
+    except OverflowError:
+        raise ValueError(f"{what} is outside the years 1 to 9999") from None
+
+
+def starter_of(store: object, what: str) -> Starter:
+    """Returns a store as a `Starter`. Raises `Misconfigured`, naming `what`, if it is none."""
+    if not isinstance(store, Starter):
+        raise Misconfigured(
+            f"{type(store).__name__} does not support {what}: that needs a store with the protocol "
+            "durable_core.contract.Starter"
+        )
+    return store

@@ -1,0 +1,82 @@
+"""Wrong engines for the clauses on start options, requests, long steps and many children."""
+
+from dataclasses import replace
+from datetime import timedelta
+
+from replacing import Mutants
+
+MUTANTS = Mutants()
+breaks = MUTANTS.breaks
+
+
+@breaks("RUN-START-DELAY", "durable_core._worker.timing:apply_start_options", "a wakeup ends it")
+async def _(real, records):
+    await real(records)
+
+
+@breaks("RUN-START-DEADLINE", "durable_core._worker.timing:wake_by_deadline", "it wakes nothing")
+def _(real, decision, records):
+    return decision
+
+
+@breaks("RUN-START-AHEAD", "durable_core.starting:start_note", "a child has no priority")
+def _(real, records):
+    return replace(real(records), ahead=timedelta(0))
+
+
+@breaks("RUN-START-OPTIONS", "durable_core.starting:_checked_deadline", "any deadline is taken")
+def _(real, workflow, deadline):
+    return None
+
+
+@breaks("RUN-START-MANY", "durable_core.bulk:plain_form_in", "only each chunk is checked")
+def _(real, checkpointer, workflow, key, value):
+    return value
+
+
+@breaks("RUN-TAG", "durable_core.tagging:_as_text", "a value is stored as its repr")
+def _(real, workflow, name, value):
+    return repr(value)
+
+
+@breaks("RUN-SEND-START", "durable_core._engine.patterns:Patterns.child_id", "runs share child ids")
+def _(real, patterns, name, key):
+    return f"{name}/{key}"
+
+
+@breaks("RUN-SEND-UNREAD", "durable_core._worker.next_run:next_run", "a late message is lost")
+async def _(real, records, seen):
+    return None
+
+
+@breaks("RUN-ASK", "durable_core.messages:Envelope.reply_id", "all requests share one reply")
+def _(real, envelope, workflow, entry):
+    return real(replace(envelope, request=""), workflow, "")
+
+
+@breaks("RUN-STEP-CANCELLABLE", "durable_core._engine.steps:StepAttempt.stop", "the step goes on")
+def _(real, attempt):
+    return None
+
+
+@breaks(
+    "RUN-CHECKPOINT",
+    "durable_core._engine.checkpoints:StepCheckpoints._gap",
+    "every checkpoint is a record",
+)
+def _(real, checkpoints):
+    return 0.0
+
+
+@breaks("RUN-CHILDREN", "durable_core._engine.fan_out:Batch.part", "each group has all of at_once")
+def _(real, batch, positions, at_once):
+    return real(batch, positions, batch.at_once)
+
+
+@breaks(
+    "RUN-CHILD-QUEUE",
+    "durable_core._engine.children:Children._write_input",
+    "the child runs in its parent's queue",
+)
+def _(real, children, durable, start):
+    return real(children, durable, replace(start, queue=""))

@@ -1,0 +1,138 @@
+"""Many children, a few at a time; and children in another queue."""
+
+import pytest
+from shop import HOUR, Shop
+
+from durable_conformance.testing import MemoryDurable, crash_everywhere, replay
+from durable_core import (
+    Cancelled,
+    Failed,
+    Finished,
+    GiveUp,
+    Run,
+    StepFailed,
+    Worker,
+    cancel,
+    revive,
+    start,
+    workflows,
+)
+from durable_core._engine import fan_out
+
+
+@pytest.fixture(params=[pytest.param(50, id="no groups"), pytest.param(2, id="groups")])
+def most(request, monkeypatch):
+    monkeypatch.setattr(fan_out, "_MOST_CHILDREN", request.param)
+    return request.param
+
+
+class Squares(Shop):
+    """Children that take an hour, and fail for the numbers in `bad`."""
+
+    def __init__(self, **options):
+        super().__init__()
+        self.bad = set()
+        self.options = {"at_once": 3, **options}
+        self.bodies = {"parent": self.parent, "square": self.square}
+
+    async def parent(self, run: Run):
+        try:
+            squares = await run.children("item", "square", range(7), returns=int, **self.options)
+        except Cancelled:
+            await run.step("undo", self.note, "undone")
+            raise
+        return [one.key if isinstance(one, StepFailed) else one for one in squares]
+
+    async def square(self, run: Run):
+        number = await run.input(int)
+        await run.step("note", self.note, number)
+        await run.sleep("work", HOUR)
+        if number in self.bad:
+            raise GiveUp(f"bad {number}")
+        return number**2
+
+    async def run_out(self):
+        """Returns the most children that ran at the same time."""
+        peak = 0
+        while await self.result("parent") is None:
+            await self.settle(self.bodies, HOUR)
+            peak = max(peak, len(await workflows(self.store, prefix="square/", state="sleeping")))
+        return peak
+
+
+async def test_children_run_a_few_at_a_time(most):
+    """RUN-CHILDREN: each once, and no workflow has too many."""
+    shop = Squares()
+    await start(shop.store, "parent")
+    assert await shop.run_out() == 3
+    assert await shop.result("parent") == Finished([number**2 for number in range(7)])
+    assert sorted(shop.log) == list(range(7))
+    for listed in await workflows(shop.store):
+        records = await shop.store.checkpointer.load(listed.workflow)
+        assert sum(key.startswith("child:") for key in records) <= most
+    assert await replay(shop.store, "parent", shop.parent)
+
+
+async def test_a_failed_child_stops_no_other_and_is_revived_with_its_parent(most):
+    """RUN-CHILDREN: the others do not run again."""
+    shop = Squares()
+    shop.bad = {1, 4}
+    await start(shop.store, "parent")
+    await shop.run_out()
+    assert "bad" in (await shop.result("parent")).reason
+    shop.bad.clear()
+    await revive(shop.store, "parent")
+    await shop.run_out()
+    assert await shop.result("parent") == Finished([number**2 for number in range(7)])
+    assert sorted(shop.log) == list(range(7))
+
+
+async def test_failures_can_be_returned(most):
+    shop = Squares(return_failures=True)
+    shop.bad = {1, 4}
+    await start(shop.store, "parent")
+    await shop.run_out()
+    assert await shop.result("parent") == Finished([0, "item 1", 4, 9, "item 4", 25, 36])
+
+
+async def test_a_cancellation_ends_the_running_children_and_starts_no_more(most):
+    shop = Squares()
+    await start(shop.store, "parent")
+    await shop.settle(shop.bodies)
+    await cancel(shop.store, "parent", "stop")
+    await shop.settle(shop.bodies)
+    assert await shop.result("parent") == Failed("stop", cancelled=True)
+    assert shop.log[3:] == ["undone"]
+    assert {listed.state for listed in await workflows(shop.store)} == {"finished"}
+
+
+async def test_children_survive_every_crash():
+    async def body(run: Run) -> list[int]:
+        return await run.children("item", "square", [1, 2, 3], returns=int, at_once=2)
+
+    answers = {"item 0": 1, "item 1": 4, "item 2": 9}
+    assert (await crash_everywhere(body, answers)).value == [1, 4, 9]
+
+
+async def test_a_child_runs_and_is_revived_in_its_queue():
+    """RUN-CHILD-QUEUE: the workers of the parent's queue never see it."""
+    shop = Squares()
+    shop.bad = {3}
+    gpu = MemoryDurable(memory=shop.store.memory, queue="gpu")
+
+    async def parent(run: Run):
+        return await run.child("child", "square/3", 3, returns=int, queue="gpu")
+
+    async def settle():
+        for _ in range(2):
+            await shop.settle({"parent": parent}, HOUR)
+            await Worker(gpu).settle({"square": shop.square})
+        await shop.settle({"parent": parent})
+
+    await start(shop.store, "parent")
+    await settle()
+    assert "bad 3" in (await shop.result("parent")).reason
+    shop.bad.clear()
+    await revive(shop.store, "parent")
+    await settle()
+    assert await shop.result("parent") == Finished(9)

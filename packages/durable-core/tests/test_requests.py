@@ -1,0 +1,183 @@
+"""Messages that start their workflow, and messages that get a reply."""
+
+import asyncio
+from datetime import datetime, timedelta
+from zoneinfo import ZoneInfo
+
+import pytest
+from shop import HOUR, Shop
+
+from durable_conformance.testing import Messages, crash_everywhere, replay
+from durable_core import (
+    Again,
+    Finished,
+    GiveUp,
+    NoReply,
+    NotAsked,
+    Run,
+    ask,
+    cancel,
+    delete,
+    send,
+    start,
+    workflows,
+)
+
+
+async def asked(shop, body, *arguments, **options):
+    """Asks while a worker works."""
+    asking = asyncio.ensure_future(ask(shop.store, *arguments, **options))
+    while not asking.done():
+        await shop.settle(body)
+        await asyncio.sleep(0)
+    return await asking
+
+
+async def counter(run: Run):
+    total = await run.input(int)
+    (request,) = await run.receive("request", int, after=None, limit=1)
+    await run.reply(request, total + request.value)
+    return Again(total + request.value) if request.value else total
+
+
+async def test_a_repeated_ask_gets_the_same_reply():
+    """RUN-ASK: after `Again` and after the end, and the request counts once."""
+    shop = Shop()
+    await start(shop.store, "c", 10)
+    assert await asked(shop, counter, "c", 1, once="a", returns=int) == 11
+    assert await asked(shop, counter, "c", 1) == 12
+    assert await asked(shop, counter, "c", 1, once="a") == 11
+    assert await asked(shop, counter, "c", 0) == 12
+    await shop.settle(counter)
+    assert await shop.result("c") == Finished(12)
+    assert await ask(shop.store, "c", 1, once="a") == 11
+    assert await replay(shop.store, "c", counter)
+    with pytest.raises(NotAsked):
+        await ask(shop.store, "c", 1)
+    await delete(shop.store, "c")
+    assert await workflows(shop.store) == []
+
+
+async def test_a_reply_keeps_its_type_and_may_start_the_workflow():
+    async def mirror(run: Run):
+        (request,) = await run.receive("request", datetime, after=None)
+        await run.reply(request, request.value)
+
+    moment = datetime(2030, 1, 1, tzinfo=ZoneInfo("Europe/Berlin"))
+    reply = await asked(Shop(), mirror, "m", moment, returns=datetime, start=None)
+    assert (reply, reply.tzinfo) == (moment, moment.tzinfo)
+
+
+@pytest.mark.parametrize("end", ["has finished", "has failed"])
+async def test_an_end_without_a_reply_is_an_error(end):
+    """RUN-ASK: at once, and not after the timeout."""
+
+    async def mute(run: Run):
+        await run.receive("request", int, after=None)
+        if end == "has failed":
+            raise GiveUp("no")
+
+    shop = Shop()
+    await start(shop.store, "m")
+    with pytest.raises(NoReply, match=end):
+        await asked(shop, mute, "m", 1)
+
+
+async def test_an_ask_waits_no_longer_than_its_timeout():
+    shop = Shop()
+    await start(shop.store, "c", 0)
+    asking = asyncio.ensure_future(ask(shop.store, "c", 1, once="a", timeout=timedelta(seconds=1)))
+    while not asking.done():
+        await asyncio.sleep(0)
+        shop.clock.advance(HOUR)
+    with pytest.raises(TimeoutError, match="'c' has not replied"):
+        await asking
+    assert await asked(shop, counter, "c", 1, once="a") == 1
+
+
+async def test_a_reply_survives_every_crash():
+    assert (await crash_everywhere(counter, {"request": Messages(0)}, value=3)).value == 3
+
+
+async def test_each_run_of_an_actor_has_its_own_keys():
+    """RUN-SEND-START: a message starts a workflow that is unknown or has finished."""
+    shop = Shop()
+
+    async def child(run: Run):
+        await run.step("note", shop.note, (await run.input(str), run.workflow))
+
+    async def actor(run: Run):
+        (message,) = await run.receive("read", str, after=None)
+        await run.child("child", run.child_id("child", "child"), message.value, returns=object)
+
+    for message, once in ("a", "1"), ("a", "1"), ("b", "2"):
+        await send(shop.store, "actor/1", message, start=None, once=once)
+        await shop.settle({"actor": actor, "child": child})
+    assert [message for message, _ in shop.log] == ["a", "b"]
+    assert len({workflow for _, workflow in shop.log}) == 2
+
+
+@pytest.mark.parametrize("first", ["send", "start"])
+async def test_a_message_that_comes_during_the_last_step_begins_another_run(first):
+    """RUN-SEND-UNREAD: with the input that came with it."""
+    shop = Shop()
+
+    async def handle(given, message) -> None:
+        shop.log.append((given, message))
+        if message == "a":
+            await send(shop.store, "actor", "b", start=2)
+            await send(shop.store, "actor", "c", start=3)
+
+    async def actor(run: Run):
+        (message,) = await run.receive("read", str, after=None, limit=1)
+        await run.step("handle", handle, await run.input(int), message.value)
+
+    if first == "start":
+        await start(shop.store, "actor", 1)
+    await send(shop.store, "actor", "a", **({"start": 1} if first == "send" else {}))
+    await shop.settle(actor)
+    assert shop.log == [(1, "a"), (2, "b"), (3, "c")]
+    assert await shop.result("actor") == Finished(None)
+
+
+async def test_a_workflow_that_reads_nothing_runs_once_for_each_message(caplog):
+    """RUN-SEND-UNREAD: and not for ever."""
+    shop = Shop()
+
+    async def deaf(run: Run):
+        await run.step("note", shop.note, "ran")
+
+    for message in "ab":
+        await send(shop.store, "deaf", message, start=None)
+    await shop.settle(deaf)
+    assert shop.log == ["ran", "ran"]
+    assert "has not read all its messages" in caplog.text
+
+
+async def test_a_message_after_a_cancellation_begins_another_run():
+    """RUN-SEND-UNREAD: those before it go with the cancelled run."""
+    shop = Shop()
+
+    async def actor(run: Run):
+        return [entry.value for entry in await run.receive("read", str, after=None)]
+
+    await send(shop.store, "actor", "before", start=None)
+    await cancel(shop.store, "actor")
+    await send(shop.store, "actor", "after", start=None)
+    await shop.settle(actor)
+    assert await shop.result("actor") == Finished(["after"])
+
+
+async def test_a_message_that_looks_like_an_envelope_stays_as_it_is():
+    shop = Shop()
+
+    async def body(run: Run):
+        return (await run.receive("read", object, after=None))[0].value
+
+    message = {"durable:message": 1, "start": 2}
+    await start(shop.store, "w")
+    with pytest.raises(TypeError, match="delay="):
+        await send(shop.store, "w", message, delay=HOUR)
+    await send(shop.store, "w", message)
+    await shop.settle(body)
+    assert await shop.result("w") == Finished(message)
