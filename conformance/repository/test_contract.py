@@ -16,7 +16,11 @@ ROOT = Path(__file__).parents[2]
 CLAUSES = {
     **clauses(),
     **stated_in(
-        "durable_flow.schedule", "durable_flow.graph", "durable_flow.limit", "durable_flow.fork"
+        "durable_flow.debounce",
+        "durable_flow.schedule",
+        "durable_flow.graph",
+        "durable_flow.limit",
+        "durable_flow.fork",
     ),
 }
 ENGINE = {name for name, clause in CLAUSES.items() if clause.by_engine}

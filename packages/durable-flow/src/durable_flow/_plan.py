@@ -9,6 +9,7 @@ from typing import Literal, TypeAlias, get_args
 from durable_flow._cron import times_after
 
 Missed: TypeAlias = Literal["each", "last", "none"]
+Overlap: TypeAlias = Literal["allow", "skip", "queue", "cancel"]
 
 _LATE = timedelta(minutes=5)
 # counting blocks the event loop, and a schedule may have been paused for years
@@ -17,11 +18,12 @@ _MOST_COUNTED = 10_000
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """When runs are due, and what becomes of those that were missed."""
+    """When runs are due, and what becomes of those that were missed or would overlap."""
 
     cron: str
     zone: str
     missed: Missed
+    overlap: Overlap = "allow"
 
 
 def times(plan: Plan, after: datetime) -> Iterator[datetime]:
@@ -33,6 +35,8 @@ def problem_with(plan: Plan, now: datetime) -> str | None:
     """Returns why a plan cannot be followed, or `None` if it can."""
     if plan.missed not in get_args(Missed):
         return f"missed={plan.missed!r} is none of 'each', 'last' and 'none'"
+    if plan.overlap not in get_args(Overlap):
+        return f"overlap={plan.overlap!r} is none of 'allow', 'skip', 'queue' and 'cancel'"
     try:
         problem = None if next(times(plan, now), None) else "it is never due"
     except ValueError as refused:

@@ -17,6 +17,15 @@ from durable_core.contract import Streams
 from durable_core.events import log
 from durable_core.keys import INPUT, SCHEDULE
 from durable_core.parsing import parsed
+from durable_flow._overlap import (
+    MOST_SPANS,
+    LastRun,
+    Span,
+    cancel_if_running,
+    is_running,
+    joined,
+    without_first,
+)
 from durable_flow._plan import Backlog, Plan, problem_with, runs_to_start, times
 
 E = TypeVar("E")
@@ -34,24 +43,39 @@ _CAUSES = {
 class State:
     """The input of one round of a schedule.
 
-    `due` is the next run, and `notice` the latest thing that operators were told.
+    `due` is the next run, and `notice` the latest thing that operators were told. `queued` are the
+    runs that are due and wait for their turn.
     """
 
     plan: Plan
     due: datetime
     paused: bool = False
     notice: str = ""
+    last: LastRun | None = None
+    queued: tuple[Span, ...] = ()
+
+    def changed_by(self, change: "Change") -> "State":
+        """Returns the state with the plan and the pause that a message asks for."""
+        paused = self.paused if change.paused is None else change.paused
+        return replace(self, plan=change.plan or self.plan, paused=paused)
 
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """A message to a schedule."""
+    """A message to a schedule. `backfill` has the first and the last moment, both included."""
 
     plan: Plan | None = None
     paused: bool | None = None
+    trigger: datetime | None = None
+    backfill: tuple[datetime, datetime] | None = None
 
 
 _NO_PLAN = Plan("", "UTC", "last")  # takes the place of one that cannot be read
+
+
+def run_id(name: str, due: datetime) -> str:
+    """Returns the id of a schedule's run."""
+    return f"{name}/{due.isoformat()}"
 
 
 class Round(Generic[E]):
@@ -62,12 +86,16 @@ class Round(Generic[E]):
         self._run = run
         self._name = run.workflow.removeprefix(SCHEDULE)
         self._notice = ""
+        self._last: LastRun | None = None
+        self._queued: list[Span] = []
 
     async def next_state(self) -> State:
         """Runs the round, and returns the input of the next one."""
         stored = await self._run.input(object)
         began = await self._run.now("began")
         state = self._read_state(stored, began)
+        self._last = state.last
+        self._queued = list(state.queued)
         problem: str | None = "its plan cannot be read"
         if state.plan != _NO_PLAN:
             problem = problem_with(state.plan, began)
@@ -78,8 +106,16 @@ class Round(Generic[E]):
             timeout: timedelta | None = _REMINDER
         else:
             timeout = None if state.paused else state.due - began
+            if self._queued:
+                poll = timedelta(0)
+                if self._last is not None and state.plan.overlap != "allow":
+                    poll = self._last.poll_in(began)
+                timeout = poll if timeout is None else min(timeout, poll)
         state = await self._wait_and_act(state, timeout, has_plan=problem is None)
-        return replace(state, notice=self._notice or state.notice)
+        if self._queued and problem is None:
+            await self._start_queued(state.plan)
+        notice = self._notice or state.notice
+        return replace(state, notice=notice, last=self._last, queued=tuple(self._queued))
 
     def _read_state(self, stored: object, now: datetime) -> State:
         """Returns the state. Of one whose plan cannot be read it keeps the rest."""
@@ -122,15 +158,17 @@ class Round(Generic[E]):
         It takes effect at the moment when it was sent. [RUN-SCHEDULE-CHANGE]
         """
         change = message.value
+        if change.trigger is not None or change.backfill is not None:
+            if has_plan:
+                await self._add_runs(state.plan, change)
+            else:
+                await self._ignore_message("the schedule has no valid plan")
+            return state
         problem = None if change.plan is None else problem_with(change.plan, now)
         if problem is not None or change == Change():
             await self._ignore_message(problem)
             return state
-        changed = replace(
-            state,
-            plan=change.plan or state.plan,
-            paused=state.paused if change.paused is None else change.paused,
-        )
+        changed = state.changed_by(change)
         if changed == state or (change.plan is None and not has_plan):
             return changed
         if not has_plan:  # the runs since it got stuck are missed runs of the plan that was meant
@@ -157,18 +195,83 @@ class Round(Generic[E]):
         """Starts or skips the runs that are due, and returns when the first of the others is."""
         started = runs_to_start(due, now)
         await self._skip(due.before(started.first), _CAUSES.get(due.plan.missed, ""))
+        if started and due.plan.overlap != "allow":
+            await self._enqueue(Span(due.plan, started.first, started.until))
+            return next(times(due.plan, started.until))
         following = started.first
         for time in islice(started, most):
             await self._run.step(f"start {time.isoformat()}", self._start, time)
+            self._last = LastRun(run_id(self._name, time), now)
             following = next(times(due.plan, time))
         return following
 
     async def _start(self, due: datetime) -> None:
-        await start(self._durable, f"{self._name}/{due.isoformat()}", due)
+        await start(self._durable, run_id(self._name, due), due)
 
-    async def _skip(self, skipped: Backlog, cause: str) -> None:
+    # Runs that may have to wait [RUN-SCHEDULE-OVERLAP] [RUN-SCHEDULE-BY-HAND]
+
+    async def _add_runs(self, plan: Plan, change: Change) -> None:
+        """Takes the run of a `trigger`, or those of a `backfill`."""
+        if change.trigger is not None:
+            await self._enqueue(Span(plan, change.trigger, change.trigger))
+        elif change.backfill is not None:
+            since, until = change.backfill
+            first = next(times(plan, since - timedelta.resolution))
+            if first <= until:
+                await self._enqueue(Span(plan, first, until, is_backfill=True))
+
+    async def _enqueue(self, span: Span) -> None:
+        """Queues those runs of a span that the overlap policy keeps, and reports the others."""
+        policy = "queue" if span.is_backfill else span.plan.overlap
+        if policy == "skip":
+            await self._enqueue_if_idle(span)
+        elif policy == "cancel":
+            await self._replace_earlier(span)
+        elif len(queued := joined(self._queued, span)) <= MOST_SPANS:
+            self._queued = queued
+        else:
+            await self._skip(span.runs, "too many triggers and backfills are queued", "overlap")
+
+    async def _enqueue_if_idle(self, span: Span) -> None:
+        skipped = span.runs
+        if not self._queued and not await self._is_last_running("check"):
+            self._queued = [replace(span, until=span.first)]
+            skipped = skipped.since(span.first + timedelta.resolution)
+        await self._skip(skipped, 'an earlier run has not ended, and overlap="skip"', "overlap")
+
+    async def _replace_earlier(self, span: Span) -> None:
+        latest = span.runs.last()
+        superseded = [one.runs for one in self._queued if not one.is_backfill]
+        for number, runs in enumerate([*superseded, span.runs.before(latest)]):
+            await self._skip(runs, 'a later run is due, and overlap="cancel"', f"overlap {number}")
+        backfills = [one for one in self._queued if one.is_backfill]
+        self._queued = [Span(span.plan, latest, latest), *backfills]
+        if self._last is not None:
+            await self._run.step("cancel", cancel_if_running, self._durable, self._last.workflow)
+
+    async def _start_queued(self, plan: Plan) -> None:
+        """Starts queued runs: one at a time, unless they may overlap."""
+        now = await self._run.now("dequeued")
+        for number in range(_MOST_AT_ONCE):
+            if not self._queued:
+                return
+            if plan.overlap != "allow" and await self._is_last_running(f"check {number}"):
+                return
+            due = self._queued[0].first
+            await self._run.step(f"start queued {number}", self._start, due)
+            self._last = LastRun(run_id(self._name, due), now)
+            self._queued = without_first(self._queued)
+
+    async def _is_last_running(self, step: str) -> bool:
+        if self._last is None:
+            return False
+        return await self._run.step(step, is_running, self._durable, self._last.workflow)
+
+    # What operators are told
+
+    async def _skip(self, skipped: Backlog, cause: str, step: str = "skip") -> None:
         if skipped:
-            await self._report("skip", f"skipped {skipped.describe()}: {cause}")
+            await self._report(step, f"skipped {skipped.describe()}: {cause}")
 
     async def _ignore_message(self, problem: str | None = None) -> None:
         cause = problem or "a schedule takes only those of schedule() and pause()"

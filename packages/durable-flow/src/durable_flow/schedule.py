@@ -4,25 +4,45 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
+from datetime import UTC, datetime
 from functools import cache
 from typing import TypeVar
 
 from durable_core import Again, Durable, NotAsked, Run, revive, send
 from durable_core.events import log
-from durable_core.keys import INPUT, MAX_BYTES, SCHEDULE
+from durable_core.keys import INPUT, MAX_BYTES, SCHEDULE, check_workflow
 from durable_flow._cron import normalize
-from durable_flow._plan import Missed, Plan, problem_with, times
-from durable_flow._schedule_round import Change, Round, State
+from durable_flow._plan import Missed, Overlap, Plan, problem_with, times
+from durable_flow._schedule_list import Scheduled, schedules
+from durable_flow._schedule_round import Change, Round, State, run_id
 
-__all__ = ["Missed", "pause", "schedule"]
+__all__ = [
+    "Missed",
+    "Overlap",
+    "Scheduled",
+    "backfill",
+    "pause",
+    "resume",
+    "schedule",
+    "schedules",
+    "trigger",
+]
 
 E = TypeVar("E")
 
 _LONGEST_NAME = MAX_BYTES - len("/2026-10-25T08:00:00+01:00")  # the id of a run has to fit
+_EARLIEST = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 async def schedule(
-    durable: Durable[E], name: str, cron: str, /, *, zone: str = "UTC", missed: Missed = "last"
+    durable: Durable[E],
+    name: str,
+    cron: str,
+    /,
+    *,
+    zone: str = "UTC",
+    missed: Missed = "last",
+    overlap: Overlap = "allow",
 ) -> None:
     """Starts a workflow whenever a cron expression says so, by the clocks of a time zone.
 
@@ -41,6 +61,9 @@ async def schedule(
         the old plan, and later ones the new.
     [RUN-SCHEDULE-SKIPPED] Skipped runs are logged with their number, times and cause, and published
         in the schedule's stream.
+    [RUN-SCHEDULE-OVERLAP] Unless `overlap` is "allow", no run starts before the previous one has
+        finished or failed. A run that becomes due meanwhile is left out with "skip", and waits with
+        "queue". With "cancel" it cancels the previous run, and waits for its cleanup.
 
     Args:
         durable: The store.
@@ -48,9 +71,11 @@ async def schedule(
         cron: Five fields, six with seconds first, or an alias such as `@daily`.
         zone: The IANA name of a time zone.
         missed: Which runs are started late: "last", "each" or "none".
+        overlap: What a run does while the previous one is running: "allow", "skip", "queue" or
+            "cancel".
 
     Raises:
-        ValueError: The name, expression, zone or `missed` is invalid. Nothing is written.
+        ValueError: The name, expression, zone or a policy is invalid. Nothing is written.
         TypeError: The name, expression or zone is not a `str`. Nothing is written.
 
     Example:
@@ -60,7 +85,7 @@ async def schedule(
     _check_text(cron, f"the cron expression of {workflow}")
     _check_text(zone, f"the zone of {workflow}")
     now = await durable.scheduler.now()
-    plan = Plan(cron, zone, missed)
+    plan = Plan(cron, zone, missed, overlap)
     if (problem := problem_with(plan, now)) is not None:
         raise ValueError(f"{workflow} is refused: {problem}")
     plan = replace(plan, cron=normalize(cron))
@@ -81,7 +106,7 @@ async def schedule(
 
 
 async def pause(durable: Durable[E], name: str, /, *, paused: bool = True) -> None:
-    """Pauses a schedule until this is called with `paused=False`.
+    """Pauses a schedule until `resume` is called.
 
     Calling `schedule` does not resume it. [RUN-SCHEDULE]
 
@@ -102,6 +127,87 @@ async def pause(durable: Durable[E], name: str, /, *, paused: bool = True) -> No
     if type(paused) is not bool:
         raise TypeError(f"paused must be True or False for {workflow}, not {type(paused).__name__}")
     await send(durable, workflow, Change(paused=paused))
+
+
+async def resume(durable: Durable[E], name: str, /) -> None:
+    """Resumes a paused schedule. Runs that were due during the pause are skipped.
+
+    Args:
+        durable: The store.
+        name: The name that was given to `schedule`.
+
+    Raises:
+        NotAsked: There is no such schedule, or it was cancelled or has failed.
+
+    Example:
+        await resume(store, "report")
+    """
+    await pause(durable, name, paused=False)
+
+
+async def trigger(durable: Durable[E], name: str, /) -> str:
+    """Has a schedule start one more run now, also while it is paused.
+
+    [RUN-SCHEDULE-BY-HAND] A triggered run follows the overlap policy. The runs of a backfill are
+        never skipped for it: unless it is "allow", they run one at a time. A time that has a run
+        does not run again. Neither call moves the next regular run.
+
+    Args:
+        durable: The store.
+        name: The name that was given to `schedule`.
+
+    Returns:
+        The id of the run. With `overlap="skip"` or "cancel" that run may be left out.
+
+    Raises:
+        NotAsked: There is no such schedule, or it was cancelled or has failed.
+
+    Example:
+        workflow = await trigger(store, "report")
+    """
+    workflow = _id_of(name)
+    now = (await durable.scheduler.now()).astimezone(UTC)
+    check_workflow(run_id(name, now))
+    await send(durable, workflow, Change(trigger=now))
+    return run_id(name, now)
+
+
+async def backfill(durable: Durable[E], name: str, /, since: datetime, until: datetime) -> None:
+    """Has a schedule start the runs of a past period, oldest first. [RUN-SCHEDULE-BY-HAND]
+
+    It follows the current cron expression, also for a time before the schedule existed.
+
+    Args:
+        durable: The store.
+        name: The name that was given to `schedule`.
+        since: The beginning of the period, an aware `datetime`. It is included.
+        until: Its end, also included. Runs that are not due yet are left to the schedule.
+
+    Raises:
+        NotAsked: There is no such schedule, or it was cancelled or has failed.
+        TypeError: `since` or `until` is not a `datetime`.
+        ValueError: One has no time zone, or `since` is after `until`, in the future or before 1970.
+
+    Example:
+        await backfill(store, "report", since=now - timedelta(days=7), until=now)
+    """
+    workflow = _id_of(name)
+    _check_moment(since, f"since of the backfill of {workflow}")
+    _check_moment(until, f"until of the backfill of {workflow}")
+    until = min(until, await durable.scheduler.now())
+    if not _EARLIEST <= since <= until:
+        raise ValueError(
+            f"since of the backfill of {workflow} is {since.isoformat()}: it must be between 1970 "
+            f"and the end of the period, {until.isoformat()}"
+        )
+    await send(durable, workflow, Change(backfill=(since.astimezone(UTC), until.astimezone(UTC))))
+
+
+def _check_moment(given: object, what: str) -> None:
+    if not isinstance(given, datetime):
+        raise TypeError(f"{what} must be a datetime, not {type(given).__name__}")
+    if given.utcoffset() is None:
+        raise ValueError(f"{what} has no time zone: write datetime(..., tzinfo=UTC)")
 
 
 def _id_of(name: str) -> str:

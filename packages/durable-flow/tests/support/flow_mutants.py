@@ -99,3 +99,18 @@ def _(_real: object, *_arguments: object) -> list[str]:
 )
 def _(_real: object, *_arguments: object) -> dict[str, object]:
     return {}
+
+
+@breaks("RUN-SCHEDULE-OVERLAP", "durable_flow._overlap:is_running", "every run counts as ended")
+async def _(real, durable, workflow) -> bool:
+    return False
+
+
+@breaks("RUN-SCHEDULE-BY-HAND", "durable_flow._overlap:without_first", "a backfill starts one run")
+def _(real, queued):
+    return []
+
+
+@breaks("RUN-DEBOUNCE", "durable_core.run:Run.receive", "a pause of any length ends the burst")
+def _(real, run, key, returns, *, after, timeout=None):
+    return real(run, key, returns, after=after, timeout=timeout and timeout / 10)

@@ -1,0 +1,67 @@
+"""Debouncing: one run of a workflow for a burst of messages."""
+
+from datetime import timedelta
+from itertools import count
+from typing import TypeVar
+
+from durable_core import Entry, Run
+from durable_core.keys import check_duration
+from durable_core.parsing import Parser
+
+__all__ = ["debounce"]
+
+E = TypeVar("E")
+T = TypeVar("T")
+
+
+async def debounce(
+    run: Run[E],
+    key: str,
+    returns: Parser[T],
+    /,
+    *,
+    quiet: timedelta,
+    most: timedelta | None = None,
+    after: str | None = None,
+) -> tuple[Entry[T], ...]:
+    """Reads messages until none has come for a while, and returns them all.
+
+    Send them with `send(..., start=...)`: the first message of a burst then starts the workflow,
+    and one that comes after this call has returned starts its next run.
+
+    [RUN-DEBOUNCE] It returns when no message has come for `quiet`, or `most` after the first one.
+        Both count from when a worker reads a message.
+
+    Args:
+        run: The run of the workflow.
+        key: The calls are named after it: `edits 0`, `edits 1` and so on for `edits`.
+        returns: The type or parser of a message.
+        quiet: How long no message has to come.
+        most: How long to go on reading, at most. It also bounds the history.
+        after: The key of the last entry that was read before, if any.
+
+    Returns:
+        The entries, oldest first: at least one.
+
+    Example:
+        ```python
+        edits = await debounce(run, "edits", str, quiet=timedelta(seconds=5))
+        await run.step("index", index, edits[-1].value)
+        ```
+    """
+    check_duration(quiet, f"quiet of {key!r}")
+    if most is not None:
+        check_duration(most, f"most of {key!r}")
+    entries = list(await run.receive(f"{key} 0", returns, after=after))
+    until = None if most is None else await run.now(f"{key} 0, at") + most
+    for number in count(1):
+        timeout = quiet
+        if until is not None:
+            timeout = min(quiet, until - await run.now(f"{key} {number}, at"))
+        if timeout <= timedelta(0):
+            break
+        more = await run.receive(f"{key} {number}", returns, after=entries[-1].key, timeout=timeout)
+        if not more:
+            break
+        entries += more
+    return tuple(entries)
