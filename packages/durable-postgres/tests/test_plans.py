@@ -206,6 +206,8 @@ async def walked_turn(durable: PostgresDurable, plans: Plans, turn: Turn) -> Non
     assert [one.number for one in await cp.published(holder.workflow)] == [last - 1, last]
     plans.check("publish, published")
     await durable.result("w/7")
+    await cp.connections.call(sql.RESULT, {"workflow": "w/7"})  # as for a large one
+    await cp.connections.call(sql.CHANGED, ('[["w/7", null], ["w/8", 0]]',))
     await sch.given_up("w/7")
     await durable.failure("w/7")
     plans.check("result")
@@ -303,7 +305,7 @@ def unseen(plans: Plans) -> list[str]:
         "LACKING",
         "NOW",
     }
-    beside |= {"FORMAT1", "PARTITIONS"}
+    beside |= {"FORMAT1", "PARTITIONS", "LISTENERS"}
     # these count everything: see the how-to for their times
     beside |= {"COUNTS", "RECENT", "DUE", "ENDED", "WORKERS", "QUEUES"}
     texts = {

@@ -13,7 +13,7 @@ from durable_postgres.schema import made, migrations
 TABLES = re.compile(r"workflow_(checkpoint|claim|queue|tag|priority)\b(?! %ROWTYPE)")
 NAMED = re.compile(r"workflow = |\(workflow, |g\.id = |workflow_guard|name = name_|name_, w")
 SCANNING = {
-    "workflow_begin_v1": 6,
+    "workflow_begin_v2": 6,
     "workflow_find_v1": 2,
     "workflow_pause_v1": 2,
     "workflow_seen_v1": 2,
@@ -47,7 +47,7 @@ def parts(body: str) -> list[str]:
     return [
         part
         for part in re.split(r";|\bLOOP\b|\bTHEN\n|\bDECLARE\b", body.split("AS $durable$", 1)[1])
-        if re.search(r"(FROM|INTO|UPDATE) @schema@\.workflow_\w+(?<!_v1)\b", part)
+        if re.search(r"(FROM|INTO|UPDATE) @schema@\.workflow_\w+(?<!_v\d)\b", part)
     ]
 
 
@@ -103,6 +103,9 @@ def test_every_function_that_writes_asks_for_the_isolation() -> None:
         "workflow_set_tags_v1",
         "workflow_wake_v1",
         "workflow_clear_v1",
+        "workflow_result_v1",
+        "workflow_changed_v1",
+        "workflow_begin_v1",
     }  # called by the others only, or reading
     for name, body in functions().items():
         assert name in relying or re.search(

@@ -1,7 +1,7 @@
 """Waits for the answer to what was sent with `psycopg.pq`, the driver's thin layer over libpq.
 
 Why not a cursor: it costs as much as the server needs for a record. So the statements that every
-step waits for go without one.
+workflow waits for go without one.
 """
 
 from __future__ import annotations
@@ -34,7 +34,12 @@ class Answers:
         self.deadline: float = math.inf
 
     async def next(self) -> bytes | None:
-        """Returns the first value of the last statement that was sent.
+        """Returns the first value of the last statement that was sent: see `result`."""
+        result = await self.result()
+        return result.get_value(0, 0) if result.ntuples else None
+
+    async def result(self) -> PGresult:
+        """Returns the result of the last statement that was sent.
 
         After a cancellation the statement goes on.
 
@@ -53,7 +58,7 @@ class Answers:
             if result.status == ExecStatus.FATAL_ERROR:
                 raise error_from_result(result)
             self.deadline = math.inf
-            return result.get_value(0, 0) if result.ntuples else None
+            return result
         except BaseException:
             self.stop()
             raise

@@ -9,16 +9,17 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+import json
 import secrets
-from collections.abc import Generator
-from contextlib import contextmanager
-from dataclasses import dataclass, field
+import time
+from typing import NamedTuple, Self
 
 import psycopg
 from psycopg_pool import PoolTimeout
 
 from durable_postgres import sql
-from durable_postgres._connection import Connections
+from durable_postgres._coding import number
+from durable_postgres._connection import READING, Connections
 from durable_postgres._driver import Connection, close, fetched
 
 # seconds between two looks, where hints arrive and where they do not
@@ -28,32 +29,67 @@ _AGAIN = 5.0  # seconds before listening is tried again
 _GAP = 0.002  # seconds between two hints
 _LAST = 1.0  # seconds that the last hint may take
 _LEAST = 3  # connections that a pool must have for one to listen
-_NAMED = 100  # topics that one hint names at most; with more it wakes everybody
+_NAMED = 400  # topics that one hint names at most: the server takes 8 000 bytes
+_CENSUS = 10.0  # seconds for which it is known whether another process listens
+_EVERYTHING = "*"  # as a topic: hints may have been missed
 
 READY = "ready"
 
 
-@dataclass(slots=True)
-class Topic:
-    """Something to wait for: the number of its notifications, and who waits for the next."""
+class Probe(NamedTuple):
+    """What a call waits for: an entry of a workflow's stream `after` a number, or its result."""
 
-    notifications: int = 0
-    users: int = 0
-    sleepers: set[asyncio.Future[None]] = field(default_factory=set[asyncio.Future[None]])
+    workflow: str
+    after: int | None = None
+
+
+class Topic:
+    """Something to wait for: the number of its notifications, and who waits for the next.
+
+    It counts while somebody is inside its `with`.
+    """
+
+    __slots__ = ("_name", "_topics", "_users", "notifications", "sleepers")
+
+    def __init__(self, name: str, topics: dict[str, Topic]) -> None:
+        self._name = name
+        self._topics = topics
+        self._users = 0
+        self.notifications = 0
+        self.sleepers: set[asyncio.Future[None]] = set()
+
+    def __enter__(self) -> Self:
+        self._users += 1
+        self._topics[self._name] = self
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._users -= 1
+        if not self._users:
+            del self._topics[self._name]
 
 
 class Notifier:
     """Wakes takers when work may be due, and watchers when their workflow may have ended.
 
     A notification wakes the calls that wait in this process. Other processes get a hint after the
-    commit; one hint may cover many notifications.
+    commit; one hint may cover many notifications. No hint is sent while no other process listens.
     """
 
     def __init__(self, connections: Connections) -> None:
         self._connections = connections
         self._me = secrets.token_hex(8)
         self._topics: dict[str, Topic] = {}
+        self.topic(READY).__enter__()  # it also counts between two takes
+        self._probes: dict[asyncio.Future[None], Probe] = {}
+        self._polling: asyncio.Task[None] | None = None
+        self._poll_now = asyncio.Event()
         self._pending: set[str] = set()
+        self._listener = 0  # the server's process that listens for us
+        self._newcomers = 0  # how many others have begun to listen since
+        self._next_census = 0.0
+        self._is_alone = False
+        self._has_kept_quiet = False
         self._sending: asyncio.Task[None] | None = None
         self._listening: asyncio.Task[None] | None = None
         self.is_listening: bool = False
@@ -78,11 +114,6 @@ class Notifier:
         """Wakes readers of a workflow's stream, after a commit that added to it."""
         self._notify(stream_of(workflow))
 
-    def notify_all(self) -> None:
-        """Wakes all who wait, here and in other processes."""
-        self._wake_named("*")
-        self._send_later("*")
-
     async def _channel(self) -> str:
         """Returns the name of the NOTIFY channel that all users of this schema share."""
         return (
@@ -94,67 +125,126 @@ class Notifier:
         self._wake(name)
         self._send_later(name)
 
-    @contextmanager
-    def topic(self, name: str) -> Generator[Topic]:
-        """Counts the notifications of a topic from here on."""
-        topic = self._topics.setdefault(name, Topic())
-        topic.users += 1
-        try:
-            yield topic
-        finally:
-            topic.users -= 1
-            if not topic.users:
-                del self._topics[name]
+    def topic(self, name: str) -> Topic:
+        """Returns a topic, to be entered at once."""
+        return self._topics.get(name) or Topic(name, self._topics)
 
-    async def wait(self, topic: Topic, mark: int, seconds: float) -> None:
-        """Waits for a notification after `mark`, at most `seconds` or until the next poll."""
-        if topic.notifications == mark and seconds > 0:
-            self._listen_if_possible()
-            sleeper: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-            topic.sleepers.add(sleeper)
+    async def wait(
+        self, topic: Topic, mark: int, seconds: float, probe: Probe | None = None
+    ) -> None:
+        """Waits for a notification after `mark`, at most `seconds`.
+
+        Without a probe it returns when the caller has to poll. Probes are polled in one statement.
+        """
+        if topic.notifications != mark or seconds <= 0:
+            return
+        self._listen_if_possible()
+        loop = asyncio.get_running_loop()
+        sleeper: asyncio.Future[None] = loop.create_future()
+        topic.sleepers.add(sleeper)
+        if probe is None:
+            seconds = min(seconds, self.poll)
+        else:
+            self._probes[sleeper] = probe
+            if self._polling is None or self._polling.done():
+                self._polling = loop.create_task(self._poll_probes())
+        timer = loop.call_later(seconds, _rouse, sleeper)
+        try:
+            await sleeper
+        finally:
+            timer.cancel()
+            topic.sleepers.discard(sleeper)
+            self._probes.pop(sleeper, None)
+
+    async def _poll_probes(self) -> None:
+        while self._probes:
+            timer = asyncio.get_running_loop().call_later(self.poll, self._poll_now.set)
             try:
-                async with asyncio.timeout(min(seconds, self.poll)):
-                    await sleeper
-            except TimeoutError:
-                pass
+                await self._poll_now.wait()
             finally:
-                topic.sleepers.discard(sleeper)
+                timer.cancel()
+            self._poll_now.clear()
+            if self._probes:
+                self._listen_if_possible()
+                for sleeper in await self._changed():
+                    _rouse(sleeper)
+
+    async def _changed(self) -> list[asyncio.Future[None]]:
+        """Returns the sleepers whose probes have found something."""
+        sleepers = list(self._probes)
+        probes = json.dumps(list(self._probes.values()))
+        try:
+            rows = await self._connections.call(sql.CHANGED, (probes,), answer=READING)
+        except Exception:
+            return sleepers  # each looks by itself, and tells its caller what is wrong
+        return [sleepers[number(place)] for (place,) in rows]
 
     async def aclose(self) -> None:
         """Sends the pending hints, and stops listening."""
         if self._sending is not None and not self._sending.done():
             await asyncio.wait((self._sending,), timeout=_LAST)
-        for task in (self._listening, self._sending):
+        for task in (self._listening, self._sending, self._polling):
             # a client that loses a cancellation is asked again
             while task is not None and not task.done():
                 task.cancel()
                 await asyncio.wait((task,), timeout=_LAST)
-        self._listening = self._sending = None
+        self._listening = self._sending = self._polling = None
 
     def _wake(self, name: str) -> None:
         topic = self._topics.get(name)
         if topic is not None:
             topic.notifications += 1
             for sleeper in topic.sleepers:
-                if not sleeper.done():
-                    sleeper.set_result(None)
+                _rouse(sleeper)
+
+    def _wake_all(self) -> None:
+        """Has all look again. For those that sleep with a probe, one poll does it."""
+        for topic in self._topics.values():
+            topic.notifications += 1
+        self._wake(READY)
+        if self._probes:
+            self._poll_now.set()
 
     def _send_later(self, name: str) -> None:
+        if self._is_alone and time.monotonic() < self._next_census:
+            self._has_kept_quiet = True
+            return
         self._pending.add(name)
         if self._sending is None or self._sending.done():
             self._sending = asyncio.get_running_loop().create_task(self._send())
 
     async def _send(self) -> None:
         while self._pending:
-            names, self._pending = self._pending, set()
-            payload = "*" if "*" in names or len(names) > _NAMED else " ".join(sorted(names))
+            names = [self._pending.pop() for _ in range(min(len(self._pending), _NAMED))]
+            payload = _EVERYTHING if _EVERYTHING in names else " ".join(sorted(names))
             try:
                 await self._connections.call(
                     sql.NOTIFY, (await self._channel(), f"{self._me} {payload}")
                 )
+                if self.is_listening and time.monotonic() >= self._next_census:
+                    await self._take_census()
             except (psycopg.Error, PoolTimeout):
+                self._pending.clear()
                 return  # a hint: whoever waits looks by itself
             await asyncio.sleep(_GAP)
+
+    async def _take_census(self) -> None:
+        """Finds out whether another process listens. One that begins later says so itself."""
+        self._is_alone = False
+        self._next_census = time.monotonic() + _CENSUS
+        before = self._listener, self._newcomers
+        params = self._listener, f"LISTEN {await self._channel()}"
+        ((others,),) = await self._connections.call(sql.LISTENERS, params)
+        is_current = self.is_listening and before == (self._listener, self._newcomers)
+        self._is_alone = is_current and not others
+
+    def _greet_newcomer(self) -> None:
+        """Sends hints again, and one for what was kept quiet while the newcomer's word came."""
+        self._newcomers += 1
+        self._is_alone = False
+        if self._has_kept_quiet:
+            self._has_kept_quiet = False
+            self._send_later(_EVERYTHING)
 
     def _listen_if_possible(self) -> None:
         if self._connections.pool.max_size >= _LEAST and (
@@ -170,7 +260,7 @@ class Notifier:
                     try:
                         await self._receive(connection)
                     finally:
-                        self.is_listening = False
+                        self.is_listening = self._is_alone = False
                         await _unlisten(connection)
         except (psycopg.Error, PoolTimeout):
             pass
@@ -179,19 +269,30 @@ class Notifier:
     async def _receive(self, connection: Connection) -> None:
         channel = await self._channel()
         await connection.execute(f"LISTEN {channel}".encode())
-        await self._connections.call(sql.NOTIFY, (channel, self._me))
+        self._listener = connection.info.backend_pid
+        await self._connections.call(sql.NOTIFY, (channel, self._me))  # a hint without topics
         async for _ in connection.notifies(timeout=_PROBE, stop_after=1):
             self.is_listening = True
-            self._wake_named("*")  # what was sent before we listened
+            self._wake_all()  # what was sent before we listened
         while self.is_listening:
             async for notice in connection.notifies():
                 sender, _, payload = notice.payload.partition(" ")
                 if sender != self._me:
-                    self._wake_named(payload)
+                    self._hear(payload)
 
-    def _wake_named(self, payload: str) -> None:
-        for name in tuple(self._topics) if payload == "*" else payload.split():
-            self._wake(name)
+    def _hear(self, payload: str) -> None:
+        if not payload:
+            self._greet_newcomer()
+        elif payload == _EVERYTHING:
+            self._wake_all()
+        else:
+            for name in payload.split():
+                self._wake(name)
+
+
+def _rouse(sleeper: asyncio.Future[None]) -> None:
+    if not sleeper.done():
+        sleeper.set_result(None)
 
 
 async def _unlisten(connection: Connection) -> None:

@@ -15,6 +15,9 @@ from durable_core.errors import Misconfigured
 from durable_core.home import Home
 from durable_postgres._driver import Connection, Pool, close, heard_from, idle
 
+# connections that a `WarmPool` keeps at hand: a start, a take, an end and a read may overlap
+_SPARES = 4
+
 # a task that waits for nothing then takes no turn of the event loop
 if sys.version_info >= (3, 12):
     _start_task = partial(asyncio.Task, eager_start=True)
@@ -92,13 +95,16 @@ class Borrower:
 
 
 class WarmPool(AsyncConnectionPool[Connection]):
-    """Lends the same connection again and again while one is enough.
+    """Lends the connection that came back last, without the base pool's bookkeeping.
 
     A server process that has just worked is faster.
     """
 
-    _spare: Connection | None = None
     _callers = 0  # who wait for a connection
+
+    @cached_property
+    def _spares(self) -> list[Connection]:
+        return []
 
     @cached_property
     def _kept_until(self) -> dict[Connection, float]:
@@ -110,13 +116,13 @@ class WarmPool(AsyncConnectionPool[Connection]):
 
     async def getconn(self, timeout: float | None = None) -> Connection:
         """Lends a connection."""
-        spare, self._spare = self._spare, None
+        if self._spares:
+            return self._spares.pop()
         self._callers += 1
         try:
-            if spare is None:
-                spare = await super().getconn(timeout)
-                self._kept_until[spare] = time.monotonic() + self.max_lifetime / 10
-            return spare
+            connection = await super().getconn(timeout)
+            self._kept_until[connection] = time.monotonic() + self.max_lifetime / 10
+            return connection
         finally:
             self._callers -= 1
 
@@ -126,15 +132,11 @@ class WarmPool(AsyncConnectionPool[Connection]):
         Returns `False` if it has to go through `putconn`.
         """
         may_stay = time.monotonic() < self._kept_until.get(connection, 0.0)
-        if (
-            may_stay
-            and self._spare is None
-            and not self._callers
-            and not self.closed
-            and idle(connection)
-        ):
-            self._spare = connection
-        return self._spare is connection
+        has_room = len(self._spares) < _SPARES and not self._callers and not self.closed
+        if not (may_stay and has_room and idle(connection)):
+            return False
+        self._spares.append(connection)
+        return True
 
     async def putconn(self, conn: Connection) -> None:
         """Takes a connection back."""
@@ -164,6 +166,5 @@ class WarmPool(AsyncConnectionPool[Connection]):
 
     async def _give_back(self) -> None:
         self._kept_until.clear()
-        spare, self._spare = self._spare, None
-        if spare is not None:
-            await super().putconn(spare)
+        while self._spares:
+            await super().putconn(self._spares.pop())

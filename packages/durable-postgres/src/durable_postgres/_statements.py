@@ -3,31 +3,43 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Sequence
+import re
+from collections.abc import Iterable, Iterator, Sequence
 from typing import TypeAlias
 
-from psycopg.errors import LockNotAvailable
+from psycopg.errors import DeadlockDetected, LockNotAvailable, UniqueViolation
 
 from durable_postgres import sql
 from durable_postgres._driver import Params
 
 Call: TypeAlias = tuple[object, ...]  # the parameters of one call of a statement
 
-GROUP = 256  # calls in one statement at most,
-SIZE = 1_000_000  # and so many characters, unless a single call is larger
+# somebody else is using the workflow: nothing was written, so ask again
+HELD = (LockNotAvailable, DeadlockDetected, UniqueViolation)
+# Calls in one statement at most: the server keeps a lock in memory for each.
+_GROUP = 100
+_SIZE = 1_000_000  # and so many characters, unless a single call is larger
+
+_as_json = json.JSONEncoder(separators=(",", ":"), check_circular=False, default=str).encode
+
+
+def first_group(calls: Iterable[Call]) -> int:
+    """Returns how many of the first calls fit into one statement."""
+    count = size = 0
+    for call in calls:
+        size += sum([len(one) for one in call if isinstance(one, str)])
+        if count == _GROUP or (count and size > _SIZE):
+            break
+        count += 1
+    return count
 
 
 def in_groups(calls: Sequence[Call]) -> Iterator[Sequence[Call]]:
     """Divides calls into groups, each of which fits into one statement."""
-    begin = size = 0
-    for end, call in enumerate(calls):
-        length = sum(len(one) for one in call if isinstance(one, str))
-        if end > begin and (end - begin >= GROUP or size + length > SIZE):
-            yield calls[begin:end]
-            begin, size = end, 0
-        size += length
-    if calls:
-        yield calls[begin:]
+    begin = 0
+    while count := first_group(calls[begin : begin + _GROUP]):
+        yield calls[begin : begin + count]
+        begin += count
 
 
 def together(text: str, calls: Sequence[Call]) -> tuple[str, Call]:
@@ -35,11 +47,7 @@ def together(text: str, calls: Sequence[Call]) -> tuple[str, Call]:
 
     It gives one row for each.
     """
-    return (
-        (text, calls[0])
-        if len(calls) == 1
-        else (sql.GROUPED[text], (json.dumps(calls, default=str),))
-    )
+    return (text, calls[0]) if len(calls) == 1 else (sql.GROUPED[text], (_as_json(calls),))
 
 
 def held(text: str, params: Params, patience: float) -> LockNotAvailable:
@@ -53,7 +61,8 @@ def held(text: str, params: Params, patience: float) -> LockNotAvailable:
 def named(statement: str | bytes, params: Params) -> str:
     """Names a call by its function and its workflow."""
     called = statement.decode() if isinstance(statement, bytes) else statement
-    name = called.partition("workflow_")[2].partition("_v1")[0].partition(" ")[0] or called
+    function = re.search(r"workflow_(\w+?)(_v\d+)?\b", called)
+    name = called if function is None else function.group(1)
     # its parameter holds values, which no message may show
     is_group = "jsonb_array_elements" in called
     first = params[0] if isinstance(params, Sequence) and params and not is_group else ""

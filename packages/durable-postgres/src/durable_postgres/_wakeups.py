@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import math
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from dataclasses import dataclass
@@ -15,13 +16,15 @@ from durable_core.keys import storable
 from durable_postgres import sql
 from durable_postgres._coding import span
 from durable_postgres._connection import UNREACHABLE, Connections
-from durable_postgres._notifications import READY, Notifier
+from durable_postgres._notifications import READY, Notifier, Probe, Topic
 
 T = TypeVar("T")
 
 # seconds before another look at a wakeup that is due but locked
 _LEAST_PAUSE, _LONGEST_BUSY = 0.002, 0.25
 _LONGEST_PEEK = 0.03  # and the longest such pause of a caller who does not wait
+# seconds for which a take that left nothing behind spares the next one its first look
+_FRESH = 0.005
 _ANSWERING = 2.0  # seconds that a take may still need once its caller is cancelled
 
 
@@ -29,12 +32,22 @@ _ANSWERING = 2.0  # seconds that a take may still need once its caller is cancel
 class Look(Generic[T]):
     """The result of a poll: what was taken, or in how many seconds to poll again.
 
-    `more` says that it did not see everything.
+    `more` says that it did not see everything. `is_all` says that nothing else could be taken.
     """
 
     taken: T | None = None
     due: float | None = None
     more: bool = False
+    is_all: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class _Lull:
+    """A take `at` an instant left nothing, `until` another or a notification after `mark`."""
+
+    mark: int
+    at: float
+    until: float
 
 
 class Wakeups:
@@ -42,6 +55,7 @@ class Wakeups:
 
     def __init__(self, connections: Connections, notifier: Notifier) -> None:
         self._connections, self._notifier = connections, notifier
+        self._lull: _Lull | None = None
 
     def __repr__(self) -> str:
         return f"Wakeups({self._connections!r})"
@@ -52,6 +66,7 @@ class Wakeups:
         take_back: Callable[[T], Awaitable[None]] | None,
         wait: timedelta,
         topic: str = READY,
+        probe: Probe | None = None,
     ) -> T | None:
         """Looks, and looks again after a notification or when something is due.
 
@@ -60,10 +75,14 @@ class Wakeups:
         self._connections.home.check()
         deadline, busy = time.monotonic() + wait.total_seconds(), _LEAST_PAUSE
         with self._notifier.topic(topic) as watched:
+            await self._sit_out_lull(watched, deadline)
             while True:
                 mark = watched.notifications
                 seen = await _shielded(look(), take_back)
                 left = deadline - time.monotonic()
+                if seen.is_all:
+                    now = time.monotonic()
+                    self._lull = _Lull(mark, now, math.inf if seen.due is None else now + seen.due)
                 if seen.taken is not None:
                     return seen.taken
                 if seen.more:
@@ -78,9 +97,16 @@ class Wakeups:
                     return None
                 else:
                     await self._notifier.wait(
-                        watched, mark, left if seen.due is None else min(left, seen.due)
+                        watched, mark, left if seen.due is None else min(left, seen.due), probe
                     )
                     busy = _LEAST_PAUSE
+
+    async def _sit_out_lull(self, watched: Topic, deadline: float) -> None:
+        """Waits before the first look, if the take of a moment ago has shown it to be in vain."""
+        lull, self._lull = self._lull, None
+        now = time.monotonic()
+        if lull is not None and now - lull.at < _FRESH and self._notifier.is_listening:
+            await self._notifier.wait(watched, lull.mark, min(deadline, lull.until) - now)
 
     async def answer(
         self,

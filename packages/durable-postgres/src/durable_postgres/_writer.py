@@ -16,8 +16,8 @@ import psycopg
 from durable_core.errors import Fenced
 from durable_postgres import sql
 from durable_postgres._coding import span, text
-from durable_postgres._connection import FIRST_PAUSE, HELD, LONGEST_PAUSE, PATIENCE, Connections
-from durable_postgres._statements import held, together
+from durable_postgres._connection import FIRST_PAUSE, LONGEST_PAUSE, PATIENCE, Connections
+from durable_postgres._statements import HELD, held, together
 
 _GROUP = 256  # records in one statement at most,
 _SIZE = 1_000_000  # and so many characters of values, unless a single value is larger

@@ -348,9 +348,10 @@ BEGIN
     RETURN gone;
 END $durable$;
 
--- As in 0002. It takes nothing from a paused queue, and first moves ahead the wakeups with a priority that have become due.
+-- As `workflow_begin_v1` in 0002. It takes nothing from a paused queue, and first moves ahead the wakeups with a priority that have become due.
+-- The row without a workflow ends every answer of fewer than `most`, so that the caller need not ask again at once.
 -- [QUE-PAUSE] [QUE-LIST] [STA-AHEAD]
-CREATE OR REPLACE FUNCTION @schema@.workflow_begin_v1(
+CREATE FUNCTION @schema@.workflow_begin_v2(
     q text, lease_ interval, budget interval, most integer, room integer, worker_ text, asks boolean
 ) RETURNS TABLE (
     workflow text, token bigint, at timestamptz, attempt bigint, lapses bigint, due timestamptz, more boolean, keys text[], vals text[]
@@ -462,9 +463,11 @@ BEGIN
         END IF;
         EXIT WHEN taken >= most OR passed >= 100;
     END LOOP;
-    IF taken = 0 THEN
+    IF taken < most THEN
         workflow := NULL;
         token := NULL;
+        keys := NULL;
+        vals := NULL;
         at := clock_timestamp();
         more := passed >= 100;
         due := CASE WHEN busy THEN at ELSE least(
@@ -473,6 +476,42 @@ BEGIN
         ) END;
         RETURN NEXT;
     END IF;
+END $durable$;
+
+-- For the release before, which expects the row without a workflow only by itself.
+CREATE OR REPLACE FUNCTION @schema@.workflow_begin_v1(
+    q text, lease_ interval, budget interval, most integer, room integer, worker_ text, asks boolean
+) RETURNS TABLE (
+    workflow text, token bigint, at timestamptz, attempt bigint, lapses bigint, due timestamptz, more boolean, keys text[], vals text[]
+) @owner@ AS $durable$
+BEGIN
+    RETURN QUERY SELECT b.workflow, b.token, b.at, b.attempt, b.lapses, b.due, b.more, b.keys, b.vals
+    FROM @schema@.workflow_begin_v2(q, lease_, budget, most, room, worker_, asks) WITH ORDINALITY AS b
+    WHERE b.workflow IS NOT NULL OR b.ordinality = 1;
+END $durable$;
+
+-- The outcome of a workflow, or why it has failed. A large outcome is left out: many of these calls share one answer. [DUR-RESULT]
+CREATE FUNCTION @schema@.workflow_result_v1(w text, OUT outcome text, OUT reason text, OUT is_large boolean) LANGUAGE plpgsql STABLE
+SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan AS $durable$
+BEGIN
+    SELECT CASE WHEN octet_length(p.value) <= 64000 THEN p.value END INTO outcome
+    FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.key = 'outcome:';
+    is_large := FOUND AND outcome IS NULL;
+    IF NOT FOUND THEN
+        SELECT r.reason INTO reason FROM @schema@.workflow_queue r WHERE r.workflow = w AND r.reason IS NOT NULL ORDER BY r.reason DESC;
+    END IF;
+END $durable$;
+
+-- One poll for all who wait in a process. Each probe is a list of a workflow and a number. Gives the places, from zero, of those whose stream has
+-- a later entry or, without a number, whose workflow has a result. [DUR-RESULT] [STR-READ]
+CREATE FUNCTION @schema@.workflow_changed_v1(probes jsonb) RETURNS SETOF integer LANGUAGE plpgsql STABLE
+SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan AS $durable$
+BEGIN
+    RETURN QUERY SELECT (x.place - 1)::integer FROM jsonb_array_elements(probes) WITH ORDINALITY AS x (probe, place)
+    WHERE CASE WHEN x.probe ->> 1 IS NULL THEN coalesce(
+        (SELECT true FROM @schema@.workflow_checkpoint p WHERE p.workflow = x.probe ->> 0 AND p.key = 'outcome:'),
+        (SELECT true FROM @schema@.workflow_queue r WHERE r.workflow = x.probe ->> 0 AND r.reason IS NOT NULL LIMIT 1))
+    ELSE (SELECT true FROM @schema@.workflow_stream s WHERE s.workflow = x.probe ->> 0 AND s.number > (x.probe ->> 1)::bigint LIMIT 1) END;
 END $durable$;
 
 -- As in 0002. It keeps the options of the start, and the priority. [STA-NOTE] [STA-AHEAD]
@@ -566,5 +605,5 @@ BEGIN
     RETURN coalesce(met, false) OR (due_ IS NOT NULL AND given_up IS NULL);
 END $durable$;
 
-REVOKE ALL ON FUNCTION @schema@.workflow_tag_v1, @schema@.workflow_start_v1, @schema@.workflow_deliver_or_start_v1, @schema@.workflow_pause_v1
-    FROM PUBLIC;
+REVOKE ALL ON FUNCTION @schema@.workflow_tag_v1, @schema@.workflow_start_v1, @schema@.workflow_deliver_or_start_v1, @schema@.workflow_pause_v1,
+    @schema@.workflow_begin_v2 FROM PUBLIC;

@@ -1,0 +1,132 @@
+"""Concurrent calls of one statement share a round trip and a commit."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter, deque
+from collections.abc import Coroutine, Sequence
+from dataclasses import dataclass
+from typing import Protocol
+
+import psycopg
+
+from durable_postgres._driver import Rows
+from durable_postgres._statements import HELD, Call, first_group, together
+
+
+class Sender(Protocol):
+    """What a `Batcher` needs of the store's connections."""
+
+    async def once(self, text: str, params: Call, *, own: bool) -> Rows:
+        """Runs a statement."""
+        ...
+
+    async def patiently(self, text: str, params: Call, *, own: bool, patience: float) -> Rows:
+        """Runs a statement, and again while somebody holds its workflow."""
+        ...
+
+    def spawn(self, work: Coroutine[object, object, None]) -> asyncio.Task[None]:
+        """Starts a task that the store waits for when it is closed."""
+        ...
+
+
+@dataclass(slots=True)
+class _Waiting:
+    """A call and its caller. The first parameter is the workflow."""
+
+    params: Call
+    patience: float
+    done: asyncio.Future[Rows]
+
+    def succeed(self, rows: Rows) -> None:
+        if not self.done.done():
+            self.done.set_result(rows)
+
+    def fail(self, error: Exception) -> None:
+        if not self.done.done():
+            self.done.set_exception(error)
+
+
+class Batcher:
+    """Sends the waiting calls of a statement of `sql.GROUPED`, one group at a time.
+
+    A call never waits for others to join it. If the server refuses a group, each of its calls is
+    made again by itself, so only the one that is at fault fails or waits.
+    """
+
+    def __init__(self, sender: Sender, text: str, *, own: bool) -> None:
+        self._sender = sender
+        self._text = text
+        self._own = own
+        self._waiting: deque[_Waiting] = deque()
+        self._sending: asyncio.Task[None] | None = None
+        # the workflows with a call that goes by itself: their next calls would delay a group too
+        self._apart: Counter[object] = Counter()
+
+    def call(self, params: Call, patience: float) -> asyncio.Future[Rows]:
+        """Makes a call, even if the future that gets its row is cancelled."""
+        call = _Waiting(params, patience, asyncio.get_running_loop().create_future())
+        if params[0] in self._apart:
+            self._set_apart(call)
+            return call.done
+        self._waiting.append(call)
+        if self._sending is None or self._sending.done():
+            self._sending = self._sender.spawn(self._send_all())
+        return call.done
+
+    async def _send_all(self) -> None:
+        group: list[_Waiting] = []
+        try:
+            while self._waiting:
+                count = first_group(call.params for call in self._waiting)
+                group = [self._waiting.popleft() for _ in range(count)]
+                # so that two groups take their locks in the same order
+                group.sort(key=lambda call: str(call.params[0]))
+                await self._send(group)
+        except asyncio.CancelledError:  # with its event loop
+            for call in (*group, *self._waiting):
+                call.done.cancel()
+            self._waiting.clear()
+            raise
+
+    async def _send(self, group: Sequence[_Waiting]) -> None:
+        try:
+            text, params = together(self._text, [call.params for call in group])
+            rows = await self._sender.once(text, params, own=self._own)
+        except Exception as error:
+            may_succeed_apart = isinstance(error, HELD) or (len(group) > 1 and _is_refusal(error))
+            for call in group:
+                if may_succeed_apart:
+                    self._set_apart(call)
+                else:
+                    call.fail(error)
+        else:
+            for call, row in zip(group, rows, strict=True):
+                call.succeed([row])
+
+    def _set_apart(self, call: _Waiting) -> None:
+        self._apart[call.params[0]] += 1
+        self._sender.spawn(self._send_apart(call))
+
+    async def _send_apart(self, call: _Waiting) -> None:
+        try:
+            rows = await self._sender.patiently(
+                self._text, call.params, own=self._own, patience=call.patience
+            )
+            call.succeed(rows)
+        except Exception as error:
+            call.fail(error)
+        finally:
+            call.done.cancel()  # only if this task is cancelled
+            workflow = call.params[0]
+            self._apart[workflow] -= 1
+            if not self._apart[workflow]:
+                del self._apart[workflow]
+
+
+def _is_refusal(error: Exception) -> bool:
+    """Returns whether the server undid a statement, perhaps because of only one of its calls."""
+    if not isinstance(error, psycopg.Error) or error.sqlstate is None:
+        return False
+    # After these two classes, a lost connection and a shutdown, it may have been committed.
+    return not error.sqlstate.startswith(("08", "57P"))

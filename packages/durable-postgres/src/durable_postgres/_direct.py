@@ -1,0 +1,68 @@
+"""Runs the frequent statements without a cursor: see `_libpq`."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Sequence
+from contextlib import suppress
+from weakref import WeakSet
+
+from psycopg.adapt import Transformer
+from psycopg.errors import DuplicatePreparedStatement, InvalidSqlStatementName
+from psycopg.pq import Format
+from psycopg.pq.abc import PGresult
+
+from durable_postgres._driver import Connection, Rows, answers_of
+from durable_postgres._libpq import Answers
+from durable_postgres._statements import quoted
+
+
+class DirectStatement:
+    """A statement of `sql.FREQUENT`, for one schema.
+
+    Each of its parameters is `None`, a text, or a value that the server reads from its `str`.
+    """
+
+    def __init__(self, text: str, schema: str) -> None:
+        first, *rest = text.split("%s")
+        numbered = first + "".join(f"${place}{part}" for place, part in enumerate(rest, 1))
+        self._text = numbered.replace("{schema}", quoted(schema) + ".").encode()
+        self._name = b"durable_" + hashlib.blake2b(self._text, digest_size=8).hexdigest().encode()
+        self._prepared: WeakSet[Connection] = WeakSet()
+
+    async def run(
+        self, connection: Connection, params: Sequence[object], seconds: float, *, prepare: bool
+    ) -> Rows:
+        """Runs it on an idle connection, and returns the rows that a cursor would."""
+        transformer = Transformer(connection)
+        encoding = transformer.encoding
+        values = [
+            None if one is None else (one if isinstance(one, str) else str(one)).encode(encoding)
+            for one in params
+        ]
+        answers = answers_of(connection, seconds)
+        try:
+            if prepare:
+                result = await self._run_prepared(connection, answers, values)
+            else:
+                connection.pgconn.send_query_params(self._text, values, result_format=Format.BINARY)
+                result = await answers.result()
+        finally:
+            answers.stop()
+        transformer.set_pgresult(result)
+        return transformer.load_rows(0, result.ntuples, tuple)
+
+    async def _run_prepared(
+        self, connection: Connection, answers: Answers, values: Sequence[bytes | None]
+    ) -> PGresult:
+        wire = connection.pgconn
+        if connection in self._prepared:
+            wire.send_query_prepared(self._name, values, result_format=Format.BINARY)
+            with suppress(InvalidSqlStatementName):  # the driver drops them all now and then
+                return await answers.result()
+        wire.send_prepare(self._name, self._text)
+        with suppress(DuplicatePreparedStatement):  # by another store on this pool
+            await answers.result()
+        self._prepared.add(connection)
+        wire.send_query_prepared(self._name, values, result_format=Format.BINARY)
+        return await answers.result()
