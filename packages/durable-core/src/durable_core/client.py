@@ -41,6 +41,7 @@ from durable_core._send_message import delete_replies, deliver
 from durable_core._send_signal import keep_signal, waits_only_for
 from durable_core._starts import check_client, compare_input, write_starts
 from durable_core._store_calls import revive_failed, send_to_engine, streams_of
+from durable_core._watching import Watcher, watching
 from durable_core.codec import first_by_value
 from durable_core.contract import (
     Catalog,
@@ -320,11 +321,18 @@ async def result(
     """
     keys.check_workflow(workflow)
     check_parser(parse)
+    with watching(durable, workflow, keys.check_wait(wait)) as watcher:
+        return await _wait_for_result(durable, watcher, workflow, parse, wait)
+
+
+async def _wait_for_result(
+    durable: Durable[E], watcher: Watcher, workflow: str, parse: Parser[object], wait: timedelta
+) -> Finished[object] | Failed | None:
     monotonic = monotonic_of(durable)
     until = monotonic() + keys.check_wait(wait).total_seconds()
     has_waited = False
     while True:
-        ended = await _read_result(durable, workflow)
+        ended = await watcher.result(workflow) or await _failure_elsewhere(durable, workflow)
         if isinstance(ended, Failed) and wait and not has_waited:
             log.warning(
                 "%s had failed before, and does not run again until revive(store, %r)",
@@ -341,14 +349,11 @@ async def result(
         has_waited = True
         if _is_bound_to_queue(durable):
             left = min(left, _RECHECK)
-        await durable.watch(workflow, timedelta(seconds=left))
+        await watcher.watch(workflow, timedelta(seconds=left))
 
 
-async def _read_result(durable: Durable[E], workflow: str) -> Finished[object] | Failed | None:
-    """Returns the store's result, or a failure in another queue. [DUR-RESULT] [RUN-ANY-QUEUE]"""
-    ended = await durable.result(workflow)
-    if ended is not None:
-        return ended
+async def _failure_elsewhere(durable: Durable[E], workflow: str) -> Failed | None:
+    """Returns a failure in another queue that the store's `result` lacks. [RUN-ANY-QUEUE]"""
     failed = await _find_failed_elsewhere(durable, workflow)
     return None if failed is None else Failed(failed.reason or "")
 
@@ -434,7 +439,7 @@ async def revive(durable: Durable[E], workflow: str, /) -> bool:
 
 def _is_bound_to_queue(store: object) -> bool:
     """Returns whether only the store's catalog can show a failure in another queue."""
-    return not isinstance(store, Reviver) and isinstance(store, Catalog)
+    return not hasattr(store, "revive") and isinstance(store, Catalog)
 
 
 async def _find_failed_elsewhere(store: object, workflow: str) -> Listed | None:
