@@ -14,9 +14,19 @@ from durable_core.contract import Pass
 from durable_core.errors import Misconfigured
 from durable_core.worker import Worker
 from durable_flow.limit import Limit
+from durable_split import SplitDurable
 from probe import Probe
 
 ALONE = Limit("ocr", at_once=1)
+
+
+def without_wait_list(durable: MemoryDurable) -> SplitDurable:
+    return SplitDurable(durable.checkpointer, durable.scheduler, monotonic=durable.monotonic)
+
+
+@pytest.fixture(params=["wait list", "polling"])
+def store_of(request: pytest.FixtureRequest):
+    return without_wait_list if request.param == "polling" else lambda durable: durable
 
 
 class Service:
@@ -46,14 +56,18 @@ def scan(service: Service, limit: Limit) -> Callable[[Run], Awaitable[int]]:
     return body
 
 
-async def test_workflows_share_a_limit_and_all_come_to_their_end() -> None:
+async def test_workflows_share_a_limit_and_all_come_to_their_end(store_of) -> None:
     """RUN-STEP-LIMIT: in two workers on one store never more than two effects run, each of them
     once.
     """
     durable, service = MemoryDurable(), Service()
     other = MemoryDurable(memory=durable.memory)
     body = scan(service, Limit("ocr", at_once=2))
-    async with asyncio.timeout(60), Worker(durable).running(body), Worker(other).running(body):
+    async with (
+        asyncio.timeout(60),
+        Worker(store_of(durable)).running(body),
+        Worker(store_of(other)).running(body),
+    ):
         for number in range(12):
             await start(durable, f"doc/{number}")
         for number in range(12):
@@ -63,7 +77,7 @@ async def test_workflows_share_a_limit_and_all_come_to_their_end() -> None:
     assert (service.most, service.calls) == (2, 12)
 
 
-async def test_without_a_place_the_pass_sleeps() -> None:
+async def test_without_a_place_the_pass_sleeps(store_of) -> None:
     """RUN-STEP-LIMIT: no process waits for a place, and who died gives his back with his claim."""
     clock = ManualClock()
     durable, service = MemoryDurable(clock=clock), Service()
@@ -72,15 +86,15 @@ async def test_without_a_place_the_pass_sleeps() -> None:
     assert dead is not None
     assert await durable.checkpointer.enter(dead, "ocr, at once", "ocr", most=1) is None
     await start(durable, "doc/1")
-    await Worker(durable).settle(scan(service, ALONE))
+    await Worker(store_of(durable)).settle(scan(service, ALONE))
     [listed] = [one for one in await durable.workflows() if one.workflow == "doc/1"]
     assert (listed.state, service.calls) == ("sleeping", 0)
     clock.advance(minute)
-    await Worker(durable).settle(scan(service, ALONE))
+    await Worker(store_of(durable)).settle(scan(service, ALONE))
     assert await result(durable, "doc/1", int) == Finished(1)
 
 
-async def test_so_many_a_minute() -> None:
+async def test_so_many_a_minute(store_of) -> None:
     """RUN-STEP-LIMIT: what is over the limit waits for the next minute, every attempt counts, and
     so does whoever names it.
     """
@@ -98,7 +112,7 @@ async def test_so_many_a_minute() -> None:
     await start(durable, "doc/1")
     calls = list[int]()
     for _ in range(20):
-        await Worker(durable).settle(body)
+        await Worker(store_of(durable)).settle(body)
         calls.append(service.calls)
         clock.advance(timedelta(seconds=12))
     assert await result(durable, "doc/1", list[int]) == Finished(list(range(5)))
@@ -126,7 +140,7 @@ async def test_many_steps_of_one_workflow_follow_each_other() -> None:
         return len(await run.each("page", service.read, range(100), at_once=4, limit=ALONE))
 
     await start(durable, "doc/1")
-    async with asyncio.timeout(60), Worker(durable).running(body):
+    async with asyncio.timeout(60), Worker(without_wait_list(durable)).running(body):
         assert await result(durable, "doc/1", int, wait=timedelta(minutes=1)) == Finished(100)
     assert service.most == 1
     assert len(asked) < 500
@@ -189,7 +203,7 @@ async def test_a_step_that_is_cancelled_as_it_takes_its_place_keeps_none(
         return await durable.checkpointer.enter(other, "ocr, at once", "ocr", most=1) is None
 
     await start(durable, "doc/1")
-    await Worker(durable).settle(impatient)
+    await Worker(without_wait_list(durable)).settle(impatient)
     assert await result(durable, "doc/1", bool) == Finished(True)
 
 
@@ -213,11 +227,11 @@ async def test_steps_do_not_wait_for_one_before_them_that_was_cancelled() -> Non
         return await steps[1]
 
     await start(durable, "doc/1")
-    await Worker(durable).settle(body)
+    await Worker(without_wait_list(durable)).settle(body)
     await durable.checkpointer.leave(other, "ocr, at once", "ocr")
     for _ in range(2):  # the first step may give its place back just after the second one has asked
         clock.advance(timedelta(seconds=5))
-        await Worker(durable).settle(body)
+        await Worker(without_wait_list(durable)).settle(body)
     assert await result(durable, "doc/1", int) == Finished(1)
 
 
@@ -242,7 +256,54 @@ async def test_a_step_that_loses_a_race_while_it_asks_for_a_place_blames_no_time
 
     monkeypatch.setattr(type(durable.checkpointer), "enter", slow_enter)
     await start(durable, "lost while asking/1")
-    await Worker(durable).settle(body)
+    await Worker(without_wait_list(durable)).settle(body)
     assert await result(durable, "lost while asking/1") == Finished(None)
     assert "timer" not in caplog.text
     assert "interrupted" not in str(await durable.checkpointer.load("lost while asking/1"))
+
+
+async def test_waiters_are_served_in_order_and_woken_once() -> None:
+    """RUN-STEP-FIFO: under a rate limit each workflow sleeps until its minute has come."""
+    clock = ManualClock()
+    durable = MemoryDurable(clock=clock)
+    served, passes = [], []
+
+    async def serve(number: int) -> None:
+        served.append(number)
+
+    async def body(run: Run) -> None:
+        passes.append(number := await run.input(int))
+        await run.step("serve", serve, number, limit=Limit("api", at_once=2, per_minute=4))
+
+    for number in range(40):
+        await start(durable, f"call/{number}", number)
+    for minute in range(1, 11):
+        await Worker(durable, limit=1).settle(body)
+        assert served == list(range(4 * minute))
+        clock.advance(timedelta(minutes=1))
+    assert len(passes) < 2.5 * 40
+
+
+async def test_a_step_beside_a_running_one_notices_a_free_slot() -> None:
+    """RUN-STEP-FIFO: its pass is not suspended, so no wakeup reaches it."""
+    durable, service, has_read = MemoryDurable(), Service(), asyncio.Event()
+    hour = timedelta(hours=1)
+    other = await durable.checkpointer.claim("other", hour, hour)
+    await durable.checkpointer.enter(other, "ocr, at once", "ocr", most=1)
+
+    async def free_and_wait() -> None:
+        while not (await durable.limits())[0].waiting:  # noqa: ASYNC110
+            await asyncio.sleep(0)
+        await durable.checkpointer.leave(other, "ocr, at once", "ocr")
+        await has_read.wait()
+
+    async def body(run: Run) -> None:
+        async with asyncio.TaskGroup() as group:
+            group.create_task(run.step("long", free_and_wait))
+            await scan(service, ALONE)(run)
+            has_read.set()
+
+    await start(durable, "doc/1")
+    async with asyncio.timeout(30):
+        await Worker(durable).settle(body)
+    assert await result(durable, "doc/1") == Finished(None)

@@ -299,6 +299,41 @@ class Start(Value):
     note: object = None
 
 
+class Slot(Value):
+    """One of `most` slots under a name, for a step: the arguments of `Places.enter`."""
+
+    name: str
+    step: str
+    most: int
+    keep: timedelta | None = None
+
+
+class Standing(Value):
+    """Where a workflow stands in a wait list.
+
+    At most `behind` others are before it, and it has `waited` so long. With `ask_in` it is next,
+    and should ask again then; without, the store wakes it.
+    """
+
+    behind: int
+    waited: timedelta
+    ask_in: timedelta | None
+
+
+class LimitSeen(Value):
+    """The slots under one name: how many are `taken`, and how many workflows are `waiting`.
+
+    `holders` are a workflow and its step, and `waiters` a workflow and since when it waits, the
+    first in line first. Each has a hundred at most.
+    """
+
+    name: str
+    taken: int
+    waiting: int
+    holders: tuple[tuple[str, str], ...]
+    waiters: tuple[tuple[str, datetime], ...]
+
+
 class CheckpointCodec(Protocol[Encoded]):
     """Turns a step's result into what the store holds, and back.
 
@@ -1245,5 +1280,50 @@ class Places(Protocol):
         """Gives the place back, unless it was taken with `keep`.
 
         Without a place it does nothing.
+        """
+        ...
+
+
+@runtime_checkable
+class WaitList(Protocol):
+    """Gives out the slots of `Places` first in, first out, and wakes who waits for them. Optional.
+
+    A wait list has the name of the first slot that a call names, and holds a workflow once.
+    """
+
+    async def acquire(
+        self, holder: Pass, slots: Sequence[Slot], patience: timedelta, /
+    ) -> Standing | None:
+        """Takes all the slots and returns `None`, or else takes none and joins the wait list.
+
+        [LIM-SLOTS] They MUST be the slots of `Places`, whose clauses hold for both calls together.
+        [LIM-ORDER] It MUST take them only while more are free than workflows wait before this one,
+            and then remove this one from the list.
+        [LIM-KEPT] A workflow MUST keep its position when it asks again, in any pass.
+        [LIM-NEXT] The first waiter for whom no slot is free MUST learn when one ends by itself: by
+            `ask_in`, or by a wakeup at that time once it has moved up. While free slots are kept
+            for others, that time is `patience` from now.
+        [LIM-OVERDUE] A waiter that does not ask within `patience` of its wakeup MUST NOT hold up
+            others any longer. It may lose its position after sixty times that long.
+
+        Raises: `Fenced`.
+        """
+        ...
+
+    async def vacate(self, holder: Pass, slots: Sequence[Slot], patience: timedelta, /) -> None:
+        """Gives back those of the slots that have no `keep`.
+
+        [LIM-WAKE] Both calls MUST make those waiters due for whom a slot is free, or at least the
+            first 64, and no others: each in its own queue, and `patience` ahead.
+        [LIM-GONE] A waiter whose workflow has no wakeup any more, or has failed, MUST be dropped
+            instead, and not be brought back.
+        """
+        ...
+
+    async def limits(self, /, *, limit: int = 100) -> Sequence[LimitSeen]:
+        """Returns the first names, in their order, that have a taken slot or a waiter.
+
+        [LIM-LIST] It MUST show the slots that `acquire` gave and that have not ended, and the
+            waiters in their order. One that LIM-GONE has yet to drop may be among them.
         """
         ...

@@ -78,6 +78,12 @@ def _(_real: object, _entrance: object, _call: object, attempt: Callable[[], obj
     return attempt()
 
 
+@breaks("RUN-STEP-FIFO", "durable_flow._slots:source_for", "the wait list is not used")
+def _(real: Callable[..., object], claim, checkpointer: object) -> object:
+    claim.store = None
+    return real(claim, checkpointer)
+
+
 @breaks("RUN-FORK", "durable_flow.fork:_is_copied", "everything is copied, the outcome as well")
 def _(_real: object, *_arguments: object) -> bool:
     return True

@@ -38,6 +38,7 @@ from durable_core.contract import (
     Tags,
     Turn,
     Wait,
+    WaitList,
     WorkerSeen,
 )
 from durable_core.deprecation import accepts_former_name, current_state
@@ -501,3 +502,4 @@ _held_to_catalog: type[Catalog] = MemoryDurable
 _held_to_starter: type[Starter] = MemoryDurable
 _held_to_tags: type[Tags] = MemoryDurable
 _held_to_queues: type[Queues] = MemoryDurable
+_held_to_wait_list: type[WaitList] = MemoryDurable

@@ -1,8 +1,9 @@
-"""The memory store's optional protocols: start options, tags and queues."""
+"""The memory store's optional protocols: start options, tags, queues and wait lists."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from datetime import timedelta
 from functools import partial
 
 from durable_conformance import reference
@@ -10,7 +11,7 @@ from durable_conformance.memory import _starts
 from durable_conformance.memory._checkpointer import MemoryCheckpointer
 from durable_conformance.memory._starts import EncodedStart
 from durable_conformance.memory._store import Memory, entered
-from durable_core.contract import Entry, Pass, QueueSeen, Recorded, Start
+from durable_core.contract import Entry, LimitSeen, Pass, QueueSeen, Recorded, Slot, Standing, Start
 from durable_core.errors import Fenced, NotAsked
 from durable_core.home import Home
 from durable_core.keys import (
@@ -19,8 +20,10 @@ from durable_core.keys import (
     LIFE,
     OUTCOME,
     STARTED,
+    check_limit,
     check_once,
     check_queue,
+    check_slots,
     check_start,
     check_tags,
     check_workflow,
@@ -28,7 +31,7 @@ from durable_core.keys import (
 
 
 class OptionalProtocols:
-    """The methods of `Starter`, `Tags` and `Queues`, for `MemoryDurable`."""
+    """The methods of `Starter`, `Tags`, `Queues` and `WaitList`, for `MemoryDurable`."""
 
     memory: Memory
     _home: Home
@@ -88,6 +91,29 @@ class OptionalProtocols:
         check_queue(queue)
         await entered(self._home)
         self.memory.set_paused(queue, paused=False)
+
+    async def acquire(
+        self, holder: Pass, slots: Sequence[Slot], patience: timedelta, /
+    ) -> Standing | None:
+        """Takes the slots, or joins the wait list. [LIM-SLOTS] [LIM-ORDER]"""
+        check_slots(holder.workflow, slots, patience)
+        await entered(self._home)
+        answer = self.memory.acquire(holder, self._queue, slots, patience)
+        if isinstance(answer, reference.Refusal):
+            raise Fenced(holder.workflow, holder.token, slots[0].step)
+        return answer
+
+    async def vacate(self, holder: Pass, slots: Sequence[Slot], patience: timedelta, /) -> None:
+        """Gives the slots back, and wakes the next waiters. [LIM-WAKE]"""
+        check_slots(holder.workflow, slots, patience)
+        await entered(self._home)
+        self.memory.vacate(holder, slots, patience)
+
+    async def limits(self, /, *, limit: int = 100) -> Sequence[LimitSeen]:
+        """Returns who holds slots and who waits. [LIM-LIST]"""
+        check_limit(limit)
+        await entered(self._home)
+        return self.memory.limits()[:limit]
 
     def _encoded(self, start: Start) -> EncodedStart:
         check_start(start)

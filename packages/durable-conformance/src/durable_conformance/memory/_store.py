@@ -8,15 +8,29 @@ import threading
 from collections.abc import Callable, Generator, Sequence
 from contextlib import contextmanager
 from datetime import datetime, timedelta
+from functools import partial
 from typing import TypeAlias, TypeVar
 
 from durable_conformance import reference
 from durable_conformance.clock import Clock, SystemClock, later
+from durable_conformance.memory._lines import Line, Vacancy, Waiter
 from durable_conformance.memory._queue import Queue, Sleeper
 from durable_conformance.reference import Answer, Ledger, Place, Refusal, State
-from durable_core.contract import Delivery, Description, Pass, Published, QueueSeen, Recorded, Turn
+from durable_core.contract import (
+    Delivery,
+    Description,
+    LimitSeen,
+    Pass,
+    Published,
+    QueueSeen,
+    Recorded,
+    Slot,
+    Standing,
+    Turn,
+)
 from durable_core.errors import Misconfigured
 from durable_core.home import Home
+from durable_core.keys import MOST_SHOWN
 
 T = TypeVar("T")
 MemoryEffect: TypeAlias = Callable[[dict[str, object]], object]
@@ -35,13 +49,14 @@ class Memory:
     def __init__(self, clock: Clock | None = None) -> None:
         self.clock: Clock = SystemClock() if clock is None else clock
         self.data: dict[str, object] = {}
-        self._lock = threading.Lock()
+        self._lock = threading.RLock()
         self._ledgers: dict[str, Ledger] = {}
         self._queues: dict[str, Queue] = {}
         self._watchers: dict[str, set[Sleeper]] = {}
         self._token = 0
         self._receipt = 0
         self._slots: dict[str, Sequence[Place]] = {}
+        self._lines: dict[str, Line] = {}
         self.heard: dict[str, datetime] = {}
         self._effects = threading.Lock()
         self._effect_thread: int | None = None
@@ -161,23 +176,13 @@ class Memory:
         """Takes a place, or says when one ends by itself. [PLC-MOST] [PLC-FENCED]"""
         with self._lock:
             now = self.clock.now()
-
-            def lapses_at(place: Place) -> datetime | None:
-                state = self._state(place.workflow, None)
-                claim = state.ledger.claim
-                return (
-                    reference.held_until(state, now)
-                    if claim is not None and claim.token == place.token
-                    else None
-                )
-
             place = Place(
                 holder.workflow, holder.token, step, None if keep is None else later(now, keep)
             )
-            if lapses_at(place) is None:
+            if self._lapses_at(now, place) is None:
                 return reference.FENCED
             self._slots[name], wait = reference.enter(
-                self._slots.get(name, ()), now, place, most, lapses_at
+                self._slots.get(name, ()), now, place, most, partial(self._lapses_at, now)
             )
             return wait
 
@@ -187,6 +192,54 @@ class Memory:
             places = reference.leave(self._slots.pop(name, ()), holder, step)
             if places:
                 self._slots[name] = places
+
+    # ---------------------------------------------------------------------------------- a wait list
+
+    def acquire(
+        self, holder: Pass, queue: str, slots: Sequence[Slot], patience: timedelta
+    ) -> Standing | Refusal | None:
+        """Takes the slots, or joins the wait list. [LIM-SLOTS] [LIM-ORDER] [LIM-NEXT]"""
+        with self._lock:
+            now = self.clock.now()
+            if self._lapses_at(now, Place(holder.workflow, holder.token, "")) is None:
+                return reference.FENCED
+            lacking = [slot for slot in slots if not self._has_slot(now, holder, slot)]
+            if not lacking:
+                return None
+            line = self._lines.setdefault(slots[0].name, Line())
+            vacancy = self._vacancy(now, lacking, patience)
+            ahead = line.ahead_of(holder.workflow, now - patience, vacancy.free + 1)
+            standing = None
+            if ahead < vacancy.free:
+                line.waiters.pop(holder.workflow, None)
+                for slot in lacking:
+                    self.enter(holder, slot.name, slot.step, slot.most, slot.keep)
+            else:
+                asks = vacancy.soon if ahead == vacancy.free else None
+                standing = line.join(holder.workflow, queue, now, asks)
+            self._advance(now, slots, patience)
+            return standing
+
+    def vacate(self, holder: Pass, slots: Sequence[Slot], patience: timedelta) -> None:
+        """Gives the slots back, and wakes the next waiters. [LIM-WAKE]"""
+        with self._lock:
+            for slot in slots:
+                self.leave(holder, slot.name, slot.step)
+            self._advance(self.clock.now(), slots, patience)
+
+    def limits(self) -> list[LimitSeen]:
+        """Returns who holds slots and who waits, by name. [LIM-LIST]"""
+        with self._lock:
+            now = self.clock.now()
+            seen = list[LimitSeen]()
+            for name in sorted(self._slots.keys() | self._lines.keys()):
+                holders = tuple((one.workflow, one.step) for one in self._taken(now, name))
+                line = self._lines.get(name, Line()).waiters.values()
+                waiters = tuple((one.workflow, one.since) for one in line)
+                if holders or waiters:
+                    shown = holders[:MOST_SHOWN], waiters[:MOST_SHOWN]
+                    seen.append(LimitSeen(name, len(holders), len(waiters), *shown))
+            return seen
 
     # -------------------------------------------------------------------------------------- a queue
 
@@ -299,6 +352,46 @@ class Memory:
         if found is None:
             found = self._queues[queue] = Queue()
         return found
+
+    def _lapses_at(self, now: datetime, place: Place) -> datetime | None:
+        """Returns until when the pass of a place holds its workflow, or `None` if it does not."""
+        state = self._state(place.workflow, None)
+        claim = state.ledger.claim
+        is_current = claim is not None and claim.token == place.token
+        return reference.held_until(state, now) if is_current else None
+
+    def _taken(self, now: datetime, name: str) -> dict[Place, datetime]:
+        """Returns the places under a name that have not ended, and when each does."""
+        ends = {one: one.until or self._lapses_at(now, one) for one in self._slots.get(name, ())}
+        return {place: end for place, end in ends.items() if end is not None and end > now}
+
+    def _has_slot(self, now: datetime, holder: Pass, slot: Slot) -> bool:
+        mine = holder.workflow, holder.token, slot.step
+        return any(
+            (one.workflow, one.token, one.step) == mine for one in self._taken(now, slot.name)
+        )
+
+    def _vacancy(self, now: datetime, slots: Sequence[Slot], patience: timedelta) -> Vacancy:
+        taken = {slot: self._taken(now, slot.name).values() for slot in slots}
+        free = min(slot.most - len(ends) for slot, ends in taken.items())
+        full = [min(ends) for slot, ends in taken.items() if len(ends) >= slot.most]
+        return Vacancy(max(free, 0), max(full, default=now + patience))
+
+    def _advance(self, now: datetime, slots: Sequence[Slot], patience: timedelta) -> None:
+        line = self._lines.get(slots[0].name)
+        if line is None:
+            return
+        line.advance(self._vacancy(now, slots, patience), now, patience, self._wake)
+        if not line.waiters:
+            del self._lines[slots[0].name]
+
+    def _wake(self, waiter: Waiter, due: datetime) -> bool:
+        """Makes a waiter due then at the latest, and returns whether it can run. [LIM-GONE]"""
+        before = self._state(waiter.workflow, waiter.queue)
+        if reference.due_at(before) is None:
+            return False
+        self._keep(before, reference.make_due(before, due), waiter.queue, self.clock.now())
+        return True
 
     def _seen(self, name: str, now: datetime) -> QueueSeen:
         queue = self._queue(name)

@@ -1,6 +1,17 @@
 """All mutants."""
 
-from mutants import claims, lives, options, queue, records, rules, streams, turns
+from mutants import claims, lines, lives, options, queue, records, rules, streams, turns
 from mutants.registry import MUTANTS
 
-__all__ = ["MUTANTS", "claims", "lives", "options", "queue", "records", "rules", "streams", "turns"]
+__all__ = [
+    "MUTANTS",
+    "claims",
+    "lines",
+    "lives",
+    "options",
+    "queue",
+    "records",
+    "rules",
+    "streams",
+    "turns",
+]

@@ -61,6 +61,7 @@ class Claim:
         self._asking = asyncio.Lock()
         # of the worker that holds the claim, which may be shutting down
         self.gate: Gate | None = None
+        self.store: object = None  # the whole store, where the pass has more than a checkpointer
 
     @property
     def spent(self) -> bool:

@@ -82,6 +82,7 @@ class ActivePass(Generic[E_contra]):
         check_workflow(self._workflow)
         self.records: Records[E_contra] = records
         self.calls: Calls = Calls(claim.holder, claim.now, claim.alive.total_seconds())
+        records.claim.store = durable
         self._cancellation = Cancellation(self.calls, records, durable)
         self.replay: Replay[E_contra] = Replay(self.calls, records, self._cancellation, interceptor)
         self.steps: Steps[E_contra] = Steps(self.replay)

@@ -72,6 +72,7 @@ class Call:
     `made_in` is where its task was made, see `scope`. `effect` says that its effect runs, and
     `once` that this may happen only once. `spared` cancels an effect that goes on though its step
     was cancelled. A limit calls `interrupted` when the step is cancelled and cannot end at once.
+    With `poll`, a wait ends after so many seconds if the pass is still running.
     """
 
     key: str
@@ -83,6 +84,7 @@ class Call:
     wait: Wait | None = None
     answer: asyncio.Future[None] | None = None
     interrupted: Callable[[], object] = lambda: None
+    poll: float | None = None
 
     def go_on(self, error: BaseException | None = None) -> None:
         """Ends the wait of the call, if it waits; with an error the wait raises that."""
@@ -308,7 +310,8 @@ class Calls:
         call.answer = self._loop.create_future()
         timer = None
         if wait.due is not None:
-            timer = self._loop.call_later((wait.due - self._clock()).total_seconds(), call.go_on)
+            seconds = (wait.due - self._clock()).total_seconds()
+            timer = self._loop.call_later(min(seconds, call.poll or seconds), call.go_on)
         self._at_work -= 1
         if self.order is not None:
             self.order.waits(call.key)
