@@ -9,6 +9,7 @@ import click
 from durable_console.cli import read, replay, write
 from durable_console.cli.options import Trouble
 from durable_console.cli.serve import console_
+from durable_console.cli.worker import worker
 
 _COMMANDS: list[click.Command] = [
     read.list_,
@@ -28,6 +29,7 @@ _COMMANDS: list[click.Command] = [
     write.fork_,
     write.sweep,
     console_,
+    worker,
 ]
 
 

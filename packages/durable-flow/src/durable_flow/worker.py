@@ -1,0 +1,292 @@
+"""The worker as a command: `python -m durable_flow.worker shop.flows`."""
+
+import argparse
+import asyncio
+import inspect
+import json
+import logging
+import os
+import signal
+import sys
+from collections.abc import AsyncGenerator, Mapping, Sequence
+from contextlib import (
+    AbstractAsyncContextManager,
+    AbstractContextManager,
+    AsyncExitStack,
+    asynccontextmanager,
+    nullcontext,
+    suppress,
+)
+from datetime import timedelta
+from importlib import import_module
+from typing import Never, cast
+
+import durable_core
+from durable_core import Durable, Worker
+from durable_core.errors import DurableError, Misconfigured
+from durable_core.events import PassEnded, log
+from durable_flow._targets import (
+    Body,
+    import_target,
+    load_workflows,
+    make_working_directory_importable,
+)
+
+__all__ = ["add_arguments", "main", "run"]
+
+_CONCURRENCY = 50
+_GRACE = 30.0
+_LEVELS = ("debug", "info", "warning", "error")
+_SETTINGS = "DJANGO_SETTINGS_MODULE"
+_INTERRUPTED = 128 + signal.SIGINT
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    """Adds the arguments that `run` takes to a parser, such as that of a management command."""
+    add = parser.add_argument
+    add(
+        "targets",
+        nargs="+",
+        metavar="MODULE[:ATTRIBUTE]",
+        help="a module with @workflow functions, one workflow, or a list or dict of them",
+    )
+    add(
+        "--store",
+        metavar="URL",
+        help="sqlite:///shop.db, postgresql://… or redis://…; by default Django's database where "
+        "its settings are named, or else DURABLE_URL",
+    )
+    add(
+        "--app",
+        metavar="MODULE:ATTRIBUTE",
+        help="the application's codec or store, or a function that returns one; by default "
+        "DURABLE_APP",
+    )
+    add("-Q", "--queue", help="the queue to take workflows from")
+    add(
+        "--option",
+        dest="options",
+        action="append",
+        default=[],
+        metavar="NAME=VALUE",
+        help="an option of the store, such as schema=workflows, or lease=30 in seconds",
+    )
+    add(
+        "-c",
+        "--concurrency",
+        type=int,
+        default=_CONCURRENCY,
+        metavar="N",
+        help="how many workflows run at once (default: %(default)s)",
+    )
+    add(
+        "--grace",
+        type=float,
+        default=_GRACE,
+        metavar="SECONDS",
+        help="how long running steps may take after SIGTERM or Ctrl+C (default: %(default)s)",
+    )
+    add("--name", help="the name that operators see; by default host and process id")
+    add("-l", "--log-level", type=str.lower, choices=_LEVELS, default="info")
+
+
+def main(argv: Sequence[str] | None = None, *, prog: str = "python -m durable_flow.worker") -> int:
+    """Runs the command, and returns its exit status.
+
+    Args:
+        argv: The arguments, by default those of the process.
+        prog: The name of the command, for help and errors.
+
+    Returns:
+        0 after a graceful shutdown, 1 after an error, 130 after Ctrl+C before the worker began.
+    """
+    parser = argparse.ArgumentParser(prog, description="Run workflows until Ctrl+C or SIGTERM.")
+    add_arguments(parser)
+    parser.add_argument("--settings", metavar="MODULE", help=f"Django's; by default {_SETTINGS}")
+    arguments = vars(parser.parse_intermixed_args(argv))
+    if settings := arguments.pop("settings"):
+        os.environ[_SETTINGS] = settings
+    try:
+        run(**arguments)
+    except KeyboardInterrupt:
+        return _INTERRUPTED
+    except DurableError as error:
+        sys.stderr.write(f"{prog}: {error}\n")
+        return 1
+    return 0
+
+
+def run(
+    targets: Sequence[str],
+    *,
+    store: str | None = None,
+    app: str | None = None,
+    queue: str | None = None,
+    options: Sequence[str] = (),
+    concurrency: int = _CONCURRENCY,
+    grace: float = _GRACE,
+    name: str | None = None,
+    log_level: str = "info",
+) -> None:
+    """Runs a worker until SIGTERM or SIGINT, and drains it.
+
+    [RUN-COMMAND] The workflows of all targets run, each under its name. A mistake in the arguments
+        is reported before the store is opened. After a signal, running steps end and are recorded.
+
+    Args:
+        targets: Each is `module` or `module:attribute`.
+        store: The store's URL. By default Django's database if `DJANGO_SETTINGS_MODULE` is set, or
+            else `DURABLE_URL`.
+        app: `module:attribute` of the application's codec or store. By default `DURABLE_APP`.
+        queue: The queue.
+        options: The store's options, each as `name=value`.
+        concurrency: The worker's `limit`.
+        grace: The worker's `grace`, in seconds.
+        name: The worker's name.
+        log_level: The level of the log, if the application has not configured one.
+
+    Raises:
+        Misconfigured: An argument is wrong, or the store cannot be opened.
+    """
+    if concurrency < 1:
+        raise Misconfigured(f"--concurrency must be at least 1, and is {concurrency}")
+    if not 0 <= grace <= timedelta(days=365).total_seconds():
+        raise Misconfigured(f"--grace must be between 0 seconds and a year, and is {grace}")
+    store_options = dict(map(_parse_option, options))
+    if queue is not None:
+        store_options["queue"] = queue
+    make_working_directory_importable()
+    django = _Django() if os.environ.get(_SETTINGS) else None
+    workflows = load_workflows(targets)
+    _configure_logging(log_level)
+    loaded = _load_app(app or os.environ.get("DURABLE_APP"))
+    url = store or (django.store_url() if django else os.environ.get("DURABLE_URL"))
+
+    async def work() -> None:
+        opening = await _choose_store(url, loaded, store_options, is_url_given=store is not None)
+        async with opening as durable:
+            worker = Worker(durable, limit=concurrency, grace=timedelta(seconds=grace))
+            worker.name = name or worker.name
+            await _work(worker, workflows)
+
+    with django.worker_context() if django else nullcontext():
+        asyncio.run(work())
+
+
+async def _work(worker: Worker[Never], workflows: Mapping[str, Body]) -> None:
+    if log.isEnabledFor(logging.INFO):
+        worker.observer = _log_pass
+    names = ", ".join(sorted(workflows))
+    log.info("worker %s runs %s on %r", worker.name, names, worker.durable)
+    await worker.run(workflows, signals=[signal.SIGTERM, signal.SIGINT])
+    log.info("worker %s has stopped", worker.name)
+
+
+def _log_pass(event: object) -> None:
+    if isinstance(event, PassEnded):
+        log.info("%s: %s", event.workflow, event.ending)
+
+
+def _configure_logging(level: str) -> None:
+    """Logs to stderr, unless the application has given the root logger a handler."""
+    logging.basicConfig(level=level.upper(), format="%(asctime)s %(levelname)s %(message)s")
+    if level != "debug":
+        logging.getLogger("psycopg.pool").setLevel(logging.WARNING)  # it logs each checkout
+
+
+class _Django:
+    """Sets Django up. It is imported by name, so that other workers need not install it."""
+
+    def __init__(self) -> None:
+        try:
+            django = import_module("django")
+        except ModuleNotFoundError:
+            raise Misconfigured(
+                f"{_SETTINGS} is set, and Django is not installed: pip install "
+                "'durable-flow[django]'"
+            ) from None
+        import_target(os.environ[_SETTINGS])  # for its error
+        if not import_module("django.apps").apps.ready:
+            django.setup()
+        self._integration = import_module("durable_flow.django")
+
+    def store_url(self) -> str:
+        """Returns the URL of the store in Django's database."""
+        return str(self._integration.store_url())
+
+    def worker_context(self) -> AbstractContextManager[object]:
+        """Returns what makes steps use Django's connections as requests do."""
+        context: AbstractContextManager[object] = self._integration.worker_context()
+        return context
+
+
+def _parse_option(option: str) -> tuple[str, object]:
+    """Reads `name=value`. The value is JSON or else text, and a duration is in seconds."""
+    name, separator, text = option.partition("=")
+    if not name or not separator:
+        raise Misconfigured(f"--option takes NAME=VALUE, such as lease=30, and not {option!r}")
+    value: object = text
+    with suppress(ValueError):
+        value = json.loads(text)
+    if name not in ("lease", "retention"):
+        return name, value
+    try:
+        return name, timedelta(seconds=float(text))
+    except (ValueError, OverflowError):
+        raise Misconfigured(f"--option {name} takes seconds, and not {text!r}") from None
+
+
+def _is_codec(found: object) -> bool:
+    return hasattr(found, "encode") and hasattr(found, "decode") and not isinstance(found, str)
+
+
+def _load_app(app: str | None) -> object:
+    """Returns what `--app` names. A class or a function is called."""
+    if not app:
+        return None
+    found = import_target(app)
+    is_ready = _is_codec(found) or hasattr(found, "__aenter__")
+    return found() if callable(found) and (inspect.isclass(found) or not is_ready) else found
+
+
+async def _choose_store(
+    url: str | None, app: object, options: Mapping[str, object], *, is_url_given: bool
+) -> AbstractAsyncContextManager[Durable[Never]]:
+    """Returns the application's store, or the one at the URL with the application's codec."""
+    if inspect.isawaitable(app):
+        app = await app
+    if app is None or _is_codec(app):
+        return _open(url, options if app is None else {**options, "codec": app})
+    if not hasattr(app, "__aenter__") and not hasattr(app, "checkpointer"):
+        raise Misconfigured(
+            f"--app is a {type(app).__name__}: name a codec, a store, or a function that gives one"
+        )
+    if options or is_url_given:
+        raise Misconfigured(
+            "--app is a store with its own address and options: leave out --store, --queue and "
+            "--option"
+        )
+    opening = app if hasattr(app, "__aenter__") else nullcontext(app)
+    return cast("AbstractAsyncContextManager[Durable[Never]]", opening)  # by those attributes
+
+
+@asynccontextmanager
+async def _open(url: str | None, options: Mapping[str, object]) -> AsyncGenerator[Durable[Never]]:
+    """Opens the store. What its driver raises meanwhile becomes one sentence."""
+    if not url:
+        raise Misconfigured(
+            "which store? Name it with --store sqlite:///shop.db, or set DURABLE_URL"
+        )
+    async with AsyncExitStack() as stack:
+        try:
+            store = await stack.enter_async_context(durable_core.open(url, **options))
+        except DurableError:
+            raise
+        except Exception as error:
+            reason = f"{type(error).__name__}: {error}"
+            raise Misconfigured(f"the store cannot be opened: {reason}") from error
+        yield store
+
+
+if __name__ == "__main__":
+    sys.exit(main())
