@@ -8,6 +8,7 @@ from typing import Generic, TypeAlias, cast
 from durable_core._engine.claim import Claim
 from durable_core._engine.interception import StepInterceptor
 from durable_core._engine.passes import BUDGET, ActivePass, PassResult
+from durable_core._engine.read_ahead import ReadAhead
 from durable_core._engine.records import Records
 from durable_core._engine.threads import step_executor
 from durable_core.contract import Checkpointer, Durable, E, Finished, Pass, T, T_co, Value, Wait
@@ -25,10 +26,12 @@ __all__ = [
     "Completed",
     "Outcome",
     "PassResult",
+    "ReadAhead",
     "Sleeping",
     "StepInterceptor",
     "execute_pass",
     "folded",
+    "read_ahead",
     "resume",
     "step_executor",
 ]
@@ -182,6 +185,11 @@ async def execute_pass(
         BaseException: Whatever the body raises.
     """
     return await active.execute(body, Run(active))
+
+
+def read_ahead(run: Run[E]) -> ReadAhead[E]:
+    """Returns what replays the steps of a run for a body in another thread, as `BlockingRun`."""
+    return ReadAhead(run._pass)  # pyright: ignore[reportPrivateUsage]
 
 
 def folded(waits: Iterable[Wait]) -> Sleeping | Blocked:

@@ -6,6 +6,7 @@
 
 from __future__ import annotations
 
+import os
 import time
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
@@ -26,7 +27,7 @@ from durable_core.contract import (
 from durable_core.errors import Misconfigured
 from durable_core.parsing import Parser
 from durable_flow._blocking_writes import AnyWorkflow, BlockingWrites, typed_form
-from durable_flow._store_thread import StoreThread
+from durable_flow._store_thread import StoreThread, Url
 from durable_flow.workflows import Key, Workflow
 
 P = ParamSpec("P")
@@ -56,8 +57,8 @@ class BlockingClient(BlockingWrites):
         ```
     """
 
-    def __init__(self, url: str | Callable[[], str], /, **options: object) -> None:
-        if not isinstance(url, str) and not callable(cast("object", url)):
+    def __init__(self, url: Url | Callable[[], Url], /, **options: object) -> None:
+        if not isinstance(url, (str, os.PathLike)) and not callable(cast("object", url)):
             raise Misconfigured(
                 f"BlockingClient takes a URL such as sqlite:///shop.db, or a function that returns "
                 f"one, and not {type(url).__name__}"

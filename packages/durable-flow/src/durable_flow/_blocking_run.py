@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from datetime import datetime, timedelta
 from functools import partial
+from itertools import chain, islice
 from typing import (
     Concatenate,
     Generic,
@@ -21,6 +22,7 @@ from durable_core.contract import E_contra, Entry
 from durable_core.errors import StepFailed
 from durable_core.parsing import Parser
 from durable_core.run import EachOptions, Options, Run, TypedWorkflow
+from durable_core.sizes import SizeLimits
 from durable_flow._body_thread import BodyThread
 
 A = TypeVar("A")
@@ -104,14 +106,24 @@ class BlockingRun(Generic[E_contra]):
     ) -> T: ...
 
     def step(
-        self, key: str, effect: Callable[..., object], /, *args: object, **options: object
+        self,
+        key: str,
+        effect: Callable[..., object],
+        /,
+        *args: object,
+        returns: Parser[object] | None = None,
+        **options: object,
     ) -> object:
         """Calls `effect(*args)` and records its result, unless one is recorded. See `Run.step`.
 
         A plain function runs in one of the worker's threads for steps, not in the workflow's. An
         async one runs in the worker's event loop.
         """
-        return self._forward(self._run.step, key, effect, *args, **options)
+        self._thread.check_caller()
+        replayed = self._thread.ahead.take(key, effect, args, returns)
+        if replayed is not None:
+            return replayed.value
+        return self._forward(self._run.step, key, effect, *args, returns=returns, **options)
 
     @overload
     def each(
@@ -270,4 +282,7 @@ class BlockingRun(Generic[E_contra]):
 def _read_here(items: Iterable[A]) -> Iterable[A]:
     """Reads a lazy iterable in the body's thread, where it may block and call the run."""
     is_in_memory = isinstance(items, (Sequence, set, frozenset))  # the engine refuses a set
-    return items if is_in_memory else list(items)
+    if is_in_memory:
+        return items
+    rest = iter(items)
+    return chain(list(islice(rest, SizeLimits().items + 1)), rest)  # it may never end

@@ -22,11 +22,12 @@ from contextlib import suppress
 from contextvars import Context, ContextVar, Token, copy_context
 from dataclasses import dataclass
 from queue import SimpleQueue
-from typing import TypeVar, cast
+from typing import Never, TypeVar, cast
 
 from durable_core.errors import Interruption, Misconfigured
 from durable_core.events import log
-from durable_core.run import Ended
+from durable_core.execution import ReadAhead, read_ahead
+from durable_core.run import Ended, Run
 
 T = TypeVar("T")
 
@@ -83,8 +84,9 @@ class _Variables:
 class BodyThread:
     """The thread of one pass. `call` is for the thread, and `run` for the body's task."""
 
-    def __init__(self, workflow: str) -> None:
-        self._workflow = workflow
+    def __init__(self, run: Run[Never]) -> None:
+        self.ahead: ReadAhead[Never] = read_ahead(run)
+        self._workflow = run.workflow
         self._loop = asyncio.get_running_loop()
         self._thread: threading.Thread | None = None
         self._posted: asyncio.Queue[_Call | _Outcome] = asyncio.Queue()
@@ -139,7 +141,11 @@ class BodyThread:
         self._thread.start()
         try:
             while isinstance(message := await self._receive(), _Call):
-                self._replies.put(await self._make(message))
+                self.ahead.catch_up()
+                outcome = await self._make(message)
+                self.ahead.prepare()
+                self._replies.put(outcome)
+            self.ahead.catch_up()
         finally:
             self._is_abandoned = True
             self._replies.put(_Outcome(error=self._ended()))  # for a call that it has just posted

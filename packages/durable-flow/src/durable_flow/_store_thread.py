@@ -15,15 +15,17 @@ import threading
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from concurrent.futures import Future
 from contextlib import suppress
-from typing import TypeVar
+from typing import TypeAlias, TypeVar
 from weakref import WeakSet
 
 import durable_core
 from durable_core import Store
 from durable_core.errors import DurableError, Misconfigured
 from durable_core.events import log
+from durable_core.urls import normalize
 
 T = TypeVar("T")
+Url: TypeAlias = str | os.PathLike[str]
 
 _PATIENCE = 10.0  # seconds for the writes under way to end, and for the store to close
 
@@ -121,7 +123,7 @@ def _settle(set_outcome: Callable[[T], None], outcome: T) -> None:
 class StoreThread:
     """Opens a store at first use, and again after `close` or a fork."""
 
-    def __init__(self, url: str | Callable[[], str], options: Mapping[str, object]) -> None:
+    def __init__(self, url: Url | Callable[[], Url], options: Mapping[str, object]) -> None:
         self._url = url
         self._options = options
         self._session: _Session | None = None
@@ -161,7 +163,7 @@ class StoreThread:
 
     def _open(self) -> _Session:
         if self._session is None:
-            url = self._url() if callable(self._url) else self._url
+            url = normalize(self._url() if callable(self._url) else self._url)
             self._check_not_inherited(url)
             self._session = _Session(url, self._options)
         session = self._session

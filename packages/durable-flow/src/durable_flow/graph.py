@@ -30,7 +30,7 @@ class Node(Generic[T_co]):
 
     Args:
         name: The name of the step, unique within the workflow.
-        effect: The async function to run.
+        effect: The function to run, async or plain.
         *arguments: What the function is called with. A node stands for its value.
         after: Nodes that have to finish first, and whose values it does not take.
 
@@ -42,25 +42,25 @@ class Node(Generic[T_co]):
 
     __slots__ = ("after", "arguments", "effect", "name")
     name: str
-    effect: Async[..., T_co]
+    effect: Effect[..., T_co]
     arguments: tuple[object, ...]
     after: After
 
     @overload
-    def __init__(self, name: str, effect: Async[[], T_co], /, *, after: After = ()) -> None: ...
+    def __init__(self, name: str, effect: Effect[[], T_co], /, *, after: After = ()) -> None: ...
     @overload
     def __init__(
-        self, name: str, effect: Async[[A], T_co], a: Of[A], /, *, after: After = ()
+        self, name: str, effect: Effect[[A], T_co], a: Of[A], /, *, after: After = ()
     ) -> None: ...
     @overload
     def __init__(
-        self, name: str, effect: Async[[A, B], T_co], a: Of[A], b: Of[B], /, *, after: After = ()
+        self, name: str, effect: Effect[[A, B], T_co], a: Of[A], b: Of[B], /, *, after: After = ()
     ) -> None: ...
     @overload
     def __init__(
         self,
         name: str,
-        effect: Async[[A, B, C], T_co],
+        effect: Effect[[A, B, C], T_co],
         a: Of[A],
         b: Of[B],
         c: Of[C],
@@ -72,7 +72,7 @@ class Node(Generic[T_co]):
     def __init__(
         self,
         name: str,
-        effect: Async[[A, B, C, D], T_co],
+        effect: Effect[[A, B, C, D], T_co],
         a: Of[A],
         b: Of[B],
         c: Of[C],
@@ -85,13 +85,13 @@ class Node(Generic[T_co]):
     def __init__(
         self,
         name: str,
-        effect: Callable[[*tuple[A, ...]], Awaitable[T_co]],
+        effect: Callable[[*tuple[A, ...]], Awaitable[T_co] | T_co],
         /,
         *arguments: Of[A],
         after: After = (),
     ) -> None: ...
     def __init__(
-        self, name: str, effect: Async[..., T_co], /, *arguments: object, after: After = ()
+        self, name: str, effect: Effect[..., T_co], /, *arguments: object, after: After = ()
     ) -> None:
         self.name = name
         self.effect = effect
@@ -107,7 +107,7 @@ class Node(Generic[T_co]):
         return (*(argument for argument in self.arguments if _is_node(argument)), *self.after)
 
 
-Async: TypeAlias = Callable[P, Awaitable[T]]
+Effect: TypeAlias = Callable[P, Awaitable[T] | T]
 Of: TypeAlias = Node[A] | A
 After: TypeAlias = tuple[Node[object], ...]
 

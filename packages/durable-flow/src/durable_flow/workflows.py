@@ -65,6 +65,9 @@ class Workflow(Generic[Input_contra, Result_co]):
     Its methods are the functions of `durable_core` with a key in place of an id. Blocking code
     passes it to a `BlockingClient` instead.
 
+    Attributes:
+        holds_thread: Whether it is a plain function, which has a thread during each pass.
+
     Example:
         ```python
         await order.start(store, 42, Cart(items=["book"]))
@@ -78,7 +81,8 @@ class Workflow(Generic[Input_contra, Result_co]):
     def __init__(self, function: Callable[..., object], name: str | None = None) -> None:
         self._parameter = _input_parameter(function)
         self._function = function
-        self._is_async = any(map(inspect.iscoroutinefunction, (function, inspect.unwrap(function))))
+        layers = (function, inspect.unwrap(function))
+        self.holds_thread: bool = not any(map(inspect.iscoroutinefunction, layers))
         update_wrapper(self, function, updated=())
         self.__name__ = _check_name(getattr(function, "__name__", "") if name is None else name)
 
@@ -93,10 +97,15 @@ class Workflow(Generic[Input_contra, Result_co]):
                 "`run.child` in another workflow"
             )
         args = () if self._parameter is None else (await self._read_input(run),)
-        if self._is_async:
+        if not self.holds_thread:
             return await cast("Awaitable[Result_co]", self._function(run, *args))  # by `workflow`
-        thread = BodyThread(run.workflow)
+        thread = BodyThread(run)
         returned = await thread.run(partial(self._function, BlockingRun(run, thread), *args))
+        if inspect.isawaitable(returned):
+            raise Misconfigured(
+                f"workflow {run.workflow!r} is a plain function and returned an awaitable: write "
+                "`async def`, or run it with `run.call`"
+            )
         return cast("Result_co", returned)  # by the overloads of `workflow`
 
     async def _read_input(self, run: Run[Never]) -> object:

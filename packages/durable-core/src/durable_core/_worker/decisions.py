@@ -142,7 +142,7 @@ def _is_bad_call(error: BaseException) -> bool:
     Its message, which begins with the method's qualified name, is the only evidence.
     """
     classes = tuple(f"{base.__qualname__}." for base in Run.__mro__ if _is_in_core(base))
-    return type(error) is TypeError and str(error).startswith(classes)
+    return type(error) is TypeError and str(error).startswith((*classes, "BlockingRun."))
 
 
 def _is_in_core(base: type) -> bool:
