@@ -15,7 +15,7 @@ from typing import TypeVar, TypeVarTuple
 from durable_sqlite import schema, sql
 from durable_sqlite._file import open_file, unless_busy
 from durable_sqlite._process_lock import Alive
-from durable_sqlite._transaction import Clock, Tx
+from durable_sqlite._transaction import Changes, Clock, Tx
 from durable_sqlite.effect import codes
 
 T = TypeVar("T")
@@ -125,7 +125,7 @@ class Database:
         waited = 0.0 if self.asked is None else time.monotonic() - self.asked
         self.asked = None
         unless_busy(self._patience - waited, tx.execute, sql.BEGIN)
-        tx.due = tx.ended = False
+        tx.changes = Changes()
         return tx
 
     def __exit__(

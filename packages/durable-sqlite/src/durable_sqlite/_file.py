@@ -81,7 +81,7 @@ def unless_busy(patience: float, attempt: Callable[[*Ts], T], *args: *Ts) -> T:
         try:
             return attempt(*args)
         except sqlite3.OperationalError as error:
-            if error.sqlite_errorcode & 0xFF != sqlite3.SQLITE_BUSY:
+            if getattr(error, "sqlite_errorcode", 0) & 0xFF != sqlite3.SQLITE_BUSY:
                 raise
             now = time.monotonic()
             deadline = now + patience if deadline is None else deadline

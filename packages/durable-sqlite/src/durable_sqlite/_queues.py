@@ -27,4 +27,4 @@ def resume(tx: Tx, queue: str) -> None:
     """Gives out the workflows of a queue again. [QUE-RESUME]"""
     if schema.is_current(tx):
         tx.execute(sql.RESUME_QUEUE, (queue,))
-        tx.due = True
+        tx.changes.due = True

@@ -83,8 +83,7 @@ def supply(
 
     Returns `None`, or the stored value if that differs. [CKP-SUPPLY-ONCE]
     """
-    if key == OUTCOME:  # whoever waits for the workflow, or for its claim, need wait no longer
-        tx.ended = True
+    if key == OUTCOME:  # whoever waits for its claim need wait no longer
         _wakeups.look_again(tx, workflow)
     return write(tx, workflow, key, value, claim, took)
 
@@ -100,6 +99,7 @@ def write(
     ):
         if key == OUTCOME:
             tx.execute(sql.CLOSED, (workflow,))
+            tx.changes.ended.add(workflow)
         elif claim is None or not claim.listed:
             tx.execute(sql.OPENED, (workflow,))
             if claim is not None:
@@ -198,5 +198,4 @@ def discard(tx: Tx, workflow: str) -> int:
     tx.execute(sql.DISCARD_STREAM, (workflow,))
     if tx.execute(sql.DISCARD_CLAIM, (workflow,)).rowcount:
         _wakeups.look_again(tx, workflow)
-    tx.ended = True
     return count

@@ -29,7 +29,7 @@ def publish(
         number += 1
         tx.execute(sql.PUBLISH, (workflow, number, tx.now, step, token, value))
     tx.execute(sql.FORGET_PUBLISHED, (workflow, number - keep))
-    tx.ended = True  # wakes readers that wait for an entry
+    tx.changes.published[workflow] = number
     return number
 
 

@@ -48,12 +48,31 @@ class Clock:
             self._last = (max(self._last[0], last), time.monotonic_ns())
 
 
+class Changes:
+    """What transactions did that somebody may be waiting for."""
+
+    __slots__ = ("due", "ended", "published")
+
+    def __init__(self) -> None:
+        self.due: bool = False  # whether a wakeup may be due, or due earlier
+        self.ended: set[str] = set()  # the workflows that finished or failed
+        self.published: dict[str, int] = {}  # the last number of each stream that grew
+
+    def __repr__(self) -> str:
+        return f"<Changes due={self.due} ended={self.ended} published={self.published}>"
+
+    def add(self, later: Changes) -> None:
+        """Adds those of a later transaction."""
+        self.due |= later.due
+        self.ended |= later.ended
+        self.published |= later.published
+
+
 class Tx:
     """A transaction on one connection, with one cursor that all its statements share.
 
-    `now` is the store's clock in microseconds. An operation that may have made a wakeup due sets
-    `due`; one that may have changed how a workflow ended sets `ended`. `alive` says which processes
-    have died.
+    `now` is the store's clock in microseconds. Operations note in `changes` whom to wake after the
+    commit. `alive` says which processes have died.
     """
 
     def __init__(self, connection: sqlite3.Connection, clock: Clock, alive: Alive) -> None:
@@ -65,8 +84,7 @@ class Tx:
         self.had_old_schema: bool = False  # when it was opened: see `schema.adapt`
         self._clock = clock
         self.now: int = 0
-        self.due: bool = False
-        self.ended: bool = False
+        self.changes: Changes = Changes()
 
     def __repr__(self) -> str:
         return f"<Tx at {self.now}>"

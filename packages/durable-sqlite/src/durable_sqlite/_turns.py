@@ -5,6 +5,7 @@ Clauses: [DUR-CO-COMMIT]
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from durable_core.codec import Decoded
@@ -195,7 +196,6 @@ def finish(
     if claim.held:
         _claims.released(tx, holder.workflow, claim, Said())
     _wakeups.finish(tx, workflow, queue, receipt)
-    tx.ended = True
     return other
 
 
@@ -257,9 +257,7 @@ def give_up(
     _wakeups.give_up(tx, workflow, queue, receipt, reason)
 
 
-def result(tx: Tx, workflow: str) -> tuple[Stored | None, str | None]:
-    """Returns the outcome, and the reason why the workflow has failed. [DUR-RESULT]"""
-    row: tuple[Stored | None, str | None] = tx.execute(sql.RESULT, (workflow, workflow)).fetchall()[
-        0
-    ]
-    return row
+def results(tx: Tx, workflows: Sequence[str]) -> dict[str, tuple[Stored | None, str | None]]:
+    """Returns the outcome and the reason of failure, for each that has either. [DUR-RESULT]"""
+    rows = tx.execute(sql.RESULTS, (sql.listed(workflows),)).fetchall()
+    return {workflow: (outcome, reason) for workflow, outcome, reason in rows}

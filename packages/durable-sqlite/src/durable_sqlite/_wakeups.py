@@ -34,7 +34,7 @@ def add(tx: Tx, workflow: str, queue: str, when: int, ahead: int) -> None:
     """Makes the wakeup of a workflow that has none."""
     look = _look_at(tx, workflow, queue, when, ahead)
     tx.execute(sql.ADD_WAKEUP, (workflow, queue, when, look))
-    tx.due = True
+    tx.changes.due = True
 
 
 def make_due(tx: Tx, workflow: str, queue: str, revive: bool = False, ahead: int = 0) -> None:
@@ -44,9 +44,8 @@ def make_due(tx: Tx, workflow: str, queue: str, revive: bool = False, ahead: int
     """
     if revive:
         tx.execute(sql.REVIVE, (workflow, queue))
-        tx.ended = True
     tx.execute(sql.MAKE_DUE, (workflow, queue, tx.now, ahead))
-    tx.due = True
+    tx.changes.due = True
 
 
 def next_due(tx: Tx, queue: str) -> int | None:
@@ -103,7 +102,7 @@ def wake_at(
         when = min(when, tx.now) if taken.newer else when
         look = _look_at(tx, workflow, queue, when, taken.ahead)
         tx.execute(sql.WAKE_AT, (when, look, attempt, lapses, workflow, queue))
-        tx.due = True
+        tx.changes.due = True
 
 
 def done(tx: Tx, workflow: str, queue: str, receipt: int) -> None:
@@ -114,7 +113,7 @@ def done(tx: Tx, workflow: str, queue: str, receipt: int) -> None:
     if taken.newer:
         look = _look_at(tx, workflow, queue, tx.now, taken.ahead)
         tx.execute(sql.WAKE_AT, (tx.now, look, 1, 0, workflow, queue))
-        tx.due = True
+        tx.changes.due = True
     else:
         tx.execute(sql.DONE, (workflow, queue))
 
@@ -126,8 +125,8 @@ def finish(tx: Tx, workflow: str, queue: str, receipt: int) -> None:
 
 def give_up(tx: Tx, workflow: str, queue: str, receipt: int, reason: str) -> None:
     """Answers, and gives the workflow up. [SCH-BURY-KEEPS] [SCH-BURY-CANCELLED] [SCH-BURY-STALE]"""
-    tx.execute(sql.GIVE_UP, (reason, workflow, queue, receipt))
-    tx.ended = True
+    if tx.execute(sql.GIVE_UP, (reason, workflow, queue, receipt)).rowcount:
+        tx.changes.ended.add(workflow)
 
 
 def given_up(tx: Tx, workflow: str, queue: str) -> str | None:
@@ -139,7 +138,6 @@ def given_up(tx: Tx, workflow: str, queue: str) -> str | None:
 def cancel(tx: Tx, workflow: str, queue: str) -> None:
     """Forgets the wakeup, whatever it is doing. [SCH-CANCEL-ALL]"""
     tx.execute(sql.DONE, (workflow, queue))
-    tx.ended = True
 
 
 def cancel_everywhere(tx: Tx, workflow: str) -> None:
@@ -162,7 +160,7 @@ def look_again(tx: Tx, workflow: str) -> None:
     Clauses: [DUR-BEGIN]
     """
     tx.execute(sql.LOOK_AGAIN, (workflow, tx.now))
-    tx.due = True
+    tx.changes.due = True
 
 
 def _taken(tx: Tx, workflow: str, queue: str, receipt: int) -> Taken | None:

@@ -15,10 +15,11 @@ from typing import Generic, TypeVar, cast
 
 from durable_core.errors import DurableError, Interruption
 from durable_sqlite import _claims
+from durable_sqlite._channel import Channel
 from durable_sqlite._database import Database
 from durable_sqlite._notifications import POLL, LogWatcher
 from durable_sqlite._thread import FileThread, Handover, another
-from durable_sqlite._transaction import Tx
+from durable_sqlite._transaction import Changes, Tx
 
 T_co = TypeVar("T_co", covariant=True)
 
@@ -116,10 +117,21 @@ class Writer:
     is handed over runs in the thread.
     """
 
-    def __init__(self, database: Database, thread: FileThread, *, is_quick: bool) -> None:
+    def __init__(
+        self,
+        database: Database,
+        thread: FileThread,
+        wakeups: Channel,
+        watched: Channel,
+        *,
+        is_quick: bool,
+    ) -> None:
         self._is_quick = is_quick  # whether a commit does not wait for the disk
         self._database, self._thread = database, thread
         self._loop: asyncio.AbstractEventLoop  # `moved` says which, before anything is asked
+        self._tell_watchers: Callable[[Changes], None]
+        self._wakeups, self._watched = wakeups, watched
+        self._committed = Changes()  # by the work that the thread is doing
         self._jobs: list[Job[object]] = []
         self._waits: list[Wait[object]] = []
         self._working = self._gathering = self._look = False
@@ -138,6 +150,7 @@ class Writer:
         if isinstance(job, Wait):
             if not self._waits:
                 self._watcher.begin()
+                self._wakeups.listen(self._loop, self._notified)
             self._waits.append(job)
             self._look = True
         else:
@@ -150,6 +163,12 @@ class Writer:
         """Lets those that wait look again."""
         self._look = True
         self._send()
+
+    def _notified(self) -> None:
+        if self._waits:
+            self.look()
+        else:
+            self._wakeups.stop_listening()
 
     async def end(self) -> None:
         """Finishes pending calls. Calls that wait end as if their wait were over."""
@@ -167,9 +186,11 @@ class Writer:
             if self._sent == sent:
                 self._working = False
 
-    def moved(self, loop: asyncio.AbstractEventLoop) -> None:
+    def moved(
+        self, loop: asyncio.AbstractEventLoop, tell_watchers: Callable[[Changes], None]
+    ) -> None:
         """Moves to a new event loop, and forgets the callers of the old, closed one."""
-        self._loop = loop
+        self._loop, self._tell_watchers = loop, tell_watchers
         self._jobs, self._waits, self._timer, self._working, self._gathering = (
             [],
             [],
@@ -209,7 +230,9 @@ class Writer:
         self._thread.call(partial(self._work, handover, jobs, tuple(self._waits), look))
         handover.wait(_MOMENT)
 
-    def _answer(self, jobs: Sequence[Job[object]], looked: bool) -> None:
+    def _answer(
+        self, jobs: Sequence[Job[object]], looked: bool, changes: Changes | None = None
+    ) -> None:
         """Wakes the callers, and goes on with what has come meanwhile."""
         self._working = False
         # one of these may have been given many workflows
@@ -220,6 +243,8 @@ class Writer:
                 self.unheard(job)
             else:
                 job.future.set_result(None)
+        if changes is not None:
+            self._tell_watchers(changes)
         self._send_after(_TURNS if len(jobs) > 1 else 0)
         if self._waits and (looked or self._timer is None):
             self._wake_later()
@@ -272,7 +297,9 @@ class Writer:
 
     def _wake(self) -> None:
         self._timer = None
-        if self._watcher.should_query():
+        if not self._waits:
+            self._wakeups.stop_listening()
+        elif self._watcher.should_query():
             self.look()
         elif not self._working:
             self._answer((), looked=False)
@@ -294,6 +321,7 @@ class Writer:
         look: bool,
     ) -> None:
         changed = False
+        changes = self._committed = Changes()
         try:
             due = self._due(waits) if look else []
             if jobs and jobs[0].context is not None:
@@ -307,7 +335,12 @@ class Writer:
             for job in (*jobs, *waits):
                 if not job.done:
                     job.fail(another(error, self._database.path))
-        handover.give(partial(self._answer, jobs, look or changed))
+        is_watched = bool(changes.ended or changes.published)
+        handover.give(partial(self._answer, jobs, look or changed, changes if is_watched else None))
+        if changes.due:
+            self._wakeups.notify()
+        if is_watched:
+            self._watched.notify()
 
     def _due(self, waits: Sequence[Wait[object]]) -> list[Wait[object]]:
         """Notes when each wait is due, and returns those that are due now."""
@@ -335,11 +368,12 @@ class Writer:
                 begun = True
                 for job in jobs:
                     job.make(tx)
-                if tx.due or tx.ended:
+                if tx.changes.due:
                     for wait in waits:
                         if not wait.done:
                             wait.make(tx)
-            return tx.due or tx.ended
+            self._committed.add(tx.changes)
+            return tx.changes.due
         except Exception as error:
             self._database.doubt(error)
             for job in (*jobs, *waits):
@@ -360,7 +394,8 @@ class Writer:
                 context.run(job.make, tx)
                 if job.error is not None:
                     raise job.error
-            return tx.due or tx.ended
+            self._committed.add(tx.changes)
+            return tx.changes.due
         except BaseException as error:
             job.fail(error)
             self._database.doubt(error)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Sequence
 from datetime import timedelta
+from functools import partial
 
 from durable_core.contract import (
     Checkpointer,
@@ -268,14 +269,13 @@ class SqliteCheckpointer:
         check_workflow(workflow)
         check_limit(limit)
         wait = check_wait(wait)
-        found = await self.connection.read(_streams.published, workflow, after, limit)
+        read = partial(
+            self.connection.read, _streams.published, workflow, after, limit, is_short=True
+        )
+        found = await read()
         if not found and wait:
-
-            def look(tx: Tx) -> int | None:
-                return 0 if _streams.published(tx, workflow, after, 1) else None
-
-            await self.connection.wait(look, look, 0, wait)
-            found = await self.connection.read(_streams.published, workflow, after, limit)
+            await self.connection.watchers().entry(workflow, after, wait.total_seconds())
+            found = await read()
         return [
             Published(number, moment(at), step, token, self.coding.decode(workflow, step, value))
             for number, at, step, token, value in found

@@ -178,7 +178,7 @@ class SqliteDurable(ClientHalf, Opened):
         )
 
     def nudge(self) -> None:
-        """Wakes the calls that wait in this process.
+        """Wakes the calls that wait: in this store and, on Linux, in the others on its file.
 
         Call it after the commit of a `joined` transaction.
         """
@@ -326,20 +326,21 @@ class SqliteDurable(ClientHalf, Opened):
     async def result(self, workflow: str, /) -> Finished[object] | Failed | None:
         """Returns how the workflow ended, or `None`. Raises: `NotParsed`. [DUR-RESULT]"""
         check_workflow(workflow)
-        outcome, reason = await self._connection.read(_turns.result, workflow, is_short=True)
-        if outcome is not None:
-            return Finished(self._coding.decode(workflow, OUTCOME, outcome))
-        return None if reason is None else Failed(reason)
+        watchers = self._connection.watchers()
+        events = watchers.events
+        ended = await self._connection.look_up(_turns.results, workflow)
+        if ended is None:
+            watchers.saw_no_result(workflow, events)
+            return None
+        outcome, reason = ended
+        if outcome is None:
+            return Failed(reason or "")
+        return Finished(self._coding.decode(workflow, OUTCOME, outcome))
 
     async def watch(self, workflow: str, wait: timedelta, /) -> None:
         """Returns when the workflow has a result, or after `wait`. [DUR-RESULT]"""
         check_workflow(workflow)
-        wait = check_wait(wait)
-
-        def ended(tx: Tx) -> int | None:
-            return None if _turns.result(tx, workflow) == (None, None) else 0
-
-        await self._connection.wait(ended, ended, 0, wait)
+        await self._connection.watchers().result(workflow, check_wait(wait).total_seconds())
 
     async def describe(self, /) -> Description:
         """Says what the store is and promises now. [DUR-DESCRIBE]"""
@@ -368,7 +369,10 @@ class SqliteDurable(ClientHalf, Opened):
         if state is not None and state not in _catalog.STATES:
             raise ValueError(f"state must be one of {', '.join(_catalog.STATES)}, and is {state!r}")
         filters = _search.Filters(prefix, state, dict(tags or {}), contains)
-        return await self._connection.read(_search.workflows, self._queue, filters, after, limit)
+        is_short = limit == 1 and state is None and not (tags or contains)  # as `status` asks
+        return await self._connection.read(
+            _search.workflows, self._queue, filters, after, limit, is_short=is_short
+        )
 
     async def counts(self, /) -> Mapping[State, int]:
         """Returns how many workflows are in each state, in every queue. [CAT-COUNTS]"""

@@ -3,7 +3,15 @@
 Instants and durations are microseconds.
 """
 
+import json
 import os
+from collections.abc import Sequence
+
+
+def listed(workflows: Sequence[str]) -> str:
+    """Returns any number of ids as one parameter, for `json_each`."""
+    return json.dumps(workflows, ensure_ascii=False)
+
 
 # ------------------------------------------------------------------------------ opening and closing
 
@@ -19,6 +27,7 @@ JOURNAL_MODE = "PRAGMA journal_mode = WAL"
 CACHE_SIZE = "PRAGMA cache_size = -32000"
 SYNCHRONOUS = {level: f"PRAGMA synchronous = {level}" for level in ("NORMAL", "FULL", "EXTRA")}
 LONGER_LOG = "PRAGMA wal_autocheckpoint = 4000"  # pages
+DATA_VERSION = "PRAGMA data_version"
 EMPTY_LOG = "PRAGMA wal_checkpoint(TRUNCATE)"
 
 # ------------------------------------------------------------------------------------------- schema
@@ -180,6 +189,10 @@ PUBLISH = (
     "?, ?)"
 )
 FORGET_PUBLISHED = "DELETE FROM workflow_stream WHERE workflow = ? AND number <= ?"
+HAVE_PUBLISHED = """
+SELECT asked.value, (SELECT max(number) FROM workflow_stream WHERE workflow = asked.value) AS last
+FROM json_each(?) AS asked WHERE last IS NOT NULL
+"""
 PUBLISHED = """
 SELECT number, at, step, token, value FROM workflow_stream
 WHERE workflow = ? AND number > ? ORDER BY number LIMIT ?
@@ -287,9 +300,18 @@ LOOK_AGAIN = f"""
 UPDATE workflow_queue SET look = due - iif(due <= ?2, {_AHEAD.format("?1")}, 0)
 WHERE workflow = ?1 AND look > due
 """
-RESULT = """
-SELECT (SELECT value FROM workflow_checkpoint WHERE workflow = ? AND key = 'outcome:'),
-       (SELECT max(reason) FROM workflow_queue WHERE workflow = ?)
+RESULTS = """
+SELECT asked.value, outcome.value,
+       (SELECT max(reason) FROM workflow_queue WHERE workflow = asked.value) AS reason
+FROM json_each(?) AS asked
+LEFT JOIN workflow_checkpoint AS outcome
+    ON outcome.workflow = asked.value AND outcome.key = 'outcome:'
+WHERE outcome.id IS NOT NULL OR reason IS NOT NULL
+"""
+HAVE_ENDED = """
+SELECT asked.value, 1 FROM json_each(?) AS asked
+WHERE EXISTS (SELECT 1 FROM workflow_checkpoint WHERE workflow = asked.value AND key = 'outcome:')
+    OR EXISTS (SELECT 1 FROM workflow_queue WHERE workflow = asked.value AND reason IS NOT NULL)
 """
 FAILED_IN = "SELECT queue FROM workflow_queue WHERE workflow = ? AND reason IS NOT NULL"
 

@@ -1,0 +1,119 @@
+"""Tells the other stores on a file that there was a commit, sooner than their polling would.
+
+A notification is an empty datagram to an abstract Unix socket, so it needs Linux and one network
+namespace, and leaves no file behind. It is only a hint: polling finds what it misses.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import socket
+import sys
+import threading
+import time
+import weakref
+import zlib
+from collections.abc import Callable
+from contextlib import suppress
+
+_ADDRESSES = 64 if sys.platform == "linux" else 0  # a listener takes the first that is free
+_GAP = 4  # after so many free addresses in a row, no more listeners are expected
+_SEARCH_EVERY = 0.1  # seconds between two searches for new listeners, at least
+_BACKLOG = 1_000  # notifications that are read at once, at most
+
+
+class Channel:
+    """Notifications about one topic of one file. A store does not get its own."""
+
+    def __init__(self, path: str, topic: str) -> None:
+        self._prefix = f"\0durable-sqlite/{zlib.crc32(os.fsencode(path)):08x}/{topic}/"
+        self._sockets: dict[int, socket.socket] = {}  # by the number of their address
+        self._own: int | None = None  # the one that is bound; the others are connected
+        self._lock = threading.Lock()
+        self._next_search = 0.0
+        self._loop: asyncio.AbstractEventLoop | None = None  # while it listens
+        weakref.finalize(self, _close_all, self._sockets).atexit = False
+
+    def __repr__(self) -> str:
+        return f"<Channel {self._prefix[1:]!r}>"
+
+    def notify(self) -> None:
+        """Notifies the listeners, without waiting for any. It is thread-safe."""
+        with self._lock:
+            if time.monotonic() >= self._next_search:
+                self._search()
+            for number in self._sockets.keys() - {self._own}:
+                try:
+                    self._sockets[number].send(b"")
+                except BlockingIOError:
+                    pass  # it has notifications that it has not read yet
+                except OSError:
+                    self._sockets.pop(number).close()
+                    self._next_search = 0.0
+
+    def listen(self, loop: asyncio.AbstractEventLoop, callback: Callable[[], None]) -> None:
+        """Calls back after notifications, also for those that came since `stop_listening`."""
+        if self._loop is loop:
+            return
+        self._loop = loop
+        with self._lock:
+            if self._own is None:
+                self._own = next(filter(self._bind, range(_ADDRESSES)), None)
+            if self._own is not None:
+                own = self._sockets[self._own]
+                loop.add_reader(own.fileno(), _receive, own, callback)
+
+    def stop_listening(self) -> None:
+        """Stops calling back. It keeps its address, which the other stores know."""
+        loop, self._loop = self._loop, None
+        if loop is not None and self._own is not None and not loop.is_closed():
+            loop.remove_reader(self._sockets[self._own].fileno())
+
+    def close(self) -> None:
+        """Closes its sockets."""
+        self.stop_listening()
+        with self._lock:
+            _close_all(self._sockets)
+            self._own = None
+
+    def _search(self) -> None:
+        self._next_search = time.monotonic() + _SEARCH_EVERY
+        free = 0
+        for number in range(_ADDRESSES):
+            is_taken = number in self._sockets or self._open(number, socket.socket.connect)
+            free = 0 if is_taken else free + 1
+            if free == _GAP:
+                return
+
+    def _bind(self, number: int) -> bool:
+        return self._open(number, socket.socket.bind)
+
+    def _open(self, number: int, attach: Callable[[socket.socket, str], None]) -> bool:
+        """Binds or connects a new socket to an address, and returns whether that worked."""
+        try:
+            opened = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+        except OSError:
+            return False
+        try:
+            attach(opened, f"{self._prefix}{number}")
+        except OSError:
+            opened.close()
+            return False
+        opened.setblocking(False)
+        if stale := self._sockets.get(number):  # to a listener that has gone
+            stale.close()
+        self._sockets[number] = opened
+        return True
+
+
+def _receive(own: socket.socket, callback: Callable[[], None]) -> None:
+    with suppress(BlockingIOError):
+        for _ in range(_BACKLOG):
+            own.recv(1)
+    callback()
+
+
+def _close_all(sockets: dict[int, socket.socket]) -> None:
+    while sockets:
+        sockets.popitem()[1].close()
