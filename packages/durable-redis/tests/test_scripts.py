@@ -72,7 +72,11 @@ async def test_keys_come_through_keys(
         *("tag", "tags_of", "start", "deliver_or_start", "find", "delete", "discard", "cancel"),
         *("queues", "pause_queue", "give_up", "next_delivery"),
     }
-    assert {name for name, _, keys in touched if keys} >= set(NAMES) - {"now", "ring"}
+    assert {name for name, _, keys in touched if keys} >= set(NAMES) - {
+        "now",
+        "ring",
+        "ended_since",
+    }
 
 
 class _Monitor:

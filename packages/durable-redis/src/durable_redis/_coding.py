@@ -13,6 +13,7 @@ from typing import NamedTuple, TypeAlias, cast
 from durable_core.codec import Coding, Decoded, is_same_value
 from durable_core.contract import CheckpointCodec, Published, Recorded, Torn, Written
 from durable_core.errors import EffectTorn, NotParsed, shortened
+from durable_redis._capacity import ALWAYS_TAKEN, LargeValue
 from durable_redis._connection import Reply
 
 RedisCodec: TypeAlias = CheckpointCodec[str] | CheckpointCodec[bytes]
@@ -82,9 +83,10 @@ class RedisCoding:
         Raises: `NotEncodable`.
         """
         encoded, decoded = self._coding.encode(workflow, key, value)
-        return Encoded(
-            _BYTES + encoded if isinstance(encoded, bytes) else _TEXT + encoded.encode(), decoded
-        )
+        marked = _BYTES + encoded if isinstance(encoded, bytes) else _TEXT + encoded.encode()
+        if len(marked) > ALWAYS_TAKEN:
+            marked = LargeValue.of(marked, workflow, key)
+        return Encoded(marked, decoded)
 
     def none(self, workflow: str, key: str) -> bytes:
         """Returns what is stored for an effect that returns nothing."""

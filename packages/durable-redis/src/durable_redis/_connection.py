@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import TypeAlias, cast
 
 import hiredis
+import redis
 from redis.asyncio.connection import AbstractConnection, DefaultParser
 from redis.asyncio.retry import Retry
 from redis.backoff import NoBackoff
 from redis.exceptions import ConnectionError as RedisConnectionError
 from redis.exceptions import RedisError
 from redis.exceptions import TimeoutError as RedisTimeoutError
+
+from durable_core.errors import Misconfigured
 
 Argument: TypeAlias = bytes | str | int
 Keys: TypeAlias = tuple[bytes, ...]  # of a script; the first one says where on a cluster they are
@@ -106,8 +109,10 @@ class SharedConnection(asyncio.Protocol):
                 await made.connect()  # type: ignore[no-untyped-call]
             writer: asyncio.StreamWriter | None = getattr(made, "_writer", None)
             if writer is None:
-                raise RedisConnectionError(
-                    f"{type(made).__name__} hides its stream, and the store needs it"
+                raise Misconfigured(
+                    f"{type(made).__name__} of redis-py {redis.__version__} does not have its "
+                    "stream in `_writer`, where the store reads it: use redis-py's own connection "
+                    "classes, in a version that durable-redis declares"
                 )
             # What a stream writes to is the transport of a socket, encrypted or not, which can be
             # read as well.
@@ -137,7 +142,7 @@ class SharedConnection(asyncio.Protocol):
             error = RedisConnectionError("the connection was closed before the answer came")
         elif isinstance(error, TimeoutError):
             error = RedisTimeoutError(f"no connection within {self._time_limit:g} s")
-        elif not isinstance(error, (RedisError, OSError)):
+        elif not isinstance(error, (RedisError, OSError, Misconfigured)):
             # of a provider of credentials, for instance
             cause, error = (
                 error,
@@ -212,6 +217,13 @@ def settle(answer: asyncio.Future[Reply], reply: Reply | Exception) -> None:
         answer.exception()  # so that asyncio logs nothing when the caller has gone
     else:
         answer.set_result(reply)
+
+
+def flat(reply: object) -> Reply:
+    """Returns a map, as RESP3 has it, as the list that RESP2 has."""
+    if isinstance(reply, dict):
+        return [part for pair in cast("Mapping[bytes, bytes]", reply).items() for part in pair]
+    return cast("Reply", reply)
 
 
 def packed(*command: Argument) -> bytes:

@@ -18,6 +18,7 @@ from redis.exceptions import (
     AuthenticationError,
     ClusterDownError,
     MasterDownError,
+    MovedError,
     NoScriptError,
     ReadOnlyError,
     RedisClusterException,
@@ -29,12 +30,14 @@ from redis.exceptions import TimeoutError as RedisTimeoutError
 
 from durable_core.errors import Misconfigured
 from durable_core.home import Home
+from durable_redis._capacity import ALWAYS_TAKEN, Capacity
 from durable_redis._connection import (
     Argument,
     ConfirmedConnection,
     Keys,
     Reply,
     SharedConnection,
+    flat,
     packed,
 )
 from durable_redis._scripts import script
@@ -43,7 +46,6 @@ Client: TypeAlias = "Redis | RedisCluster"
 T = TypeVar("T")
 
 LISTENING = 5.0  # seconds for which a reader waits without another look
-_MOST_LISTENERS = 100  # readers that may block on a connection; any further readers poll
 PATIENCE = 10.0  # seconds for which a call is repeated: a restart, a failover, a slot that moves
 _FIRST_PAUSE, _LONGEST_PAUSE = 0.01, 0.5  # seconds between two tries
 _LARGE = 64 * 1024  # bytes of a command that others should not have to wait for
@@ -51,8 +53,8 @@ _TIDYING = 5.0  # seconds that closing waits for what is being put back
 _SCANNED = 1_000  # keys that one SCAN looks at
 _SMALL_WRITE = b"redis.call('SET', KEYS[1], '')"
 
-# Calls that look for work: their callers repeat them, and look elsewhere meanwhile.
-_LOOKING = frozenset({"begin", "next_delivery"})
+# Calls that poll: their callers repeat them, and look elsewhere meanwhile.
+_LOOKING = frozenset({"begin", "next_delivery", "ended_since"})
 # Calls whose replies may be long. They use another connection, so that short calls do not wait for
 # them.
 _LONG = frozenset(
@@ -119,7 +121,8 @@ class Server:
         self._home = Home("this store")
         self._connections: dict[tuple[str, str], SharedConnection] = {}
         self._tidying: set[asyncio.Task[None]] = set()
-        self._idle_listeners = list(range(_MOST_LISTENERS))
+        self._background: set[asyncio.Task[None]] = set()
+        self._capacities: dict[str, Capacity] = {}
         self._is_old = self._is_closed = False
         self._check: Callable[[], Coroutine[object, object, None]] | None = None
         self._checking: asyncio.Task[None] | None = None
@@ -197,7 +200,7 @@ class Server:
         """
         found = set[bytes]()
         is_complete = True
-        for key in await self._key_of_each_node():
+        for key in await self.key_of_each_node():
             cursor = b"0"
             for _ in islice(count(), pages):
                 reply = await self._ask(
@@ -212,7 +215,7 @@ class Server:
             is_complete = is_complete and cursor == b"0"
         return found, is_complete
 
-    async def _key_of_each_node(self) -> list[bytes]:
+    async def key_of_each_node(self) -> list[bytes]:
         """Returns a key for each primary that has slots.
 
         Calls for that key find the primary's successor too.
@@ -231,34 +234,28 @@ class Server:
                 break
         return list(keys.values())
 
-    async def listen(self, stream: bytes, after: int, seconds: float) -> None:
-        """Returns when a stream has an entry after a number, when time is up, or sooner.
+    async def listen(self, name: str, after: Mapping[bytes, int], seconds: float) -> Reply:
+        """Waits for the first entry after a number, in streams of one slot.
 
-        Each caller has its own connection.
+        It blocks the connection of this name, for `LISTENING` seconds at most.
         """
-        if not self._idle_listeners:
-            return await asyncio.sleep(min(seconds, _LONGEST_PAUSE))
-        number = self._idle_listeners.pop()
-        connection = None
+        node = await self._node(next(iter(after))) if self._is_cluster else None
+        connection = self._connection(f"listener {name}", node)
+        milliseconds = max(int(seconds * 1000), 1)
         try:
-            node = await self._node(stream) if self._is_cluster else None
-            connection = self._connection(f"listener {number}", node)
-            milliseconds = max(int(min(seconds, LISTENING) * 1000), 1)
-            await connection.send(
-                packed("XREAD", "COUNT", 1, "BLOCK", milliseconds, "STREAMS", stream, after)
+            return await connection.send(
+                packed(
+                    "XREAD", "COUNT", 1, "BLOCK", milliseconds, "STREAMS", *after, *after.values()
+                )
             )
-            connection = None
-        except (RedisError, RedisClusterException, OSError):
-            await asyncio.sleep(min(seconds, _LONGEST_PAUSE))  # the next look says what is wrong
-        finally:
-            if connection is not None:
-                await connection.aclose()  # the answer may still come
-            self._idle_listeners.append(number)
+        except BaseException:
+            await connection.aclose()  # the answer may still come
+            raise
 
-    async def ask(self, *command: str) -> Reply:
-        """Asks a server about itself; on a cluster any one, as they are assumed to be alike."""
+    async def ask(self, *command: str, key: bytes = b"") -> Reply:
+        """Asks a server about itself; on a cluster the one that has the key, or else any one."""
         self._home.check()
-        return _flat(await self._ask("short", b"", command))
+        return flat(await self._ask("short", key, command))
 
     async def _ask(
         self, purpose: str, key: bytes, command: tuple[Argument, ...], name: str = ""
@@ -280,6 +277,8 @@ class Server:
             connection = None
             try:
                 node = await self._node(key) if self._is_cluster else None
+                if len(data) > ALWAYS_TAKEN:
+                    await self.check_size(key, command, is_repeat=tries > 0)
                 connection = self._connection(purpose, node)
                 if name and name not in connection.known_scripts:
                     connection.known_scripts.add(name)
@@ -291,6 +290,8 @@ class Server:
                 if connection is not None and self._needs_text(connection, name, error):
                     continue
                 tries += 1
+                if isinstance(error, MovedError) and (self._check or name == "prepare"):
+                    self._require_cluster_client(error)
                 if self._is_closed or not _may_pass(error) or (tries > 1 and loop.time() >= last):
                     raise
                 if connection is not None and isinstance(error, (MasterDownError, ReadOnlyError)):
@@ -301,6 +302,24 @@ class Server:
             if isinstance(self.client, RedisCluster):
                 with suppress(RedisError, RedisClusterException, OSError):
                     await self.client.nodes_manager.initialize()  # which node has which slots now
+
+    async def check_size(
+        self, key: bytes, command: tuple[Argument, ...], *, is_repeat: bool = False
+    ) -> None:
+        """Raises `TooLarge` for a command that the key's server would drop the connection for."""
+        node = await self._node(key) if self._is_cluster else None
+        name = "" if node is None else node.name
+        if is_repeat or name not in self._capacities:  # the settings may have been lowered
+            self._capacities[name] = Capacity(lambda: SharedConnection(self._made(node)))
+        await self._capacities[name].check(command)
+
+    def _require_cluster_client(self, moved: MovedError) -> None:
+        if not self._is_cluster:
+            raise Misconfigured(
+                f"the server is a node of a cluster, and {moved.host}:{moved.port} has the store's "
+                "keys: open the store with redis+cluster://HOST:PORT (rediss+cluster:// with "
+                "TLS) or a RedisCluster, and partitions="
+            ) from moved
 
     def _needs_text(self, connection: SharedConnection, name: str, error: Exception) -> bool:
         """Whether a script was refused that would run when its text is sent again."""
@@ -407,8 +426,16 @@ class Server:
         self._tidying.add(task)
         task.add_done_callback(self._tidied)
 
+    def background(self, call: Coroutine[object, object, None], name: str) -> asyncio.Task[None]:
+        """Runs a call until it ends or the store is closed. Its error is ignored."""
+        task = asyncio.create_task(call, name=name)
+        self._background.add(task)
+        task.add_done_callback(self._tidied)
+        return task
+
     def _tidied(self, task: asyncio.Task[None]) -> None:
         self._tidying.discard(task)
+        self._background.discard(task)
         if not task.cancelled():
             task.exception()  # ignored: the cleanup happens another time
 
@@ -431,6 +458,10 @@ class Server:
             for task in late:
                 task.cancel()
         self._is_closed = True
+        for task in self._background:
+            task.cancel()
+        if self._background:
+            await asyncio.wait(self._background)
         for connection in self._connections.values():
             await connection.aclose()
 
@@ -446,18 +477,13 @@ async def _taken_back(task: asyncio.Future[T], take_back: Callable[[T], Awaitabl
         return  # nobody is there to hear it, and what was granted lapses by itself
 
 
-def _flat(reply: object) -> Reply:
-    """Returns a map, as RESP3 has it, as the list that RESP2 has."""
-    if isinstance(reply, dict):
-        return [part for pair in cast("Mapping[bytes, bytes]", reply).items() for part in pair]
-    return cast("Reply", reply)
-
-
 def _may_pass(error: Exception) -> bool:
     """Whether an error may be temporary: one of the connection, a slot or the server's state."""
     if isinstance(error, (AuthenticationError, NotConfirmed)):
         return False
     if str(error).startswith("UNBLOCKED"):  # the primary became a replica during a WAIT
+        return True
+    if "invalid bulk length" in str(error):  # its limit was lowered: the repeat asks for it again
         return True
     return isinstance(error, (*_LOST, *_ELSEWHERE)) or "non local key" in str(error)
 

@@ -39,11 +39,13 @@ from durable_core.keys import (
     storable,
 )
 from durable_redis import _slots, effect
+from durable_redis._capacity import named
 from durable_redis._coding import RedisCodec, RedisCoding, micros, moment, number, parts
 from durable_redis._connection import Argument, Reply
 from durable_redis._deprecated import accepts_workflow_first, check_argument_order, partitions_of
 from durable_redis._describe import describe, prepare
 from durable_redis._format import FormatCheck, with_readable_format
+from durable_redis._readers import Readers
 from durable_redis._server import LISTENING, Client, Server, nonce
 from durable_redis.effect import LuaEffect
 from durable_redis.schema import OF_WORKFLOW, Layout
@@ -86,6 +88,7 @@ class RedisCheckpointer:
         # keys of a script that may touch the queue
         self._count = None if has_queue else OF_WORKFLOW
         self._format = FormatCheck(server, layout, coding, is_split=not has_queue)
+        self._readers = Readers(server, layout.partitions)
         server.check_first(self._format.run)
 
     def __repr__(self) -> str:
@@ -211,8 +214,7 @@ class RedisCheckpointer:
             _message(key),
             str(holder.token),
             "1" if self._coding.is_json else "",
-            effect_.source,
-            *effect_.wire_args(),
+            *(named(one, workflow, key) for one in (effect_.source, *effect_.wire_args())),
         )
         return self._applied(holder, key, parts(reply))
 
@@ -384,7 +386,7 @@ class RedisCheckpointer:
         wait: timedelta = timedelta(0),
         limit: int = 1_000,
     ) -> Sequence[Published[object]]:
-        """Returns the entries after a number; a caller that waits uses its own connection.
+        """Returns the entries after a number, and waits for the first.
 
         Raises: `NotParsed`. [STR-READ]
         """
@@ -397,7 +399,7 @@ class RedisCheckpointer:
             left = deadline - time.monotonic()
             if found or left <= 0:
                 return [self._coding.published(workflow, one) for one in found]
-            await self._server.listen(stream, first - 1, left)
+            await self._readers.wait(self._layout.partition_of(workflow), stream, first - 1, left)
 
     async def enter(
         self, holder: Pass, name: str, step: str, /, *, most: int, keep: timedelta | None = None

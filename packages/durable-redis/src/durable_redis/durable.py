@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import math
 import time
 from collections.abc import Sequence
@@ -48,6 +47,7 @@ from durable_core.keys import (
     storable,
 )
 from durable_core.sealing import reveals
+from durable_redis._capacity import LargeValue
 from durable_redis._catalog import RedisCatalog
 from durable_redis._coding import (
     RedisCodec,
@@ -67,6 +67,7 @@ from durable_redis._listed import check_asked, listed, what_to_leave
 from durable_redis._queues import RedisQueues
 from durable_redis._server import Client, Server, nonce, together
 from durable_redis._starts import EncodedStart, batches, encoded_start
+from durable_redis._watchers import Watchers
 from durable_redis.checkpointer import RedisCheckpointer, entry, message_id
 from durable_redis.effect import LuaEffect
 from durable_redis.scheduler import LEASE, RedisScheduler, receipt_of, seconds_of
@@ -77,7 +78,6 @@ _MOST_TURNS = 100  # of one script
 _MOST_LATE = 256
 _FORGETTING = 30.0  # seconds between two looks for what has expired, at most
 _NOTING = 30.0  # seconds between two notes that a worker asks for work [CAT-WORKERS]
-_FIRST_PAUSE, _LONGEST_PAUSE = 0.02, 1.0  # seconds between two looks of a watch
 
 
 class Closable(Protocol):
@@ -140,7 +140,10 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues):
         self._checkpointer = RedisCheckpointer.within(self._server, self._layout, self._coding)
         self._scheduler = scheduler.within(self._server, self._layout, lease)
         self._owned = list[Closable]()
-        self._ended = asyncio.Event()
+        self._watchers = [
+            Watchers(self._server, self._layout.of_partition(partition), self._read_result)
+            for partition in range(self._layout.partitions)
+        ]
         self._next_forgetting = 0.0  # in monotonic time
         self._last_noted = "", 0.0  # who asked for work when the server last noted it
 
@@ -244,6 +247,9 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues):
         encoded = [encoded_start(self._coding, start) for start in starts]
         if len(encoded) == 1:
             return [await self._start(encoded[0])]
+        for start in encoded:
+            if any(isinstance(argument, LargeValue) for argument in start.arguments):
+                await self._server.check_size(self._layout.of(start.workflow)[0], start.arguments)
         inputs = list[Recorded]()
         for batch in batches(encoded):
             inputs += await together([self._start(start) for start in batch])
@@ -376,7 +382,7 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues):
             raise Fenced(workflow, turn.holder.token, OUTCOME)
         if reply == -2:
             raise Unread(workflow)
-        self._notify_watchers()
+        self._watchers_of(workflow).notify(workflow, has_finished=True)
         return self._coding.recorded(workflow, OUTCOME, mine, reply)
 
     async def restart(self, turn: Turn, value: object, /, *, after: str | None = None) -> None:
@@ -421,7 +427,8 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues):
         next_attempt = turn.delivery.attempt + 1 if attempt is None else attempt
         check_count(next_attempt, 0)
         await self._end("fail", turn, delay, next_attempt, storable(reason), storable(trace))
-        self._notify_watchers()
+        if again_in is None:
+            self._watchers_of(turn.holder.workflow).notify(turn.holder.workflow)
 
     async def hand_back(self, turn: Turn, again_in: timedelta, /) -> None:
         """Ends the pass without counting an attempt; an `again_in` of zero means at once.
@@ -452,6 +459,9 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues):
 
         Raises: `NotParsed`, `EffectTorn`. [DUR-RESULT]
         """
+        return await self._watchers_of(workflow).read(workflow)
+
+    async def _read_result(self, workflow: str) -> Finished[object] | Failed | None:
         outcome, reason = parts(await self._run("result", workflow))
         if isinstance(outcome, bytes):
             return Finished(self._coding.whole(workflow, OUTCOME, outcome))
@@ -460,27 +470,14 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues):
     async def watch(self, workflow: str, wait: timedelta, /) -> None:
         """Returns when the workflow has a result, or after `wait`. [DUR-RESULT]
 
-        An end in this process is seen at once, one in another process after a look: at growing
-        intervals, of a second at most.
+        An end in this process is seen at once, one in another process after a poll: at growing
+        intervals, of a second at most. All watchers of a partition share that poll.
         """
-        deadline, pause = time.monotonic() + check_wait(wait).total_seconds(), _FIRST_PAUSE
-        while True:
-            ended = self._ended
-            if await self.result(workflow) is not None:
-                return
-            left = deadline - time.monotonic()
-            if left <= 0:
-                return
-            try:
-                async with asyncio.timeout(min(pause, left)):
-                    await ended.wait()
-            except TimeoutError:
-                pause = min(pause * 2, _LONGEST_PAUSE)
+        await self._watchers_of(workflow).watch(workflow, check_wait(wait).total_seconds())
 
-    def _notify_watchers(self) -> None:
-        """Wakes those who watch in this process."""
-        self._ended.set()
-        self._ended = asyncio.Event()
+    def _watchers_of(self, workflow: str) -> Watchers:
+        check_workflow(workflow)
+        return self._watchers[self._layout.partition_of(workflow)]
 
     async def describe(self, /) -> Description:
         """Says what the store is and promises now. [DUR-DESCRIBE]"""

@@ -8,5 +8,9 @@
 --@include clock
 --@include records
 --@include wakeups
+local outcome = stored(OUTCOME)
+if outcome then
+  return {outcome, false}
+end
 go_home()
-return {stored(OUTCOME) or false, given_up(ARGV[1]) or false}
+return {false, given_up(ARGV[1]) or false}

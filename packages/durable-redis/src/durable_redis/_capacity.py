@@ -1,0 +1,124 @@
+"""The largest value that a server takes. It drops the connection on which a larger one comes."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Self, cast
+
+from redis.exceptions import ConnectionError as RedisConnectionError
+from redis.exceptions import ResponseError
+
+from durable_core.errors import TooLarge
+from durable_core.sizes import VALUE_REMEDY
+from durable_redis._connection import Argument, Reply, SharedConnection, flat, packed
+
+SETTINGS = ("proto-max-bulk-len", "client-query-buffer-limit")
+_SPARE = 32 * 1024  # bytes of the query buffer for what is read together with a value
+ALWAYS_TAKEN = 1024 * 1024 - _SPARE  # neither setting can be lower than a megabyte
+_PRECISION = 1 / 32  # of a limit that is found by trying
+
+
+class LargeValue(bytes):
+    """An argument that a server may refuse, with what a refusal has to name."""
+
+    workflow: str
+    key: str
+
+    @classmethod
+    def of(cls, data: bytes, workflow: str, key: str) -> Self:
+        """Returns the data with the names."""
+        named = cls(data)
+        named.workflow, named.key = workflow, key
+        return named
+
+
+def named(argument: Argument, workflow: str, key: str) -> Argument:
+    """Returns an argument of a script, as a `LargeValue` if a server may refuse it."""
+    data = _as_bytes(argument)
+    return LargeValue.of(data, workflow, key) if len(data) > ALWAYS_TAKEN else argument
+
+
+class Capacity:
+    """Refuses a command that one server would not take, before it is sent.
+
+    Only what the server takes is remembered, so a setting that was raised counts at once.
+    """
+
+    def __init__(self, connect: Callable[[], SharedConnection]) -> None:
+        self._connect = connect
+        self._taken = ALWAYS_TAKEN
+
+    async def check(self, command: tuple[Argument, ...]) -> None:
+        """Raises `TooLarge` if an argument is larger than the server takes."""
+        largest = max(map(_as_bytes, command), key=len)
+        size = len(largest)
+        if size <= self._taken:
+            return
+        limit = await self._configured()
+        if limit is not None:
+            self._taken = limit
+        else:
+            await self._find_by_trying(size)
+        if size > self._taken:
+            about = "about " if limit is None else ""
+            reason = (
+                f"it has {size:,} bytes, and the server takes {about}{self._taken:,} at most. "
+                f"{VALUE_REMEDY}; or raise the server's {' and '.join(SETTINGS)}"
+            )
+            if isinstance(largest, LargeValue):
+                raise TooLarge(reason, largest.workflow, largest.key)
+            raise TooLarge(reason)
+
+    async def _configured(self) -> int | None:
+        """Returns the limit by the server's settings, or `None` if it does not show them."""
+        try:
+            bulk, buffer = [_value(await self._send("CONFIG", "GET", name)) for name in SETTINGS]
+        except ResponseError:
+            return None
+        return None if bulk is None or buffer is None else min(bulk, buffer - _SPARE)
+
+    async def _find_by_trying(self, size: int) -> None:
+        """Finds out whether the server takes this size and, if not, roughly what it takes."""
+        if await self._takes(size):
+            self._taken = max(self._taken, size)
+            return
+        taken, refused = min(self._taken, size - 1), size
+        while refused - taken > taken * _PRECISION:
+            tried = min(taken * 2, (taken + refused) // 2)
+            if await self._takes(tried):
+                taken = tried
+            else:
+                refused = tried
+        self._taken = taken
+
+    async def _takes(self, size: int) -> bool:
+        """Sends so many bytes to a script that ignores them.
+
+        They count as refused if that fails twice while the server goes on answering.
+        """
+        for _ in range(2):
+            try:
+                await self._send("EVAL", "return 1", 0, bytes(size))
+            except (RedisConnectionError, ResponseError):
+                await self._send("EVAL", "return 1", 0)  # in an outage this raises
+            else:
+                return True
+        return False
+
+    async def _send(self, *command: Argument) -> Reply:
+        """Sends a command on a connection of its own: other calls must not be lost with it."""
+        connection = self._connect()
+        try:
+            return await connection.send(packed(*command))
+        finally:
+            await connection.aclose()
+
+
+def _as_bytes(argument: Argument) -> bytes:
+    return argument if isinstance(argument, bytes) else str(argument).encode()
+
+
+def _value(reply: Reply) -> int | None:
+    """Returns the number in a reply of CONFIG GET for one setting."""
+    found = cast("Sequence[bytes]", flat(reply))
+    return int(found[1]) if found else None

@@ -1,0 +1,134 @@
+"""How callers wait for results, at a cost that does not depend on how many of them wait."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
+from typing import TypeAlias
+
+from durable_core.contract import Failed, Finished
+from durable_redis._coding import number, parts, text
+from durable_redis._connection import Argument, Keys
+from durable_redis._server import Server
+
+Result: TypeAlias = Finished[object] | Failed | None
+
+_FIRST_PAUSE, _LONGEST_PAUSE = 0.02, 1.0  # seconds between two polls
+_FEWEST_NAMES, _MOST_NAMES = 100, 10_000  # that one poll may return
+
+
+class Watchers:
+    """Those who wait for the workflows of one partition to end. [DUR-RESULT]
+
+    An end in this process wakes the watchers of that workflow at once. For other processes, one
+    task asks which workflows have ended since it last asked. That needs no write and no channel,
+    and it sees the workers of every release.
+
+    A subscription is a future. Its result is `True` if the workflow has finished, and `False` if
+    the subscriber has to read the result and subscribe again.
+    """
+
+    def __init__(
+        self, server: Server, keys: Keys, read: Callable[[str], Awaitable[Result]]
+    ) -> None:
+        self._server, self._keys, self._read = server, keys, read
+        self._subscribed: dict[str, set[asyncio.Future[bool]]] = {}
+        # the subscription of the last read that found no result, for the `watch` that follows it
+        self._kept: tuple[str, asyncio.Future[bool]] | None = None
+        self._polling: asyncio.Task[None] | None = None
+        self._last_joined = 0.0  # in monotonic time
+        self._joined = asyncio.Event()
+
+    async def read(self, workflow: str) -> Result:
+        """Reads the result of a workflow. A `watch` that follows does not have to read it again."""
+        # before the read, so that no end after it is missed
+        ended: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
+        self._subscribed.setdefault(workflow, set()).add(ended)
+        try:
+            found = await self._read(workflow)
+        except BaseException:
+            self._unsubscribe(workflow, ended)
+            raise
+        if found is None:
+            self._drop_kept()
+            self._kept = workflow, ended
+        else:
+            self._unsubscribe(workflow, ended)
+        return found
+
+    async def watch(self, workflow: str, seconds: float) -> None:
+        """Returns when a workflow has a result, or after so many seconds."""
+        self._last_joined = time.monotonic()
+        deadline = self._last_joined + seconds
+        self._joined.set()
+        while (left := deadline - time.monotonic()) > 0:
+            if self._kept is not None and self._kept[0] == workflow and not self._kept[1].done():
+                (_, ended), self._kept = self._kept, None
+                if await self._wait(workflow, ended, left):
+                    return
+            elif await self.read(workflow) is not None:
+                return
+
+    async def _wait(self, workflow: str, ended: asyncio.Future[bool], seconds: float) -> bool:
+        """Waits for a subscription, and says whether the workflow has finished."""
+        if self._polling is None or self._polling.done():
+            self._polling = self._server.background(self._poll(), "durable-redis watchers")
+        timer = ended.get_loop().call_later(seconds, _settle, ended, False)
+        try:
+            return await ended
+        finally:
+            timer.cancel()
+            self._unsubscribe(workflow, ended)
+
+    def notify(self, workflow: str, *, has_finished: bool = False) -> None:
+        """Wakes the watchers of a workflow."""
+        for ended in self._subscribed.pop(workflow, ()):
+            _settle(ended, has_finished)
+
+    def _unsubscribe(self, workflow: str, ended: asyncio.Future[bool]) -> None:
+        subscribed = self._subscribed.get(workflow)
+        if subscribed is not None:
+            subscribed.discard(ended)
+            if not subscribed:
+                del self._subscribed[workflow]
+
+    def _drop_kept(self) -> None:
+        if self._kept is not None:
+            self._unsubscribe(*self._kept)
+            self._kept = None
+
+    async def _poll(self) -> None:
+        since: Argument = ""
+        try:
+            while True:
+                await self._pause()
+                self._drop_kept()
+                if not self._subscribed:
+                    return
+                most = min(max(len(self._subscribed), _FEWEST_NAMES), _MOST_NAMES)
+                clock, names = parts(await self._server.run("ended_since", self._keys, since, most))
+                since = number(clock)
+                self._notify_all(self._subscribed if names is None else map(text, parts(names)))
+        finally:  # after an error each watcher reads by itself, and gets the error if it lasts
+            self._notify_all(self._subscribed)
+
+    def _notify_all(self, workflows: Iterable[str]) -> None:
+        for workflow in list(workflows):
+            self.notify(workflow)
+
+    async def _pause(self) -> None:
+        """Waits as long as the newest watcher has waited, within limits, or until another joins."""
+        self._joined.clear()
+        longer = min(time.monotonic() - self._last_joined, _LONGEST_PAUSE) - _FIRST_PAUSE
+        if longer > 0:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(longer):
+                    await self._joined.wait()
+        await asyncio.sleep(_FIRST_PAUSE)
+
+
+def _settle(ended: asyncio.Future[bool], has_finished: bool) -> None:
+    if not ended.done():
+        ended.set_result(has_finished)
