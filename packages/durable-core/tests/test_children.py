@@ -470,5 +470,5 @@ async def test_child_that_told_its_end_ends_whatever_interrupts_its_worker() -> 
     assert (await result(durable, "reader/1", int), passes, sent[:2]) == (
         Finished(0),
         1,
-        [None, None],
+        ["", ""],
     )

@@ -18,6 +18,7 @@ from durable_core import (
     workflows,
 )
 from durable_core._engine import fan_out
+from durable_core._engine.records import Records
 
 
 @pytest.fixture(params=[pytest.param(50, id="no groups"), pytest.param(2, id="groups")])
@@ -136,3 +137,29 @@ async def test_a_child_runs_and_is_revived_in_its_queue():
     await revive(shop.store, "parent")
     await settle()
     assert await shop.result("parent") == Finished(9)
+
+
+@pytest.mark.slow
+async def test_ten_times_the_children_load_about_ten_times_the_records(monkeypatch):
+    """RUN-CHILDREN: also when they end one by one, and each wakeup replays."""
+    loaded = []
+    real = Records.__init__
+
+    def counting(self, checkpointer, claim, records, observer):
+        loaded[-1] += len(records)
+        real(self, checkpointer, claim, records, observer)
+
+    async def child(run: Run):
+        await run.sleep("work", HOUR + await run.input(int) * HOUR / 10_000)
+
+    async def parent(run: Run):
+        await run.children("item", "child", range(await run.input(int)), returns=object)
+
+    monkeypatch.setattr(Records, "__init__", counting)
+    for count in 100, 1_000:
+        loaded.append(0)
+        shop = Shop()
+        await start(shop.store, "parent", count)
+        while await shop.result("parent") is None:
+            await shop.settle({"parent": parent, "child": child}, HOUR / 3)
+    assert loaded[1] < 15 * loaded[0]

@@ -150,7 +150,7 @@ async def test_a_child_has_the_priority_of_its_parent():
         ({"delay": -HOUR}, "delay"),
         ({"deadline": 5}, "deadline"),
         ({"deadline": timedelta(0)}, "deadline"),
-        ({"deadline": datetime(2030, 1, 1)}, "time zone"),
+        ({"deadline": datetime(2030, 1, 1)}, "deadline"),
         ({"queue": ""}, "queue"),
         ({"ahead": 1}, "ahead"),
         ({"tags": ["a"]}, "tags"),

@@ -21,6 +21,12 @@ async def deliver(
     if is_signal(message):
         reason = "a dict with the key 'durable:signal' or 'durable:signals' is kept for signals"
         raise NotEncodable(reason, workflow, keys.INBOX)
+    if options.get("deadline") is not None:
+        # a run that begins for an unread message would have the deadline of the run before it
+        raise TypeError(
+            f"the message to workflow {workflow!r} was given deadline=, which cannot hold for each "
+            "run that messages start: give run.receive() a timeout"
+        )
     if envelope.start is not NO_START:
         start = describe_start(workflow, envelope.start, options, by_message=True)
         starter = starter_of(client, "start= with a message")

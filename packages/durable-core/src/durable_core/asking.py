@@ -76,7 +76,7 @@ async def ask(
         once: An idempotency key: calls with the same one deliver one message, and get one reply.
         timeout: How long to wait for the reply.
         start: An input, to start the workflow unless it is running, as in `send`.
-        **options: With `start`, the options of `durable_core.start`.
+        **options: With `start`, the options of `durable_core.start` except `deadline`.
 
     Returns:
         The reply.

@@ -227,7 +227,7 @@ async def send(
         once: An idempotency key: calls with the same one deliver one message.
         start: An input. In the same commit, a workflow that is unknown or has finished is started
             with it. A new run replaces the records and the result of the last one.
-        **options: With `start`, the options of `durable_core.start`.
+        **options: With `start`, the options of `durable_core.start` except `deadline`.
 
     Raises:
         NotAsked: The workflow has failed or, without `start`, is unknown or has finished.

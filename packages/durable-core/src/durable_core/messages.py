@@ -10,10 +10,10 @@ from typing import Final
 
 from durable_core._plain_form import is_dict
 from durable_core.contract import Value
+from durable_core.keys import REPLY
 
 __all__ = [
     "NO_START",
-    "REPLIES",
     "Envelope",
     "is_envelope",
     "message_in",
@@ -21,8 +21,6 @@ __all__ = [
     "replies_of",
 ]
 
-REPLIES: Final = "durable:reply/"
-"""How the ids of replies begin."""
 _MESSAGE = "durable:message"
 
 
@@ -75,7 +73,7 @@ def message_in(record: object) -> object:
 
 def replies_of(workflow: str) -> str:
     """Returns how the ids of one workflow's replies begin."""
-    return f"{REPLIES}{_digest(workflow)}/"
+    return f"{REPLY}{_digest(workflow)}/"
 
 
 def _digest(text: str) -> str:

@@ -1,12 +1,12 @@
 """Forks: a new workflow begins with what another one had recorded before one of its steps."""
 
 from collections.abc import Collection, Mapping
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import TypeVar, cast
 
 from durable_core import keys, status
 from durable_core.codec import first_by_value
-from durable_core.contract import Catalog, Durable, Failed, Finished, Listed, Torn, Written
+from durable_core.contract import Catalog, Durable, Failed, Finished, Listed, Tags, Torn, Written
 from durable_core.deprecation import current_store
 from durable_core.errors import EffectTorn, shortened
 from durable_core.history import attempt_key, call_of, child_end_key, exhausted_key, format_1_keys
@@ -17,6 +17,8 @@ from durable_flow._fork_order import closing_note
 __all__ = ["fork"]
 
 E = TypeVar("E")
+
+_MOMENT = timedelta(milliseconds=1)
 
 # prefixes of the keys that hold a call's result
 _RESULT_PREFIXES = ("", keys.FAILED, keys.SLEEP, keys.CLOCK, keys.READ)
@@ -41,6 +43,8 @@ async def fork(durable: Durable[E], source: str, new: str, /, *, before: str) ->
     [RUN-FORK-ORDER] Up to the fork point the new workflow takes the same path: it has the order of
         parallel calls, what `run.patched` answered, and the mark of data format 1. After that point
         it is free. `life:fork` tells copied results of steps from answers.
+    [RUN-FORK-OPTIONS] The new workflow has the tags that the source has now. It has none of its
+        delay, deadline and priority, and a step that runs again has no checkpoint.
 
     Args:
         durable: The store. The new workflow runs in its queue.
@@ -82,7 +86,25 @@ async def fork(durable: Durable[E], source: str, new: str, /, *, before: str) ->
         raise ValueError(
             f"{new!r} was written by somebody else meanwhile: fork into an id of its own"
         )
+    await _copy_tags(durable, source, new)
     await durable.scheduler.make_due(new)
+
+
+async def _copy_tags(durable: Durable[E], source: str, new: str) -> None:
+    if not isinstance(durable, Tags):
+        return
+    tags = list((await durable.tags_of(source)).items())
+    if not tags:
+        return
+    # A lapsed claim can still write. So if this process dies, the claim holds up nobody.
+    holder = await durable.checkpointer.claim(new, _MOMENT, _MOMENT)
+    if holder is None:  # a worker has it, so an earlier call has got past this point
+        return
+    try:
+        for first in range(0, len(tags), keys.MAX_TAGS):
+            await durable.tag(holder, dict(tags[first : first + keys.MAX_TAGS]))
+    finally:
+        await durable.checkpointer.release(holder)
 
 
 def copied_before(

@@ -120,3 +120,8 @@ def _(real, queued):
 @breaks("RUN-DEBOUNCE", "durable_core.run:Run.receive", "a pause of any length ends the burst")
 def _(real, run, key, returns, *, after, timeout=None):
     return real(run, key, returns, after=after, timeout=timeout and timeout / 10)
+
+
+@breaks("RUN-FORK-OPTIONS", "durable_flow.fork:_copy_tags", "a fork has no tags")
+async def _(real, durable, source, new) -> None:
+    return None

@@ -18,6 +18,7 @@ from durable_core.history import (
     attempt_key,
     attempt_keys,
     call_of,
+    checkpoint_key,
     child_end_key,
     child_failure_kind,
     format_1_keys,
@@ -25,6 +26,7 @@ from durable_core.history import (
     read_attempt,
     read_outcome,
 )
+from durable_core.starting import start_note
 
 Kind: TypeAlias = Literal["step", "answer", "message", "sleep", "child", "work", "failure"]
 
@@ -202,7 +204,30 @@ class _RowReader:
     def recorded_rows(self) -> list[Row]:
         """Returns a row for each call that has left a record."""
         rows = (self._row(key, written) for key, written in self._history.items())
-        return [row for row in rows if row is not None]
+        return [*self._start_rows(), *(row for row in rows if row is not None)]
+
+    def _start_rows(self) -> list[Row]:
+        """Returns the rows of the delay and the deadline that the workflow was started with."""
+        started = self.written_at(keys.STARTED)
+        if started is None:
+            return []
+        note = start_note(self.values)
+        dues = {"delayed start": started + note.delay} if note.delay else {}
+        deadline = note.deadline_after(started)
+        end = self.written_at(keys.OUTCOME)
+        if deadline is not None and (end is None or deadline <= end):
+            dues["deadline of the workflow"] = deadline
+        return [
+            Row(name, "sleep", started, due if due <= self._now else end, due)
+            for name, due in dues.items()
+        ]
+
+    def _checkpoint_row(self, key: str, written: Written) -> Row | None:
+        """Returns a row for the last checkpoint of a step that has no result yet."""
+        number, _, step = key.removeprefix(keys.CHECKPOINT).partition(":")
+        if step in self._history or checkpoint_key(step, int(number) + 1) in self._history:
+            return None
+        return Row(f"{step}: checkpoint", "step", written.at, written.at, written=written)
 
     def wait_row(self, wait: Wait) -> Row:
         """Returns the row of something that the workflow waits for now."""
@@ -213,6 +238,8 @@ class _RowReader:
         """Returns the row that a record stands for, or `None` if it belongs to another row."""
         if key in self.of_format_1 and keys.is_former_name(key):
             return self._result_row(key, written)
+        if key.startswith(keys.CHECKPOINT):
+            return self._checkpoint_row(key, written)
         call = call_of(key)
         if key.startswith(keys.SLEEP):
             return self._sleep_row(key, written)

@@ -130,6 +130,6 @@ async def _ids_to_check(store: Store, prefix: str, *, finished: bool) -> AsyncIt
     for state in states:
         if state != "finished" or finished:
             async for one in queries.all_in(store, state, prefix):
-                if one.workflow not in seen and not one.workflow.startswith(keys.SCHEDULE):
+                if one.workflow not in seen and not one.workflow.startswith(keys.OWN_WORKFLOWS):
                     seen.add(one.workflow)
                     yield one.workflow

@@ -67,6 +67,23 @@ def resolve_child(
     return cast("str", workflow), args[0] if args else None, returns  # the call checks the id
 
 
+def resolve_children(
+    key: str, workflow: object, items: list[object], returns: Parser[object]
+) -> tuple[str, Parser[object]]:
+    """Returns the name and the parser that the arguments of `Run.children` stand for."""
+    if hasattr(workflow, "workflow_name"):
+        typed = cast("TypedWorkflow[object, object]", workflow)  # by that attribute
+        for number, item in enumerate(items):
+            typed.check_input(f"{typed.workflow_name}/…/{number}", item)
+        return typed.workflow_name, typed.returns if returns is NOT_GIVEN else returns
+    if callable(workflow) or returns is NOT_GIVEN:
+        raise Misconfigured(
+            f"write run.children({key!r}, name, items, returns=type), or run.children({key!r}, "
+            "function, items) for a function with `@workflow`"
+        )
+    return cast("str", workflow), returns  # the call checks the name
+
+
 def check_body(body: object) -> None:
     """Refuses a function whose signature shows that it needs the decorator."""
     if not isinstance(body, FunctionType):

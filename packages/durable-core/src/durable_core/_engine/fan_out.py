@@ -23,7 +23,6 @@ from durable_core.contract import E_contra
 from durable_core.errors import StepFailed, Suspended
 from durable_core.parsing import Parser, parsed
 
-GROUPS = "durable:children"  # the name in the ids of groups
 _MOST_CHILDREN = 50
 
 
@@ -142,7 +141,7 @@ class FanOut(Generic[E_contra]):
         key = f"{self._key}, group {part.numbers[0]}"
         try:
             ends = await self._children.call(
-                key, self._child_id(GROUPS, key), part.as_input(), None
+                key, self._child_id(keys.GROUP, key), part.as_input(), None
             )
         except StepFailed as failed:
             self._note_failure(positions, failed)

@@ -5,6 +5,7 @@ from functools import partial
 from typing import Generic
 
 from durable_core import keys
+from durable_core._engine.bodies import resolve_children
 from durable_core._engine.children import Children
 from durable_core._engine.fan_out import Batch, FanOut, describe_batch
 from durable_core._engine.replay import Replay
@@ -41,7 +42,7 @@ class Patterns(Generic[E_contra]):
     async def children(
         self,
         key: str,
-        name: str,
+        workflow: object,
         items: Iterable[object],
         returns: Parser[object],
         at_once: int,
@@ -49,9 +50,7 @@ class Patterns(Generic[E_contra]):
         return_failures: bool,
     ) -> list[object]:
         """Implements `Run.children`."""
-        prefix = f"{self.child_id(name, key)}/"
         self._replay.not_awaited.pop(key, None)
-        check_parser(returns)
         keys.check_limit(at_once, "at_once")
         if queue is not None:
             keys.check_name(queue, f"the queue of {key!r}", workflow=self._workflow)
@@ -60,7 +59,11 @@ class Patterns(Generic[E_contra]):
                 f"run.children({key!r}, ...) was given a set, which has another order in each "
                 "process: write sorted(items)"
             )
-        batch = describe_batch(key, prefix, list(items), at_once, queue or "", return_failures)
+        listed = list(items)
+        name, returns = resolve_children(key, workflow, listed, returns)
+        check_parser(returns)
+        prefix = f"{self.child_id(name, key)}/"
+        batch = describe_batch(key, prefix, listed, at_once, queue or "", return_failures)
         if f"{keys.CHILD}{key} 0" not in self._records:  # refuses an item before any child starts
             self._records.as_stored(key, batch.items)
         return await FanOut(self._replay, self._children, self.child_id, batch).results(returns)

@@ -65,13 +65,12 @@ class Finalizer(Generic[E]):
     async def _prepare_finish(self, finish: Finish, records: Records[E]) -> Finish:
         """Cancels the children and notifies the parent. [RUN-CHILD]
 
-        After that the end is final: a late message does not make the workflow run again.
+        After that the end is final: the same run does not read a late message.
         """
-        seen = None if self._pass is None else self._pass.waits.seen
         if finish.has_unread:
             await records.refresh()
-        if may_run_again(records, seen):
-            return await self._finish_or_run_again(finish, records, seen)
+        if may_run_again(records):
+            return await self._finish_or_run_again(finish, records)
         if finish.has_unread:
             self._log_unread()
             finish = replace(finish, seen=None, has_unread=False)
@@ -84,18 +83,17 @@ class Finalizer(Generic[E]):
             # should this worker die now, the next pass reads no more than this one
             await self._pass.record_empty_reads()
         await self._end_family(finish, records)
-        return replace(finish, seen=None)
+        return finish
 
     async def _end_family(self, finish: Finish, records: Records[E]) -> None:
         reason = "the workflow that started it has ended"
         await cancel_children(self._settings.durable, records, reason)
         await self._parent.report(Finished(finish.value))
 
-    async def _finish_or_run_again(
-        self, finish: Finish, records: Records[E], seen: str | None
-    ) -> Finish:
+    async def _finish_or_run_again(self, finish: Finish, records: Records[E]) -> Finish:
         """Is `_prepare_finish` for a workflow that messages start. [RUN-SEND-UNREAD]"""
         active = self._pass
+        seen = None if active is None else active.waits.seen
         has_family = self._parent.is_waiting or bool(records.children())
         if has_family or active is None:
             await records.refresh()

@@ -22,11 +22,11 @@ class NextRun(Value):
     after: str
 
 
-def may_run_again(records: Records[E], seen: str | None) -> bool:
-    """Returns whether a message has started the workflow, or an unread one can."""
+def may_run_again(records: Records[E]) -> bool:
+    """Returns whether the workflow gets messages with `start=`, as far as its records show."""
     if start_note(records).by_message:
         return True
-    return any(_start_of(records, entry) is not NO_START for entry in records.entries(seen))
+    return any(_start_of(records, entry) is not NO_START for entry in records.entries(None))
 
 
 async def next_run(records: Records[E], seen: str | None) -> NextRun | None:

@@ -13,14 +13,13 @@ from typing import Generic, NamedTuple, cast
 
 from durable_core._backoff import while_function_is_missing
 from durable_core._engine.bodies import check_body
-from durable_core._engine.fan_out import GROUPS
 from durable_core._failure_report import reason_of
 from durable_core._worker.decisions import HandBack
 from durable_core._worker.settings import Bodies, Body, WorkerSettings
 from durable_core.contract import E, Listed
 from durable_core.errors import Misconfigured, shortened
 from durable_core.events import log
-from durable_core.keys import SCHEDULE
+from durable_core.keys import GROUP, SCHEDULE
 from durable_core.run import Run
 
 # A stored format, not a message to reword: the reason is all that a catalog keeps about a
@@ -63,7 +62,7 @@ class Router(Generic[E]):
         if workflow.startswith(SCHEDULE):
             return self._for_schedules()
         name = _name_of(workflow)
-        if name == GROUPS:
+        if name == GROUP:
             return _run_group
         body = self._for_all or self._by_name.get(name)
         if body is None and name == workflow:

@@ -31,7 +31,7 @@ async def apply_start_options(records: Records[E]) -> Pause | None:
     begins = started + note.delay
     if not note.delay or begins <= records.claim.now():
         return None
-    return Pause(begins, (Wait("time", keys.STARTED, begins),), "sleeping")
+    return Pause(begins, (Wait("time", "delayed start", begins),), "sleeping")
 
 
 async def _started_at(records: Records[E]) -> datetime:
