@@ -24,6 +24,7 @@ from durable_core._engine.records import Records
 @pytest.fixture(params=[pytest.param(50, id="no groups"), pytest.param(2, id="groups")])
 def most(request, monkeypatch):
     monkeypatch.setattr(fan_out, "_MOST_CHILDREN", request.param)
+    monkeypatch.setattr(fan_out, "_IN_SEQUENCE", 2)
     return request.param
 
 

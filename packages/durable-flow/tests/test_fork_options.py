@@ -35,6 +35,7 @@ async def test_a_fork_has_the_tags_and_no_other_option():
 
 async def test_typed_children_keep_their_types_through_groups(monkeypatch):
     monkeypatch.setattr(fan_out, "_MOST_CHILDREN", 2)
+    monkeypatch.setattr(fan_out, "_IN_SEQUENCE", 2)
     days = [datetime(2030, 1, day, tzinfo=ZoneInfo("Asia/Tokyo")) for day in range(1, 6)]
 
     @workflow

@@ -24,6 +24,8 @@ from durable_core.errors import StepFailed, Suspended
 from durable_core.parsing import Parser, parsed
 
 _MOST_CHILDREN = 50
+# Where children run one after the other, small groups cost no concurrency, and replay less.
+_IN_SEQUENCE = 10
 
 
 class _Settings(TypedDict):
@@ -102,12 +104,12 @@ class FanOut(Generic[E_contra]):
             positions = iter(range(count))
             await _run_all([self._run_items(positions) for _ in range(at_once)])
         elif at_once == 1:
-            size = max(_MOST_CHILDREN, ceil(count / _MOST_CHILDREN))
+            size = max(_IN_SEQUENCE, ceil(count / _IN_SEQUENCE))
             for first in range(0, count, size):
                 await self._run_group(slice(first, first + size), 1)
         else:
             # every group takes items from all over the list, so that the first ones begin first
-            groups = min(at_once, _MOST_CHILDREN, ceil(count / _MOST_CHILDREN))
+            groups = _count_groups(count, at_once)
             shares = [len(range(first, at_once, groups)) for first in range(groups)]
             parts = [slice(first, None, groups) for first in range(groups)]
             await _run_all(list(map(self._run_group, parts, shares)))
@@ -161,6 +163,17 @@ def describe_batch(
     keys.check_workflow(f"{prefix}{len(items)}")
     settings = _Settings(key=key, prefix=prefix, queue=queue, return_failures=return_failures)
     return Batch(settings, range(len(items)), items, at_once)
+
+
+def _count_groups(items: int, at_once: int) -> int:
+    """Returns among how many parallel groups to divide items.
+
+    The groups get equally many, so the smallest share of `at_once` sets the pace: it should divide
+    evenly. After that, the number should be near to what makes further groups unnecessary.
+    """
+    needed = ceil(items / _MOST_CHILDREN)
+    possible = range(2, min(at_once, _MOST_CHILDREN) + 1)
+    return min(possible, key=lambda groups: (at_once % groups, abs(groups - needed)))
 
 
 async def _run_all(branches: Sequence[Coroutine[object, object, None]]) -> None:
