@@ -10,9 +10,12 @@ nav:
   - First workflow: tutorial/first-workflow.md
   - Guide:
       - Steps and retries: how-to/steps.md
+      - Long steps: how-to/long-steps.md
+      - Start options: how-to/starting.md
       - Many at once: how-to/many-at-once.md
       - Determinism: how-to/determinism.md
       - Waiting and approvals: how-to/waiting.md
+      - Requests, actors and debounce: how-to/requests.md
       - Where is my workflow?: how-to/status.md
       - Cancelling: how-to/cancelling.md
       - Children and endless loops: how-to/children.md
@@ -26,12 +29,17 @@ nav:
       - Testing: how-to/test-a-body.md
       - Deploying: how-to/deploying.md
       - Versioning workflows: how-to/versioning.md
+      - Retention: how-to/retention.md
       - Encryption: how-to/encryption.md
       - Upgrading: how-to/upgrading.md
       - Your own queue: how-to/own-queue.md
       - Questions of a night shift: how-to/night-shift.md
       - Traces, metrics, health: how-to/telemetry.md
       - The same from code: how-to/operate.md
+  - Migrating:
+      - Coming from Celery: how-to/from-celery.md
+      - Coming from Temporal: how-to/from-temporal.md
+      - Coming from DBOS: how-to/from-dbos.md
   - Databases:
       - SQLite: how-to/sqlite.md
       - Postgres: how-to/postgres.md

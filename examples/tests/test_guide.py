@@ -270,7 +270,7 @@ async def test_eight_stays_eight_when_the_clocks_change(
 
     async def report(day: datetime) -> None:
         days.append(day.isoformat())
-        assert timedelta(0) <= clock.now() - day <= timedelta(minutes=10) or day.day == 24
+        assert timedelta(0) <= clock.now() - day <= timedelta(minutes=10)
 
     page["report"] = report
     for _ in range(2):
@@ -283,7 +283,7 @@ async def test_eight_stays_eight_when_the_clocks_change(
         "2026-10-25T08:00:00+01:00",
         "2026-10-26T08:00:00+01:00",
     ]
-    assert days[3:] == ["2026-12-24T08:00:00+00:00", "2026-10-27T08:00:00+01:00"]
+    assert days[3:] == ["2026-10-27T08:00:00+01:00"]
 
 
 async def test_no_more_than_five_pages_are_read_at_once(durable: MemoryDurable) -> None:
