@@ -151,6 +151,10 @@ class Server:
             await self.check()
         return await self._ask("long", key, (command, key, *arguments))
 
+    def check_home(self) -> None:
+        """Refuses a call from another process, thread or event loop. [ANY-HOME]"""
+        self._home.check()
+
     def check_first(self, check: Callable[[], Coroutine[object, object, None]]) -> None:
         """Makes `run` and `read` wait until a check has succeeded.
 

@@ -43,6 +43,7 @@ class Watchers:
 
     async def read(self, workflow: str) -> Result:
         """Reads the result of a workflow. A `watch` that follows does not have to read it again."""
+        self._server.check_home()
         # before the read, so that no end after it is missed
         ended: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
         self._subscribed.setdefault(workflow, set()).add(ended)
@@ -60,6 +61,7 @@ class Watchers:
 
     async def watch(self, workflow: str, seconds: float) -> None:
         """Returns when a workflow has a result, or after so many seconds."""
+        self._server.check_home()
         self._last_joined = time.monotonic()
         deadline = self._last_joined + seconds
         self._joined.set()

@@ -244,6 +244,7 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues):
 
         Raises: `NotEncodable`.
         """
+        self._server.check_home()
         encoded = [encoded_start(self._coding, start) for start in starts]
         if len(encoded) == 1:
             return [await self._start(encoded[0])]
