@@ -3,7 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
-from contextlib import AbstractContextManager, ExitStack, asynccontextmanager
+from contextlib import (
+    AbstractContextManager,
+    ExitStack,
+    asynccontextmanager,
+)
 from typing import ClassVar
 
 import psycopg
@@ -11,7 +15,9 @@ from psycopg import AsyncConnection, AsyncCursor
 from psycopg.rows import TupleRow
 from psycopg_pool import AsyncConnectionPool
 
+from conformance.harnesses.applications import on_postgres
 from durable_conformance import Application, Effects, Harness, Hook, Meter, Opening, servers
+from durable_conformance.harness import BlockingApplication
 from durable_core.contract import Client, Durable
 from durable_postgres import PostgresCheckpointer, PostgresDurable, PostgresScheduler, SqlEffect
 from durable_postgres.schema import made, printed
@@ -264,6 +270,9 @@ class PostgresHarness(Harness[SqlEffect]):
                 await connection.set_isolation_level(psycopg.IsolationLevel.READ_COMMITTED)
                 yield PostgresApplication(durable, connection)
                 await connection.rollback()
+
+    def blocking_application(self, at: Opening, /) -> AbstractContextManager[BlockingApplication]:
+        return on_postgres(at.address, ADD)
 
     @asynccontextmanager
     async def mismatched(self, at: Opening, /) -> AsyncGenerator[Callable[[], object]]:

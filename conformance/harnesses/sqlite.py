@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import AsyncGenerator, Callable, Mapping
-from contextlib import asynccontextmanager, closing
+from contextlib import AbstractContextManager, asynccontextmanager, closing
 from datetime import timedelta
 from pathlib import Path
 from typing import ClassVar
 
+from conformance.harnesses.applications import on_sqlite
 from durable_conformance import Application, Effects, Harness, Hook, Meter, Opening
+from durable_conformance.harness import BlockingApplication
 from durable_core.contract import Client, Durable
 from durable_split import SplitDurable
 from durable_sqlite import (
@@ -206,6 +208,9 @@ class SqliteHarness(Harness[SqliteEffect]):
         with closing(sqlite3.connect(path_of(at), isolation_level=None)) as connection:
             connection.execute("BEGIN IMMEDIATE")
             yield BUSY * 2
+
+    def blocking_application(self, at: Opening, /) -> AbstractContextManager[BlockingApplication]:
+        return on_sqlite(path_of(at), ADD)
 
     @asynccontextmanager
     async def mismatched(self, at: Opening, /) -> AsyncGenerator[Callable[[], object]]:

@@ -79,7 +79,9 @@ async def test_joined_needs_an_open_transaction(
     await connection.set_isolation_level(IsolationLevel.REPEATABLE_READ)
     with pytest.raises(Misconfigured, match="READ COMMITTED"):
         await durable.joined(connection).arrive("w", "k", 1)
-    with pytest.raises(Misconfigured, match=r"an AsyncConnection of psycopg, not builtins\.object"):
+    with pytest.raises(
+        Misconfigured, match=r"takes a connection of psycopg.*, not builtins\.object"
+    ):
         joined(durable, object())
 
 

@@ -105,7 +105,9 @@ async def test_joined_refuses_a_connection_without_a_transaction(
     with pytest.raises(Misconfigured, match="transaction open"):
         await client.arrive("w", "k", 1)
     assert await durable.workflows() == []
-    with pytest.raises(Misconfigured, match=r"takes a sqlite3\.Connection, not builtins\.object"):
+    with pytest.raises(
+        Misconfigured, match=r"takes a connection of sqlite3.*, not builtins\.object"
+    ):
         joined(durable, object())
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import inspect
 import sys
 from collections.abc import Awaitable, Callable, Mapping
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from dataclasses import dataclass, field
 from datetime import timedelta
 from importlib.machinery import ModuleSpec
@@ -140,6 +140,30 @@ class Application(Protocol):
         ...
 
 
+class BlockingApplication(Protocol):
+    """An application on a blocking connection, which any thread may use.
+
+    A transaction is open at all times.
+    """
+
+    @property
+    def connection(self) -> object:
+        """What a `Guest` is given."""
+        ...
+
+    def add(self, counter: str, /) -> None:
+        """Adds one to a counter that `Effects.applied` reads."""
+        ...
+
+    def commit(self) -> None:
+        """Commits the transaction."""
+        ...
+
+    def rollback(self) -> None:
+        """Rolls it back."""
+        ...
+
+
 class Meter(Protocol):
     """What a store has done since the meter was read first."""
 
@@ -245,6 +269,10 @@ class AnyHarness:
 
     def application(self, at: Opening, /) -> AbstractAsyncContextManager[Application]:
         """Opens a transaction of the application in the same database. Offered as "joined"."""
+        raise NotImplementedError
+
+    def blocking_application(self, at: Opening, /) -> AbstractContextManager[BlockingApplication]:
+        """Connects to the same database, for a store that is a `Host`. Offered as "joined"."""
         raise NotImplementedError
 
     def meter(self, at: Opening, stores: Durable[object], /) -> AbstractAsyncContextManager[Meter]:

@@ -551,7 +551,8 @@ def joined(durable: Durable[E], connection: object, /) -> Client:
 
     Args:
         durable: The store.
-        connection: Your connection to the database of the store.
+        connection: To the store's database: a session or connection of SQLAlchemy, or a connection
+            of psycopg, psycopg2, asyncpg, sqlite3 or aiosqlite.
 
     Returns:
         A client for `start`, `answer`, `signal`, `send` and `cancel`.

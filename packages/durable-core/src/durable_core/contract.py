@@ -23,7 +23,7 @@ hold for every method here.
     also when the server is frozen, the network is silent, or somebody else holds a lock.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import (
@@ -1190,6 +1190,60 @@ class Queues(Protocol):
         """Gives out the workflows of a queue again.
 
         [QUE-RESUME] A `begin` that is waiting MUST notice it as it notices a wakeup.
+        """
+        ...
+
+
+class Guest(Protocol):
+    """Writes in open transactions of the application, and never ends one."""
+
+    def joined(self, connection: object, /) -> Client:
+        """Returns a client as in DUR-JOINED."""
+        ...
+
+    async def apply(
+        self, connection: object, holder: Pass, key: str, work: Callable[[], Awaitable[object]], /
+    ) -> Recorded:
+        """Awaits `work`, which writes on the connection, and records its result there.
+
+        The caller commits if this returns, and rolls back if it raises.
+
+        [GST-ATOMIC] The record MUST be in the connection's transaction: there with its commit, as
+            `record` would have written it, and without a trace after its rollback.
+        [GST-ONCE] If the key has a record, it MUST return that with `first` false, and not call
+            `work`. If the key gets one while `work` runs, it MUST raise.
+        [GST-FENCED] It MUST raise `Fenced` for a pass that `record` would refuse: before it calls
+            `work`, and also if the pass is superseded while `work` runs.
+        [GST-OWN] A commit by `work` MUST fail with nothing committed, and `apply` MUST then raise
+            `Misconfigured`, even if `work` hides the error.
+
+        Raises: `Fenced`, `NotEncodable`, `Misconfigured`, and whatever `work` raises.
+        """
+        ...
+
+
+@runtime_checkable
+class Host(Protocol):
+    """A store that can write on the application's own connections. Optional.
+
+    Its tables are in the application's database.
+    """
+
+    async def guest(self, /) -> Guest:
+        """Returns the part of the store that runs on the application's connections.
+
+        [GST-ANYWHERE] A guest MUST work in any thread of the process, with or without an event
+            loop. On a blocking connection its coroutines, and those of its joined clients, MUST NOT
+            suspend unless `work` does.
+        """
+        ...
+
+    async def wait_for_guests(self, workflow: str, /) -> None:
+        """Waits until it is decided whether a record of `Guest.apply` is committed.
+
+        [GST-DECIDED] It MUST NOT return while a transaction is open in which `apply` has written a
+            record of the workflow. A `load` afterwards tells whether a commit without a reply has
+            landed. It raises if that takes too long.
         """
         ...
 

@@ -17,6 +17,7 @@ from typing import Any
 import growth_mutants
 import lifecycle_mutants
 import pattern_mutants
+import transactional_mutants
 import value_mutants
 
 from durable_conformance.passes import Completed, Sleeping, Waiting
@@ -32,6 +33,7 @@ Effect = Callable[..., Awaitable[object]]
 
 MUTANTS = Mutants(growth_mutants.MUTANTS + lifecycle_mutants.MUTANTS + value_mutants.MUTANTS)
 MUTANTS.extend(pattern_mutants.MUTANTS)
+MUTANTS.extend(transactional_mutants.MUTANTS)
 breaks = MUTANTS.breaks
 
 STEP = "durable_core.run:Run.step"

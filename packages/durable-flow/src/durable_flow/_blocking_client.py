@@ -28,6 +28,7 @@ from durable_core.errors import Misconfigured
 from durable_core.parsing import Parser
 from durable_flow._blocking_writes import AnyWorkflow, BlockingWrites, typed_form
 from durable_flow._store_thread import StoreThread, Url
+from durable_flow.joining import JoinedClient, Joiner
 from durable_flow.workflows import Key, Workflow
 
 P = ParamSpec("P")
@@ -64,12 +65,44 @@ class BlockingClient(BlockingWrites):
                 f"one, and not {type(url).__name__}"
             )
         self._thread = StoreThread(url, options)
+        self._joiner = Joiner(self._thread)
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+    def connect(self) -> None:
+        """Opens the store now, and creates its tables if they are missing."""
+        self._read(lambda store: store.describe())
+
+    def joined(self, connection: object, /) -> JoinedClient:
+        """Returns a client that writes in your open transaction.
+
+        Your rows and its calls are then one commit, which wakes the workers. A rollback leaves no
+        workflow. Make its calls the last ones before the commit.
+
+        Args:
+            connection: To the store's database: a `Session` or `Connection` of SQLAlchemy, Django's
+                connection inside `atomic`, or a connection of psycopg, psycopg2 or sqlite3.
+
+        Returns:
+            A client with `start`, `answer`, `signal`, `send` and `cancel`.
+
+        Raises:
+            Misconfigured: The store cannot join a transaction, as on Redis. Also from the client's
+                calls: the connection leads elsewhere, is in autocommit, or has a stricter
+                isolation level than READ COMMITTED.
+
+        Example:
+            ```python
+            with Session.begin() as session:
+                session.add(Order(id=42))
+                client.joined(session).start(order, 42)
+            ```
+        """
+        return self._joiner.join(connection)
 
     def close(self) -> None:
         """Closes the store, once the writes under way have ended. A later call opens it again.

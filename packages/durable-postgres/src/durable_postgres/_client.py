@@ -1,28 +1,20 @@
-"""A client's calls, in a transaction of the store or, with `joined`, of the application."""
+"""A client's calls, in a transaction of the store. `_guest` has those of `joined`."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from datetime import timedelta
 
-import psycopg
-from psycopg.pq import TransactionStatus
-
-from durable_core.contract import Client, Entry, Recorded, Start, Starter
+from durable_core.contract import Entry, Recorded, Start
 from durable_core.deprecation import accepts_former_name
-from durable_core.errors import Misconfigured, ReservedKey
+from durable_core.errors import ReservedKey
 from durable_core.keys import INBOX, LIFE, check_ahead, check_once, check_open_key, check_workflow
 from durable_postgres import sql
 from durable_postgres._coding import number, span, text
-from durable_postgres._connection import NOT_READ_COMMITTED
-from durable_postgres._driver import Connection, Rows, fetched
+from durable_postgres._driver import Rows
 from durable_postgres._starts import EncodedStart, first_of_each
 from durable_postgres._statements import in_groups, together
 from durable_postgres.checkpointer import PostgresCheckpointer
-
-# workflows that one transaction may lock: for each the server keeps a lock in memory until the
-# commit
-_MOST = 50
 
 
 class PostgresClient:
@@ -146,58 +138,3 @@ class PostgresClient:
         rows = await self._checkpointer.connections.call(statement, params)
         self._checkpointer.bell.ready()
         return rows
-
-
-class JoinedClient(PostgresClient):
-    """A `Client` bound to an open transaction: its commit decides about all the calls. [DUR-JOINED]
-
-    Raises: `Misconfigured`, from each method, for a connection without an open transaction at READ
-    COMMITTED.
-    """
-
-    _alone = False
-
-    def __init__(self, connection: object, checkpointer: PostgresCheckpointer, queue: str) -> None:
-        super().__init__(checkpointer, queue)
-        if not isinstance(connection, psycopg.AsyncConnection):
-            name = f"{type(connection).__module__}.{type(connection).__qualname__}"
-            raise Misconfigured(
-                f"joined() takes an AsyncConnection of psycopg, not {name}: with SQLAlchemy, take "
-                "a URL that begins with postgresql+psycopg://, and the `driver_connection` of "
-                "the session"
-            )
-        self._connection: Connection = connection
-        self._locked: set[object] = set()
-
-    async def _call(self, statement: str, params: tuple[object, ...], *, locks: bool) -> Rows:
-        connections = self._checkpointer.connections
-        connections.home.check()
-        if (
-            self._connection.autocommit
-            and self._connection.info.transaction_status is TransactionStatus.IDLE
-        ):
-            raise Misconfigured(
-                "joined() takes a connection with a transaction open: use `async with "
-                "connection.transaction()`"
-            )
-        if locks:
-            if len(self._locked | {params[0]}) > _MOST:
-                raise Misconfigured(
-                    f"one transaction deletes, or writes with `asked`, at most {_MOST} workflows, "
-                    f"and {params[0]!r} is one more"
-                )
-            self._locked.add(params[0])
-        try:
-            return await fetched(self._connection, await connections.statement(statement), params)
-        except psycopg.Error as error:
-            if error.sqlstate != NOT_READ_COMMITTED:
-                raise
-            raise Misconfigured(
-                "joined() needs a transaction at READ COMMITTED, whose statements see what was "
-                "committed while they waited: begin it with `await "
-                "connection.set_isolation_level(IsolationLevel.READ_COMMITTED)`"
-            ) from error
-
-
-_: type[Client] = JoinedClient
-_starter: type[Starter] = JoinedClient

@@ -114,7 +114,7 @@ class Notifier:
         """Wakes readers of a workflow's stream, after a commit that added to it."""
         self._notify(stream_of(workflow))
 
-    async def _channel(self) -> str:
+    async def channel(self) -> str:
         """Returns the name of the NOTIFY channel that all users of this schema share."""
         return (
             "durable_"
@@ -219,7 +219,7 @@ class Notifier:
             payload = _EVERYTHING if _EVERYTHING in names else " ".join(sorted(names))
             try:
                 await self._connections.call(
-                    sql.NOTIFY, (await self._channel(), f"{self._me} {payload}")
+                    sql.NOTIFY, (await self.channel(), f"{self._me} {payload}")
                 )
                 if self.is_listening and time.monotonic() >= self._next_census:
                     await self._take_census()
@@ -233,7 +233,7 @@ class Notifier:
         self._is_alone = False
         self._next_census = time.monotonic() + _CENSUS
         before = self._listener, self._newcomers
-        params = self._listener, f"LISTEN {await self._channel()}"
+        params = self._listener, f"LISTEN {await self.channel()}"
         ((others,),) = await self._connections.call(sql.LISTENERS, params)
         is_current = self.is_listening and before == (self._listener, self._newcomers)
         self._is_alone = is_current and not others
@@ -267,7 +267,7 @@ class Notifier:
         await asyncio.sleep(_AGAIN)
 
     async def _receive(self, connection: Connection) -> None:
-        channel = await self._channel()
+        channel = await self.channel()
         await connection.execute(f"LISTEN {channel}".encode())
         self._listener = connection.info.backend_pid
         await self._connections.call(sql.NOTIFY, (channel, self._me))  # a hint without topics

@@ -34,7 +34,7 @@ and connection can be used no more once it has returned.
 """
 
 RV = TypeVar("RV")
-FENCED, _ENDED, _RECORDED = "DU002", "DU003", "DU004"
+FENCED, ENDED, RECORDED = "DU002", "DU003", "DU004"
 _OVER = "the transaction of this effect is over"
 # seconds that the commit may take, with the locks that it waits for: else the work of the effect is
 # lost
@@ -164,7 +164,7 @@ async def transact(
     except psycopg.Error as error:
         if (misuse := _misuse(error)) is not None:
             raise Misconfigured(f"the effect {key!r} of workflow {workflow!r} {misuse}") from error
-        if error.sqlstate not in (FENCED, _RECORDED):
+        if error.sqlstate not in (FENCED, RECORDED):
             raise
     finally:
         await connections.give_back(connection)
@@ -224,7 +224,7 @@ def _misuse(error: psycopg.Error) -> str | None:
             "`cursor.connection.transaction()`"
         )
     is_guard = error.sqlstate == "23503" and error.diag.table_name == "workflow_guard"
-    if is_guard or error.sqlstate == _ENDED or isinstance(error, _Ended):
+    if is_guard or error.sqlstate == ENDED or isinstance(error, _Ended):
         return (
             "tried to end its transaction, and is not recorded: remove the commit or rollback, "
             "because the store commits"

@@ -2,20 +2,17 @@
 
 from __future__ import annotations
 
-import os
-import sqlite3
 from collections.abc import Callable, Sequence
 from datetime import timedelta
 from typing import TypeVar, TypeVarTuple
 
-from durable_core.contract import Client, Entry, Recorded, Start
+from durable_core.contract import Entry, Recorded, Start
 from durable_core.deprecation import accepts_former_name
-from durable_core.errors import Misconfigured, ReservedKey
+from durable_core.errors import ReservedKey
 from durable_core.keys import INBOX, INPUT, check_ahead, check_once, check_open_key, check_workflow
-from durable_sqlite import _starts, _turns, schema, sql
+from durable_sqlite import _starts, _turns
 from durable_sqlite._coding import SqliteCoding, Stored
-from durable_sqlite._process_lock import Alive
-from durable_sqlite._transaction import Clock, Tx, micros
+from durable_sqlite._transaction import Tx, micros
 
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
@@ -120,86 +117,3 @@ class ClientHalf:
         """
         check_workflow(workflow)
         return await self._write(_turns.revive, workflow)
-
-
-class JoinedClient(ClientHalf):
-    """A `Client` bound to an open transaction.
-
-    Each call is all or nothing within it; its commit decides about all of them.
-    """
-
-    def __init__(
-        self, connection: object, path: str, clock: Clock, queue: str, coding: SqliteCoding
-    ) -> None:
-        super().__init__(queue, coding)
-        if not isinstance(connection, sqlite3.Connection):
-            name = f"{type(connection).__module__}.{type(connection).__qualname__}"
-            raise Misconfigured(
-                f"joined() takes a sqlite3.Connection, not {name}: with SQLAlchemy, take a "
-                "session that is not async, and its `driver_connection`"
-            )
-        self._connection, self._path = connection, path
-        self._tx = Tx(connection, clock, Alive(path))
-        self._refuse_without_transaction()
-        with _plain_text(connection):
-            self._refuse_other_file()
-            schema.adapt(self._tx)
-
-    def __repr__(self) -> str:
-        return f"JoinedClient({self._path!r}, queue={self._queue!r})"
-
-    async def _write(self, work: Callable[[Tx, *Ts], T], *args: *Ts) -> T:
-        """Writes atomically under the write lock, and leaves the caller's transaction open."""
-        self._refuse_without_transaction()
-        with _plain_text(self._connection):
-            tx = self._tx
-            tx.execute(sql.JOINED)
-            try:
-                tx.execute(sql.LOCK)
-                tx.tick()
-                value = work(tx, *args)
-            except BaseException:
-                if self._connection.in_transaction:  # else SQLite has rolled back all of it
-                    tx.execute(sql.JOINED_UNDONE)
-                    tx.execute(sql.JOINED_KEPT)
-                raise
-            tx.execute(sql.JOINED_KEPT)
-            return value
-
-    def _refuse_without_transaction(self) -> None:
-        if not self._connection.in_transaction:
-            raise Misconfigured(
-                "joined() takes a connection with a transaction open: execute BEGIN IMMEDIATE first"
-            )
-
-    def _refuse_other_file(self) -> None:
-        for _, name, path in self._tx.execute(sql.DATABASES).fetchall():
-            if (
-                name == "main"
-                and path
-                and os.path.exists(path)
-                and os.path.samefile(path, self._path)
-            ):
-                if not schema.verify(self._connection, self._path):
-                    raise Misconfigured(
-                        f"{self._path!r} has no schema yet: prepare the store first"
-                    )
-                return
-        raise Misconfigured(f"joined() takes a connection whose main database is {self._path!r}")
-
-
-class _plain_text:
-    """Makes the application's connection return text as `str` inside the block."""
-
-    def __init__(self, connection: sqlite3.Connection) -> None:
-        self._connection = connection
-
-    def __enter__(self) -> None:
-        self._factory = self._connection.text_factory
-        self._connection.text_factory = str
-
-    def __exit__(self, *_: object) -> None:
-        self._connection.text_factory = self._factory
-
-
-_: type[Client] = JoinedClient

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import sqlite3
 import time
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta
@@ -55,9 +54,10 @@ from durable_core.keys import (
 from durable_core.sealing import reveals
 from durable_sqlite import _catalog, _queues, _search, _tags, _turns, _wakeups
 from durable_sqlite._claims import Said
-from durable_sqlite._client import ClientHalf, JoinedClient
+from durable_sqlite._client import ClientHalf
 from durable_sqlite._coding import SqliteCodec
 from durable_sqlite._connection import BUSY_TIMEOUT, SqliteConnection, Synchronous
+from durable_sqlite._guest import SqliteGuest
 from durable_sqlite._retention import Retention
 from durable_sqlite._transaction import Tx, micros, micros_at
 from durable_sqlite.checkpointer import SqliteCheckpointer
@@ -161,21 +161,34 @@ class SqliteDurable(ClientHalf, Opened):
     async def _write(self, work: Callable[[Tx, *Ts], T], *args: *Ts) -> T:
         return await self._connection.write(work, *args)
 
-    def joined(self, connection: sqlite3.Connection) -> Client:
+    def joined(self, connection: object) -> Client:
         """Returns a client that writes in the application's own open transaction. [DUR-JOINED]
 
-        `connection` is the application's, on the same file, with a transaction open. From the first
-        call to its commit it holds SQLite's only writer, as its own writes do: put these calls
-        last, and begin the transaction with `BEGIN IMMEDIATE`. The calls run in the thread that
-        awaits them. Nobody is told of the commit: `nudge()` afterwards wakes the takers of this
-        process.
+        `connection` is of sqlite3 or aiosqlite, or of Django or SQLAlchemy on one of these, on the
+        same file. From the first call to its commit it holds SQLite's only writer, as its own
+        writes do: put these calls last. A transaction that reads first has to begin with `BEGIN
+        IMMEDIATE`. Workers notice the commit by themselves.
 
         Raises: `Misconfigured` for a connection to another file, without the schema, or without an
-        open transaction. The client's methods raise it too when no transaction is open.
+        open transaction. The client's methods raise it too.
         """
-        return JoinedClient(
-            connection, self._connection.path, self._connection.clock, self._queue, self._coding
-        )
+        return self._new_guest().joined(connection)
+
+    async def guest(self, /) -> SqliteGuest:
+        """Returns the part of the store that runs on the application's connections.
+
+        Clauses: [GST-ANYWHERE]
+        """
+        self._connection.check()
+        return self._new_guest()
+
+    def _new_guest(self) -> SqliteGuest:
+        return SqliteGuest(self._connection.path, self._connection.clock, self._queue, self._coding)
+
+    async def wait_for_guests(self, workflow: str, /) -> None:
+        """Waits for the file's write lock. [GST-DECIDED]"""
+        check_workflow(workflow)
+        await self._connection.write(lambda _tx: None)
 
     def nudge(self) -> None:
         """Wakes the calls that wait: in this store and, on Linux, in the others on its file.

@@ -86,6 +86,9 @@ class MemoryDurable(OptionalProtocols):
     _retention: timedelta | None = None
     _swept: datetime | None = None
 
+    is_test_double: bool = True
+    """Lets a step that writes through an ORM commit by itself, and be recorded afterwards."""
+
     def __init__(
         self,
         *,

@@ -6,7 +6,7 @@ for what takes processes.
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from dataclasses import replace
 from datetime import timedelta
 from typing import ClassVar
@@ -20,6 +20,7 @@ from durable_core.contract import Entry, Recorded
 from durable_core.errors import Misconfigured
 from durable_core.keys import check_open_key
 from durable_split import SplitDurable
+from mutants.hosting import BlockingTransaction
 from mutants.store import (
     RULES,
     Checkpointer,
@@ -257,6 +258,9 @@ class LabHarness(Harness[Effect]):
         transaction = Transaction(self.built(at))
         yield transaction
         await transaction.rollback()
+
+    def blocking_application(self, at: Opening, /):
+        return nullcontext(BlockingTransaction(self.store(at)))
 
     @asynccontextmanager
     async def meter(self, at: Opening, stores: object, /) -> AsyncGenerator[Meter]:

@@ -38,6 +38,7 @@ from durable_core.contract import CheckpointCodec, Client, Description, Pass, Re
 from durable_core.errors import Misconfigured
 from durable_core.home import Home
 from durable_core.keys import OUTCOME, check_key
+from mutants.hosting import LabGuest, wait_until_decided
 
 T = TypeVar("T")
 
@@ -402,6 +403,14 @@ class Durable(Says, MemoryDurable):
     def _view(self, turn: Turn) -> Mapping[str, object]:
         """Decode all records at once: another process may want them."""
         return dict(super()._view(turn) or {})
+
+    async def guest(self) -> LabGuest:
+        """Give the part that runs on the application's connections."""
+        return LabGuest(self, RULES)
+
+    async def wait_for_guests(self, workflow: str, /) -> None:
+        """Wait until no transaction of the application has the workflow."""
+        await wait_until_decided(self.memory.store, workflow)
 
     def joined(self, connection: Client, /) -> Client:
         """Give the client half, bound to a transaction of the application."""

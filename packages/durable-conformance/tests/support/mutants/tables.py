@@ -1,11 +1,12 @@
 """All mutants."""
 
-from mutants import claims, lines, lives, options, queue, records, rules, streams, turns
+from mutants import claims, guests, lines, lives, options, queue, records, rules, streams, turns
 from mutants.registry import MUTANTS
 
 __all__ = [
     "MUTANTS",
     "claims",
+    "guests",
     "lines",
     "lives",
     "options",

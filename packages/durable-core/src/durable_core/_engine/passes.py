@@ -85,7 +85,7 @@ class ActivePass(Generic[E_contra]):
         records.claim.store = durable
         self._cancellation = Cancellation(self.calls, records, durable)
         self.replay: Replay[E_contra] = Replay(self.calls, records, self._cancellation, interceptor)
-        self.steps: Steps[E_contra] = Steps(self.replay)
+        self.steps: Steps[E_contra] = Steps(self.replay, durable)
         self.waits: Waits[E_contra] = Waits(self.replay)
         self.children: Children[E_contra] = Children(self.replay, durable)
         self._durable = durable

@@ -31,6 +31,7 @@ from durable_core._engine.step_options import (
 from durable_core._engine.streams import tell
 from durable_core._engine.suspension import Call, Calls
 from durable_core._engine.threads import ReturnedLate, as_async, is_blocking, slots
+from durable_core._engine.transactional import Committed, as_transaction
 from durable_core._failure_report import log, message_of
 from durable_core._values.results import record_result
 from durable_core.contract import E_contra, Recorded, T, Torn, Wait
@@ -63,8 +64,9 @@ _SAVED = (
 class Steps(Generic[E_contra]):
     """Implements `step`, `each` and `transact` for one pass."""
 
-    def __init__(self, replay: Replay[E_contra]) -> None:
+    def __init__(self, replay: Replay[E_contra], durable: object) -> None:
         self._replay = replay
+        self._durable = durable
         self._calls = replay.calls
         self._records = replay.records
         self._workflow = replay.workflow
@@ -151,7 +153,8 @@ class Steps(Generic[E_contra]):
             await replay.stop(call)
         if options:
             check_options(key, options)
-        effect = replay.intercept(key, partial(as_async(function), *args))
+        transaction = as_transaction(function, args, self._durable, records, key, parse)
+        effect = replay.intercept(key, transaction or partial(as_async(function), *args))
         limit = options.get("limit")
         entrance = None if limit is None else self._enter_limit(call, limit)
         each_slots = self._calls.together.get(key)
@@ -444,6 +447,8 @@ class StepAttempt(Generic[E_contra]):
                 timer.cancel()
         if records.claim.gate is not None:
             records.claim.gate.note(really_began)
+        if isinstance(value, Committed):
+            return value.recorded
         if self._calls.order is not None:
             self._calls.order.writes(self._key)
         took = records.claim.since(began)

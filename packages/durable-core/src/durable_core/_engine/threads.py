@@ -22,6 +22,8 @@ from durable_core.errors import Misconfigured
 P = ParamSpec("P")
 R = TypeVar("R")
 
+USES_THREAD = "_durable_uses_thread"  # an attribute of the engine's own effects
+
 executor: contextvars.ContextVar[Executor | None] = contextvars.ContextVar(
     "durable_executor", default=None
 )
@@ -82,8 +84,9 @@ def as_async(effect: Callable[P, object]) -> Callable[P, Awaitable[object]]:
 
 
 def is_blocking(function: object) -> bool:
-    """Says whether a step function was made by `in_thread`."""
-    return getattr(function, "__code__", None) is _EFFECT_CODE
+    """Says whether a step function was made by `in_thread`, or is marked as awaiting one."""
+    is_marked = getattr(function, USES_THREAD, False) is True
+    return is_marked or getattr(function, "__code__", None) is _EFFECT_CODE
 
 
 def in_thread(function: Callable[P, R], /) -> Callable[P, Awaitable[R]]:

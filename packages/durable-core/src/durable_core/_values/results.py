@@ -9,8 +9,9 @@ with, refuses it too.
 
 from collections.abc import Awaitable
 from datetime import timedelta
+from typing import Protocol
 
-from durable_core._engine.records import Records
+from durable_core._engine.claim import Claim
 from durable_core._plain_form import is_plain
 from durable_core._store_calls import plain_form_in
 from durable_core._values.classes import fields_of
@@ -19,12 +20,27 @@ from durable_core._values.hints import name_of
 from durable_core._values.notes import Refusal, note_of, with_note
 from durable_core._values.readers import declared_type, form_of
 from durable_core._values.verification import is_by_own_class, warn_of_losses
-from durable_core.contract import E_contra, Recorded
+from durable_core.contract import Checkpointer, E_contra, Recorded
 from durable_core.errors import NotEncodable, NotParsed, shortened
 
 
+class Destination(Protocol[E_contra]):
+    """Where a result goes: usually the `Records` of a pass."""
+
+    claim: Claim
+
+    @property
+    def checkpointer(self) -> Checkpointer[E_contra]:
+        """Has the codec."""
+        ...
+
+    async def record(self, key: str, value: object, took: timedelta | None = None) -> Recorded:
+        """Records a value."""
+        ...
+
+
 def record_result(
-    records: Records[E_contra], key: str, value: object, parse: object, took: timedelta
+    records: Destination[E_contra], key: str, value: object, parse: object, took: timedelta
 ) -> Awaitable[Recorded]:
     """Records what an effect returned.
 
@@ -38,7 +54,7 @@ def record_result(
 
 
 async def _record_typed(
-    records: Records[E_contra], key: str, value: object, parse: object, took: timedelta
+    records: Destination[E_contra], key: str, value: object, parse: object, took: timedelta
 ) -> Recorded:
     workflow, declared = records.claim.holder.workflow, declared_type(parse)
     if declared is not None:  # a function may make of it what it likes
@@ -62,7 +78,7 @@ async def _record_typed(
 
 
 async def _record_refused(
-    records: Records[E_contra], key: str, stored: object, refusal: Refusal, took: timedelta
+    records: Destination[E_contra], key: str, stored: object, refusal: Refusal, took: timedelta
 ) -> Recorded:
     recorded = await records.record(key, with_note(stored, {"refusal": refusal}), took)
     # a custom codec may keep no notes

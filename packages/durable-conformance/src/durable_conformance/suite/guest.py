@@ -1,0 +1,182 @@
+"""Host and Guest: the store on a blocking connection of the application."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from contextlib import suppress
+from typing import TypeVar
+
+from durable_conformance._support.case import shows
+from durable_conformance._support.context import Bench
+from durable_conformance._support.expect import answers, fenced, holds, raises, same
+from durable_conformance.harness import BlockingApplication
+from durable_core.contract import Host, Pass, Recorded
+from durable_core.errors import Misconfigured
+
+T = TypeVar("T")
+
+
+async def in_plain_thread(coroutine: Coroutine[object, None, T]) -> T:
+    """Runs a coroutine in a thread without an event loop, and asks that it does not suspend."""
+
+    def run() -> T:
+        try:
+            awaited = coroutine.send(None)
+        except StopIteration as returned:
+            value: T = returned.value
+            return value
+        coroutine.close()
+        holds(False, "a guest does not suspend on a blocking connection", awaited)
+        raise AssertionError
+
+    return await asyncio.to_thread(run)
+
+
+async def apply(
+    bench: Bench,
+    application: BlockingApplication,
+    holder: Pass,
+    then: Callable[[], object] = lambda: None,
+) -> Recorded:
+    """Applies work that adds to the counter, calls `then`, and returns [1], under the key "k"."""
+
+    async def work() -> object:
+        application.add("counter")
+        then()
+        return [1]
+
+    guest = await bench.as_a(Host).guest()
+    return await in_plain_thread(guest.apply(application.connection, holder, "k", work))
+
+
+async def is_left(bench: Bench, holder: Pass, records: dict[str, object], count: int) -> None:
+    """Asks what others see of the record and of the work."""
+    same(await bench.checkpointer.load(holder.workflow), records, "the records")
+    same(await bench.effects.applied("counter"), count, "how often the work was committed")
+
+
+def from_thread(call: Coroutine[object, object, object]) -> Callable[[], object]:
+    """Returns a function with which another thread makes a call in this event loop."""
+    loop = asyncio.get_running_loop()
+    return lambda: asyncio.run_coroutine_threadsafe(call, loop).result()
+
+
+async def supersede(bench: Bench, holder: Pass) -> None:
+    """Gives the workflow to another pass."""
+    await bench.checkpointer.release(holder)
+    await bench.claim(holder.workflow)
+
+
+@shows("GST-ANYWHERE", "joined", of=Host)
+async def a_joined_client_needs_no_event_loop(bench: Bench) -> None:
+    """A start from a plain thread is there with the commit, and is given out."""
+    workflow = bench.workflow()
+    guest = await bench.as_a(Host).guest()
+    with bench.harness.blocking_application(bench.at) as application:
+        client = guest.joined(application.connection)
+        arrived = await in_plain_thread(client.arrive(workflow, "input", 1))
+        same(arrived, Recorded(1, True), "what arrive gives")
+        application.commit()
+    await bench.take(workflow)
+
+
+@shows("GST-ATOMIC", "joined", "effects", of=Host)
+async def work_and_record_are_one_commit(bench: Bench) -> None:
+    """Neither is seen before the commit, and both after it, with the token of the pass."""
+    holder = await bench.claim(bench.workflow())
+    with bench.harness.blocking_application(bench.at) as application:
+        same(await apply(bench, application, holder), Recorded([1], True), "what apply gives")
+        await is_left(bench, holder, {}, 0)
+        application.commit()
+    await is_left(bench, holder, {"k": [1]}, 1)
+    history = await bench.checkpointer.history(holder.workflow)
+    same(history["k"].token, holder.token, "the token of the record")
+
+
+@shows("GST-ATOMIC", "joined", "effects", of=Host)
+async def a_rollback_leaves_neither(bench: Bench) -> None:
+    """The next attempt on that connection is the first."""
+    holder = await bench.claim(bench.workflow())
+    with bench.harness.blocking_application(bench.at) as application:
+        await apply(bench, application, holder)
+        application.rollback()
+        await is_left(bench, holder, {}, 0)
+        same(await apply(bench, application, holder), Recorded([1], True), "the next attempt")
+        application.commit()
+    await is_left(bench, holder, {"k": [1]}, 1)
+
+
+@shows("GST-ONCE", "joined", "effects", of=Host)
+async def recorded_work_is_not_done_again(bench: Bench) -> None:
+    """It returns the record."""
+    holder = await bench.claim(bench.workflow())
+    await bench.checkpointer.record(holder, "k", "earlier")
+    with bench.harness.blocking_application(bench.at) as application:
+        recorded = await answers(apply(bench, application, holder), "apply for a recorded key")
+        same(recorded, Recorded("earlier", False), "what apply gives")
+        application.commit()
+    await is_left(bench, holder, {"k": "earlier"}, 0)
+
+
+@shows("GST-ONCE", "joined", "effects", of=Host, when=lambda said: said.interleaves)
+async def a_record_that_comes_meanwhile_undoes_the_work(bench: Bench) -> None:
+    """apply raises, so that the caller rolls back."""
+    holder = await bench.claim(bench.workflow())
+    supply = from_thread(bench.checkpointer.supply(holder.workflow, "k", "other"))
+    with bench.harness.blocking_application(bench.at) as application:
+        await raises(apply(bench, application, holder, supply), Exception, "apply")
+        application.rollback()
+    await is_left(bench, holder, {"k": "other"}, 0)
+
+
+@shows("GST-FENCED", "joined", "effects", of=Host)
+async def a_superseded_pass_does_no_work(bench: Bench) -> None:
+    """Even a commit afterwards has nothing in it."""
+    holder = await bench.claim(bench.workflow())
+    await supersede(bench, holder)
+    with bench.harness.blocking_application(bench.at) as application:
+        await fenced(apply(bench, application, holder), "apply by a superseded pass")
+        application.commit()
+    await is_left(bench, holder, {}, 0)
+
+
+@shows("GST-FENCED", "joined", "effects", of=Host, when=lambda said: said.interleaves)
+async def a_pass_that_is_superseded_meanwhile_records_nothing(bench: Bench) -> None:
+    """The fence is checked again with the record."""
+    holder = await bench.claim(bench.workflow())
+    with bench.harness.blocking_application(bench.at) as application:
+        applying = apply(bench, application, holder, from_thread(supersede(bench, holder)))
+        await fenced(applying, "apply by a pass that was superseded meanwhile")
+        application.rollback()
+    await is_left(bench, holder, {}, 0)
+
+
+@shows("GST-OWN", "joined", "effects", of=Host)
+async def work_cannot_commit(bench: Bench) -> None:
+    """Whether it lets the error through or hides it."""
+    holder = await bench.claim(bench.workflow())
+    with bench.harness.blocking_application(bench.at) as application:
+
+        def commit_quietly() -> None:
+            with suppress(Exception):
+                application.commit()
+
+        for commit in (application.commit, commit_quietly):
+            await raises(apply(bench, application, holder, commit), Misconfigured, "apply")
+            application.rollback()
+            await is_left(bench, holder, {}, 0)
+
+
+@shows("GST-DECIDED", "joined", "effects", of=Host, real=True)
+async def it_waits_for_a_commit_under_way(bench: Bench) -> None:
+    """A load afterwards has the record."""
+    holder = await bench.claim(bench.workflow())
+    with bench.harness.blocking_application(bench.at) as application:
+        await apply(bench, application, holder)
+        waiting = asyncio.create_task(bench.as_a(Host).wait_for_guests(holder.workflow))
+        done, _ = await asyncio.wait([waiting], timeout=0.1)
+        application.commit()
+        await answers(waiting, "wait_for_guests after the commit")
+        holds(not done, "wait_for_guests waits for the open transaction", "it returned")
+    await is_left(bench, holder, {"k": [1]}, 1)

@@ -1,0 +1,229 @@
+"""Steps whose own writes commit with their record, in a transaction of the application."""
+
+import asyncio
+import functools
+import inspect
+import traceback
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import timedelta
+from functools import partial
+from typing import Generic, Protocol
+
+from durable_core._engine.branches import scope
+from durable_core._engine.introspection import until_done
+from durable_core._engine.records import Records
+from durable_core._engine.threads import USES_THREAD, ReturnedLate
+from durable_core._failure_report import log
+from durable_core._values.results import record_result
+from durable_core.contract import E_contra, Guest, Host, Recorded
+from durable_core.errors import Fenced, Misconfigured, TooLarge
+
+
+class Recorder(Protocol):
+    """Runs the function of a step, and writes its record in the same transaction."""
+
+    @property
+    def is_test_double(self) -> bool:
+        """Whether the store is in memory, so that a test may have a transaction around the step."""
+        ...
+
+    async def record(self, connection: object, work: Callable[[], Awaitable[object]], /) -> None:
+        """Checks the fence, awaits `work` unless the step has a record, and records its result.
+
+        It may be called in any thread, and suspends only if `connection` or `work` does.
+
+        Args:
+            connection: With a transaction open, as for `joined`. The caller commits it if this
+                returns, and rolls it back if this raises.
+            work: Calls the function.
+        """
+        ...
+
+
+class TransactionalStep:
+    """The base class for step functions that write through an ORM, exactly once.
+
+    [RUN-STEP-TRANSACTIONAL] The writes of such a function and the record of its step are one
+        commit, also where `functools.partial` is around it. If an exception follows that commit,
+        the step returns the recorded result, and the exception is logged. A store that is no `Host`
+        refuses the step before the function runs, unless it is a test double in memory.
+
+    Args:
+        function: The application's function, whose name and annotations the object takes.
+    """
+
+    def __init__(self, function: Callable[..., object]) -> None:
+        functools.update_wrapper(self, function)  # type: ignore[arg-type] # pyright: ignore[reportArgumentType]
+        self.name: str = getattr(function, "__qualname__", repr(function))
+        self.blocks: bool = not inspect.iscoroutinefunction(function)
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {self.name}>"
+
+    async def attempt(
+        self, recorder: Recorder, args: Sequence[object], kwargs: Mapping[str, object], /
+    ) -> None:
+        """Begins a transaction, awaits `recorder.record` in it, and commits."""
+        raise NotImplementedError
+
+    def refuse_call_in_workflow(self) -> None:
+        """Refuses a direct call from a workflow or another step, which could write twice.
+
+        Raises:
+            Misconfigured: The caller runs in a workflow.
+        """
+        if scope.get() is not None:
+            raise Misconfigured(
+                f"{self.name} was called directly in a workflow or a step, where a crash would "
+                f"repeat its writes: write run.step('name', {self.name}, …), with no other "
+                "decorator above its own"
+            )
+
+
+@dataclass(frozen=True, slots=True)
+class Committed:
+    """What an effect returns whose record is in the store already."""
+
+    recorded: Recorded
+
+
+def as_transaction(
+    step: object,
+    args: Sequence[object],
+    durable: object,
+    records: Records[E_contra],
+    key: str,
+    parse: object,
+) -> Callable[[], Awaitable[object]] | None:
+    """Returns the effect that runs one attempt of a step, or `None` unless it is transactional.
+
+    Raises: `Misconfigured` if the store cannot commit with it.
+    """
+    kwargs: dict[str, object] = {}
+    while isinstance(step, partial):
+        args = (*step.args, *args)
+        kwargs = step.keywords | kwargs
+        step = step.func
+    if not isinstance(step, TransactionalStep):
+        return None
+    if not isinstance(durable, Host) and not _is_test_double(durable):
+        store = "resume() without durable=" if durable is None else type(durable).__name__
+        raise Misconfigured(
+            f"step {key!r} of workflow {records.claim.holder.workflow!r} commits the writes of "
+            f"{step.name} with its record, which {store} cannot do: use the Postgres or SQLite "
+            "store on the application's database, or make it an ordinary, idempotent step"
+        )
+
+    async def attempt() -> object:
+        return await _Attempt(durable, records, key, parse).run(step, args, kwargs)
+
+    vars(attempt)[USES_THREAD] = step.blocks
+    return attempt
+
+
+def _is_test_double(durable: object) -> bool:
+    return bool(getattr(durable, "is_test_double", False))
+
+
+class _Attempt(Generic[E_contra]):
+    """One transaction of a step. It is the step's `Recorder`."""
+
+    def __init__(
+        self, durable: object, records: Records[E_contra], key: str, parse: object
+    ) -> None:
+        self._host = durable if isinstance(durable, Host) else None
+        self.is_test_double = _is_test_double(durable)
+        self._records = records
+        self._key = key
+        self._parse = parse
+        self._guest: Guest | None = None
+        self._recorded: Recorded | None = None
+        self._has_worked = False
+        self._result: object = None
+
+    async def run(
+        self, step: TransactionalStep, args: Sequence[object], kwargs: Mapping[str, object]
+    ) -> object:
+        """Returns `Committed`, or on a test double the result that is yet to be recorded."""
+        records = self._records
+        if self._host is not None:
+            self._guest = await records.claim.insist(self._key, self._host.guest)
+        sent = records.claim.monotonic()
+        try:
+            await step.attempt(self, args, kwargs)
+        except ReturnedLate:
+            pass  # its thread could not be stopped, and has committed
+        except BaseException as error:
+            if isinstance(error, TooLarge) and self._has_worked:
+                raise await records.record_too_large(self._key, error) from error
+            if isinstance(error, Fenced) or not self._has_worked or not await self._has_landed():
+                raise
+            log.warning(
+                "%s: step %r has committed and keeps its result, but then raised %s at\n%s",
+                records.claim.holder.workflow,
+                self._key,
+                type(error).__name__,
+                "".join(traceback.format_tb(error.__traceback__)),  # its text may hold users' data
+            )
+            return Committed(Recorded(records[self._key], False))
+        if self._recorded is None or self.is_test_double:
+            return self._result
+        records.wrote(sent, self._key, self._recorded)
+        if records.stream.entries:
+            await records.stream.publish()
+        return Committed(self._recorded)
+
+    async def record(self, connection: object, work: Callable[[], Awaitable[object]], /) -> None:
+        """Implements `Recorder.record`."""
+        if self._guest is None:
+            await self._work(work)
+        else:
+            holder = self._records.claim.holder
+            stored_result = partial(self._work, work)
+            self._recorded = await self._guest.apply(connection, holder, self._key, stored_result)
+
+    async def _work(self, work: Callable[[], Awaitable[object]]) -> object:
+        """Calls the function, and returns its result as any step would record it."""
+        self._result = await work()
+        self._has_worked = True
+        dry_run = _DryRun(self._records)
+        await record_result(dry_run, self._key, self._result, self._parse, timedelta(0))
+        return dry_run.value
+
+    async def _has_landed(self) -> bool:
+        """Says whether the commit went through: only its reply may be lost, or a hook has raised.
+
+        A cancellation does not interrupt this, because a failure recorded in error would outrank
+        the result.
+        """
+        if self._host is None or self.is_test_double:
+            return False
+        looking = asyncio.create_task(self._look(self._host))
+        try:
+            await until_done(looking, lambda: None)
+        except asyncio.CancelledError:
+            if looking.cancelled():
+                raise
+        looking.result()
+        return self._key in self._records
+
+    async def _look(self, host: Host) -> None:
+        claim = self._records.claim
+        await claim.insist(self._key, partial(host.wait_for_guests, claim.holder.workflow))
+        await self._records.refresh()
+
+
+class _DryRun(Generic[E_contra]):
+    """Takes the place of the records in `record_result`, and keeps what would be written."""
+
+    def __init__(self, records: Records[E_contra]) -> None:
+        self.claim = records.claim
+        self.checkpointer = records.checkpointer
+        self._as_stored = records.as_stored
+        self.value: object = None
+
+    async def record(self, key: str, value: object, took: timedelta | None = None) -> Recorded:
+        """Checks a value as a write does."""
+        self.value = value
+        return Recorded(self._as_stored(key, value), True)

@@ -1,0 +1,18 @@
+"""The wrong engines for steps that commit with the application's writes."""
+
+from replacing import Mutants
+
+MUTANTS = Mutants()
+breaks = MUTANTS.breaks
+
+MODULE = "durable_core._engine.transactional"
+
+
+@breaks("RUN-STEP-TRANSACTIONAL", f"{MODULE}:_Attempt._has_landed", "an error outranks a commit")
+async def _(_real, _attempt):
+    return False
+
+
+@breaks("RUN-STEP-TRANSACTIONAL", f"{MODULE}:_is_test_double", "any store runs it at least once")
+def _(_real, _durable):
+    return True

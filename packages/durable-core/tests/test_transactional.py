@@ -1,0 +1,151 @@
+"""Steps whose writes commit with their record, on a plain connection to SQLite."""
+
+import asyncio
+import functools
+import sqlite3
+import tempfile
+from contextlib import closing
+from dataclasses import dataclass
+from datetime import timedelta
+
+import pytest
+
+import durable_core
+from durable_conformance.memory import MemoryDurable
+from durable_core import Finished, Retry, Worker, result, start
+from durable_core.transactional import TransactionalStep
+from durable_split import SplitDurable
+
+
+class Writes(TransactionalStep):
+    """The least that an integration does. `after_commit` is awaited as an ORM's hook would be."""
+
+    def __init__(self, path, function, after_commit=None):
+        super().__init__(function)
+        self.path, self.function, self.after_commit = path, function, after_commit
+
+    def __call__(self, *args):
+        self.refuse_call_in_workflow()
+
+    async def attempt(self, recorder, args, kwargs, /):
+        with closing(sqlite3.connect(self.path, isolation_level=None)) as connection:
+
+            async def work():
+                return self.function(connection, *args, **kwargs)
+
+            connection.execute("BEGIN")
+            await recorder.record(connection, work)
+            connection.commit()
+        if self.after_commit is not None:
+            await self.after_commit()
+
+
+@dataclass
+class Row:
+    text: str
+
+
+def insert(connection, text, suffix="") -> Row:
+    connection.execute("INSERT INTO rows VALUES (?)", (text + suffix,))
+    return Row(text + suffix)
+
+
+@pytest.fixture
+def path():
+    with tempfile.TemporaryDirectory() as folder:  # a mutant's process would share `tmp_path`
+        with closing(sqlite3.connect(f"{folder}/app.db")) as connection:
+            connection.execute("CREATE TABLE rows (text)")
+        yield f"{folder}/app.db"
+
+
+@pytest.fixture
+async def store(path):
+    async with durable_core.open(f"sqlite:///{path}", synchronous="NORMAL") as opened:
+        yield opened
+
+
+def rows(path):
+    with closing(sqlite3.connect(path)) as connection:
+        return [text for (text,) in connection.execute("SELECT text FROM rows")]
+
+
+async def ending(store, step, **options):
+    async def body(run):
+        return (await run.step("row", step, "a", **options)).text
+
+    await start(store, "w")
+    async with Worker(store, retry=Retry(attempts=1)).running(body):
+        return await result(store, "w", wait=timedelta(seconds=30))
+
+
+async def test_it_is_recognized_through_partial(store, path):
+    """RUN-STEP-TRANSACTIONAL: with arguments, keywords and a typed result."""
+    assert await ending(store, functools.partial(Writes(path, insert), suffix="!")) == Finished(
+        "a!"
+    )
+    assert rows(path) == ["a!"]
+
+
+async def test_an_exception_after_the_commit_keeps_the_result(store, path, caplog):
+    """RUN-STEP-TRANSACTIONAL: although the step would record it as its failure."""
+
+    async def hook():
+        raise ConnectionError("private")
+
+    step = Writes(path, insert, hook)
+    assert await ending(store, step, failures=(ConnectionError,)) == Finished("a")
+    assert rows(path) == ["a"]
+    assert "has committed and keeps its result, but then raised ConnectionError" in caplog.text
+
+
+async def test_a_timeout_after_the_commit_keeps_the_result(store, path):
+    step = Writes(path, insert, asyncio.Event().wait)
+    options = {"timeout": timedelta(milliseconds=1), "failures": (TimeoutError,)}
+    assert await ending(store, step, **options) == Finished("a")
+    assert rows(path) == ["a"]
+
+
+async def test_failed_attempts_leave_no_rows(store, path):
+    attempts = iter([ConnectionError, None])
+
+    def flaky(connection, text) -> Row:
+        row = insert(connection, text)
+        if error := next(attempts):
+            raise error
+        return row
+
+    retry = Retry(attempts=2, first=timedelta(milliseconds=1))
+    assert await ending(store, Writes(path, flaky), retry=retry) == Finished("a")
+    assert rows(path) == ["a"]
+
+
+async def test_a_result_that_cannot_be_stored_undoes_the_writes(store, path):
+    def unstorable(connection, text) -> object:
+        insert(connection, text)
+        return connection
+
+    assert "NotEncodable" in (await ending(store, Writes(path, unstorable))).reason
+    assert rows(path) == []
+
+
+async def test_a_split_store_refuses_it_by_name(store, path):
+    """RUN-STEP-TRANSACTIONAL: the function does not run."""
+    split = SplitDurable(store.checkpointer, store.scheduler)
+    failed = await ending(split, Writes(path, insert), failures=(Exception,))
+    assert "which SplitDurable cannot do" in failed.reason
+    assert rows(path) == []
+
+
+async def test_a_decorator_that_hides_it_is_refused(store, path):
+    step = Writes(path, insert)
+
+    @functools.wraps(step)
+    def logged(*args):
+        return step(*args)
+
+    assert "insert was called directly" in (await ending(store, logged)).reason
+
+
+async def test_the_memory_store_runs_it_as_an_ordinary_transaction(path):
+    assert await ending(MemoryDurable(), Writes(path, insert)) == Finished("a")
+    assert rows(path) == ["a"]

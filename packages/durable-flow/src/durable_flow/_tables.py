@@ -1,0 +1,40 @@
+"""Knows the tables and views of the SQL stores, from the migrations of those that are installed."""
+
+import re
+from functools import cache
+from importlib.util import find_spec
+from pathlib import Path
+
+from durable_core.errors import Misconfigured
+
+_STORES = ("durable_postgres", "durable_sqlite")
+# Postgres marks the tables that it may split into `<name>_0`, `<name>_1` and so on.
+_CREATED = re.compile(
+    r"CREATE (?:TABLE|VIEW) (?:@schema@\.)?(workflow_\w+)([^;]*/\* partitions \*/)?"
+)
+
+
+def is_store_table(name: str) -> bool:
+    """Says whether a store makes a table, a view or a partition of this name."""
+    return _names().fullmatch(name) is not None
+
+
+@cache
+def _names() -> re.Pattern[str]:
+    patterns = [
+        rf"{name}(_\d+)?" if partitions else name
+        for migration in _migrations()
+        for name, partitions in _CREATED.findall(migration.read_text("utf-8"))
+    ]
+    if not patterns:
+        raise Misconfigured(
+            "the store's tables are unknown here: install durable-postgres or durable-sqlite "
+            "where the migrations run"
+        )
+    return re.compile("|".join(patterns))
+
+
+def _migrations() -> list[Path]:
+    specs = [find_spec(store) for store in _STORES]
+    folders = [Path(spec.origin).parent for spec in specs if spec is not None and spec.origin]
+    return [file for folder in folders for file in folder.glob("migrations/*.sql")]

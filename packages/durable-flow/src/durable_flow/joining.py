@@ -1,0 +1,73 @@
+"""Starts and answers workflows from blocking code, in the application's own transaction."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
+
+from durable_core import Store
+from durable_core.contract import Client, Guest, Host
+from durable_core.drivers import name_of_type
+from durable_core.errors import Misconfigured
+from durable_flow._blocking_writes import BlockingWrites
+from durable_flow._store_thread import StoreThread, refuse_event_loop
+from durable_flow._synchronous import run_here
+
+__all__ = ["JoinedClient"]
+
+T = TypeVar("T")
+
+
+class JoinedClient(BlockingWrites):
+    """What `BlockingClient.joined` returns: its calls commit or roll back with your transaction."""
+
+    def __init__(self, client: Client) -> None:
+        self._client = client
+
+    def __repr__(self) -> str:
+        return f"<blocking {self._client!r}>"
+
+    def _write(self, function: Callable[[Client], Awaitable[T]], /) -> T:
+        refuse_event_loop()
+        return run_here(function(self._client))
+
+
+class Joiner:
+    """Makes the joined clients of one blocking client. Only the first needs the store's thread."""
+
+    def __init__(self, thread: StoreThread) -> None:
+        self._thread = thread
+        self._last: tuple[Store, Guest] | None = None  # one value, because threads share it
+
+    def join(self, connection: object) -> JoinedClient:
+        """Implements `BlockingClient.joined`."""
+        refuse_event_loop()
+        if inspect.iscoroutinefunction(getattr(connection, "close", None)):
+            raise Misconfigured(
+                f"a blocking client cannot write on {name_of_type(connection)}, which is async: "
+                "write `await start(joined(store, connection), ...)` with those of durable_core"
+            )
+        return JoinedClient(self._guest().joined(connection))
+
+    def _guest(self) -> Guest:
+        try:
+            open_store = self._thread.store
+        except Exception as error:
+            error.add_note(
+                "The store was first opened inside your transaction. On SQLite it cannot create "
+                "its tables there: call client.connect() when the application starts."
+            )
+            raise
+        if self._last is None or self._last[0] is not open_store:
+            self._last = self._thread.call(_with_guest, only_reads=True)
+        return self._last[1]
+
+
+async def _with_guest(store: Store) -> tuple[Store, Guest]:
+    if not isinstance(store, Host):
+        raise Misconfigured(
+            f"{type(store).__name__} cannot write in a transaction of yours: start the workflow "
+            "after your commit"
+        )
+    return store, await store.guest()

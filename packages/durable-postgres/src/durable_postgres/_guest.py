@@ -1,0 +1,262 @@
+"""The store as a guest in the application's transactions: joined calls, and steps of an ORM."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from datetime import timedelta
+from weakref import WeakSet
+
+from durable_core.contract import Client, Guest, Pass, Recorded, Starter
+from durable_core.errors import DurableError, Fenced, Misconfigured
+from durable_core.keys import check_key, check_workflow
+from durable_postgres import schema
+from durable_postgres._borrowed import Borrowed, borrow, check_kind, sqlstate_of, table_of
+from durable_postgres._client import PostgresClient
+from durable_postgres._coding import span, text
+from durable_postgres._connection import FIRST_PAUSE, LONGEST_PAUSE, NOT_READ_COMMITTED, PATIENCE
+from durable_postgres._driver import Rows
+from durable_postgres._notifications import READY
+from durable_postgres._statements import held, quoted
+from durable_postgres.checkpointer import PostgresCheckpointer
+from durable_postgres.effect import ENDED, FENCED, RECORDED
+
+# workflows that one transaction may lock: for each the server keeps a lock in memory until the
+# commit
+_MOST = 50
+_ABORTED, _FOREIGN_KEY = "25P02", "23503"
+
+_DATABASE = "SELECT current_database()::text"
+_PLACE = "SELECT current_database()::text, to_regclass(%s) IS NOT NULL"
+# The server sends it with the commit, and only once however many calls ask for it.
+_NOTIFYING = "SELECT called.*, pg_notify(%s, %s) IS NULL FROM ({call}) AS called"
+_BEGIN_STEP = "SELECT {schema}workflow_transact_v1(%s, %s, %s)"
+# From here to the commit the transaction has the workflow's lock. A worker that freezes meanwhile
+# would keep every other one out, so the server then ends its session.
+_RECORD_STEP = """
+SELECT set_config('idle_in_transaction_session_timeout', '10s', true)
+FROM {schema}workflow_transacted_v1(%s, %s, %s, %s, %s)
+"""
+_IS_UNLOCKED = "SELECT pg_try_advisory_xact_lock(hashtextextended(%s, %s))"
+
+
+class PostgresHost:
+    """The `Host` half of the store."""
+
+    def __init__(self, checkpointer: PostgresCheckpointer, queue: str) -> None:
+        self._checkpointer = checkpointer
+        self._queue = queue
+        self._guest: PostgresGuest | None = None
+
+    async def guest(self, /) -> PostgresGuest:
+        """Returns the part of the store that runs on the application's connections.
+
+        Clauses: [GST-ANYWHERE]
+        """
+        connections = self._checkpointer.connections
+        connections.home.check()
+        if self._guest is None:
+            ((database,),) = await connections.call(_DATABASE)
+            self._guest = PostgresGuest(
+                self._checkpointer,
+                self._queue,
+                database=text(database),
+                schema=await connections.located(),
+                channel=await self._checkpointer.bell.channel(),
+            )
+        return self._guest
+
+    async def wait_for_guests(self, workflow: str, /) -> None:
+        """Waits until no transaction has the workflow's lock. [GST-DECIDED]
+
+        Raises: `LockNotAvailable` if one keeps it.
+        """
+        check_workflow(workflow)
+        connections = self._checkpointer.connections
+        params = workflow, int(schema.rendered("@lock@", await connections.located()))
+        until = time.monotonic() + PATIENCE
+        pause = FIRST_PAUSE
+        while await connections.call(_IS_UNLOCKED, params) != [(True,)]:
+            if time.monotonic() > until:
+                raise held("wait_for_guests", params, PATIENCE)
+            await asyncio.sleep(pause)
+            pause = min(pause * 2, LONGEST_PAUSE)
+
+
+class PostgresGuest:
+    """A `Guest`. It uses no connection of the store, and no event loop."""
+
+    def __init__(
+        self,
+        checkpointer: PostgresCheckpointer,
+        queue: str,
+        *,
+        database: str,
+        schema: str,
+        channel: str,
+    ) -> None:
+        self._checkpointer = checkpointer
+        self._queue = queue
+        self._database = database
+        self._schema = schema
+        self._channel = channel
+        self._checked: WeakSet[object] = WeakSet()  # connections that lead to the store's database
+
+    def __repr__(self) -> str:
+        return f"<PostgresGuest in {self._database!r}, schema {self._schema!r}>"
+
+    def joined(self, connection: object, /) -> Client:
+        """Returns a client that writes in the connection's transaction. [DUR-JOINED]"""
+
+        async def itself() -> PostgresGuest:
+            return self
+
+        return JoinedClient(connection, self._checkpointer, self._queue, itself)
+
+    async def call(self, connection: object, statement: str, params: Sequence[object]) -> Rows:
+        """Runs a statement of a client, and has its commit wake the workers."""
+        notifying = _NOTIFYING.replace("{call}", statement)
+        hint = self._channel, f"joined {READY}"
+        rows = await self._fetch(await self._borrow(connection), notifying, (*hint, *params))
+        return [row[:-1] for row in rows]
+
+    async def apply(
+        self, connection: object, holder: Pass, key: str, work: Callable[[], Awaitable[object]], /
+    ) -> Recorded:
+        """Awaits `work`, and records its result in the connection's transaction.
+
+        No lock of the store is held while `work` runs.
+
+        Clauses: [GST-ATOMIC] [GST-ONCE] [GST-FENCED] [GST-OWN]
+        """
+        workflow, token = holder.workflow, holder.token
+        check_key(workflow, key)
+        coding = self._checkpointer.coding
+        borrowed = await self._borrow(connection)
+        ((state,),) = await self._fetch(borrowed, _BEGIN_STEP, (workflow, token, key))
+        if state == "!":
+            raise Fenced(workflow, token, key)
+        if text(state).startswith(":"):
+            return Recorded(coding.decode(workflow, key, text(state)[1:]), False)
+
+        step = f"step {key!r} of workflow {workflow!r}"
+        began = time.monotonic()
+        try:
+            result = await work()
+        except Exception as error:
+            if _is_refused_commit(error):
+                raise _ended_transaction(step) from error
+            raise
+        took = timedelta(seconds=time.monotonic() - began)
+        stored, value = coding.encode(workflow, key, result)
+        try:
+            await self._fetch(borrowed, _RECORD_STEP, (workflow, token, key, stored, span(took)))
+        except Exception as error:
+            if sqlstate_of(error) == FENCED:
+                raise Fenced(workflow, token, key) from None
+            if (explained := _explain(error, step)) is not None:
+                raise explained from error
+            raise
+        return Recorded(value, True)
+
+    async def _borrow(self, connection: object) -> Borrowed:
+        """Returns the driver's connection. Raises: `Misconfigured` if it leads elsewhere."""
+        borrowed = await borrow(connection)
+        if borrowed.driver in self._checked:
+            return borrowed
+        table = f"{quoted(self._schema)}.workflow_schema"
+        ((database, has_tables),) = await self._fetch(borrowed, _PLACE, (table,))
+        if database != self._database or not has_tables:
+            where = "another server" if database == self._database else f"database {database!r}"
+            raise Misconfigured(
+                f"the store is in database {self._database!r}, and this connection leads to "
+                f"{where}, so no commit can hold both: open the store with the application's URL"
+            )
+        with suppress(TypeError):  # a proxy of a pool has no weak reference
+            self._checked.add(borrowed.driver)
+        return borrowed
+
+    async def _fetch(self, borrowed: Borrowed, statement: str, params: Sequence[object]) -> Rows:
+        prefix = quoted(self._schema).replace("%", "%%") + "."
+        try:
+            return await borrowed.fetch(statement.replace("{schema}", prefix).encode(), params)
+        except Exception as error:
+            if sqlstate_of(error) != NOT_READ_COMMITTED:
+                raise
+            raise Misconfigured(
+                "joined() and transactional steps need a transaction at READ COMMITTED, whose "
+                "statements see what was committed while they waited: set the connection's "
+                "`isolation_level` to that, and lock rows with SELECT … FOR UPDATE"
+            ) from error
+
+
+def _is_refused_commit(error: BaseException | None) -> bool:
+    """Says whether the guard row made a commit fail. An ORM wraps the driver's error."""
+    while error is not None:
+        if sqlstate_of(error) == _FOREIGN_KEY and table_of(error) == "workflow_guard":
+            return True
+        error = error.__cause__
+    return False
+
+
+def _ended_transaction(step: str) -> Misconfigured:
+    return Misconfigured(
+        f"{step} tried to end its transaction, and is undone: remove the commit or rollback, "
+        "because the step commits when the function returns"
+    )
+
+
+def _explain(error: Exception, step: str) -> DurableError | None:
+    """Returns what it means that the server refused a step's record, if that is known."""
+    state = sqlstate_of(error)
+    if state == ENDED:
+        return _ended_transaction(step)
+    if state == RECORDED:
+        return DurableError(f"{step} is undone, because somebody else has recorded it meanwhile")
+    if state == _ABORTED:
+        return Misconfigured(
+            f"{step} went on after an error of the database, and is undone: catch such errors "
+            "around a savepoint"
+        )
+    return None
+
+
+class JoinedClient(PostgresClient):
+    """A `Client` bound to an open transaction: its commit decides about all the calls. [DUR-JOINED]
+
+    Raises: `Misconfigured`, from each method, for a connection without an open transaction at READ
+    COMMITTED in the store's database.
+    """
+
+    _alone = False
+
+    def __init__(
+        self,
+        connection: object,
+        checkpointer: PostgresCheckpointer,
+        queue: str,
+        guest: Callable[[], Awaitable[PostgresGuest]],
+    ) -> None:
+        super().__init__(checkpointer, queue)
+        check_kind(connection)
+        self._connection = connection
+        self._guest = guest
+        self._locked: set[object] = set()
+
+    async def _call(self, statement: str, params: Sequence[object], *, locks: bool) -> Rows:
+        guest = await self._guest()
+        if locks:
+            if len(self._locked | {params[0]}) > _MOST:
+                raise Misconfigured(
+                    f"one transaction deletes, or writes with `asked`, at most {_MOST} workflows, "
+                    f"and {params[0]!r} is one more"
+                )
+            self._locked.add(params[0])
+        return await guest.call(self._connection, statement, params)
+
+
+_: type[Client] = JoinedClient
+_starter: type[Starter] = JoinedClient
+_guest: type[Guest] = PostgresGuest

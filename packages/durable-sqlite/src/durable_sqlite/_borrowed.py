@@ -1,0 +1,70 @@
+"""The application's connections, of sqlite3 or aiosqlite, behind one interface."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Awaitable, Callable
+from typing import TypeVar, cast
+
+from durable_core.drivers import driver_connection, is_of_orm, name_of_type, package_of
+from durable_core.errors import Misconfigured
+
+T = TypeVar("T")
+
+
+class Borrowed:
+    """A connection of the application, and the way to its thread.
+
+    Raises: `Misconfigured` for what is no connection to SQLite.
+    """
+
+    def __init__(self, driver: object, *, of_orm: bool = False) -> None:
+        self._in_its_thread: Callable[[Callable[[], object]], Awaitable[object]] | None = None
+        if package_of(driver) == "aiosqlite":
+            # it has no public way to run a function on its connection
+            self._in_its_thread = getattr(driver, "_execute", None)
+            driver = getattr(driver, "_conn", driver)
+        if not isinstance(driver, sqlite3.Connection):
+            raise Misconfigured(
+                "the store is in SQLite, and takes a connection of sqlite3 or aiosqlite, or of "
+                f"Django or SQLAlchemy on one of these, not {name_of_type(driver)}"
+            )
+        self.connection: sqlite3.Connection = driver
+        self._of_orm = of_orm
+
+    @classmethod
+    async def of(cls, connection: object) -> Borrowed:
+        """Returns the connection on which the application has its transaction."""
+        return cls(await driver_connection(connection), of_orm=is_of_orm(connection))
+
+    async def run(self, call: Callable[[], T]) -> T:
+        """Calls a function in the connection's thread."""
+        if self._in_its_thread is None:
+            return self.with_plain_text(call)
+        # what `call` gave
+        return cast("T", await self._in_its_thread(lambda: self.with_plain_text(call)))
+
+    def with_plain_text(self, call: Callable[[], T]) -> T:
+        """Calls a function here, while the connection returns text as `str`."""
+        factory = self.connection.text_factory
+        self.connection.text_factory = str
+        try:
+            return call()
+        finally:
+            self.connection.text_factory = factory
+
+    def need_transaction(self) -> None:
+        """Refuses a connection without a transaction.
+
+        Beneath an ORM the driver would begin one with the first write, so this does.
+        """
+        connection = self.connection
+        if connection.in_transaction:
+            return
+        autocommit: object = getattr(connection, "autocommit", None)  # since Python 3.12
+        if not self._of_orm or connection.isolation_level is None or autocommit is True:
+            raise Misconfigured(
+                "joined() and transactional steps take a connection with a transaction open: "
+                "execute BEGIN IMMEDIATE first, or turn the ORM's autocommit off"
+            )
+        connection.execute("BEGIN IMMEDIATE")

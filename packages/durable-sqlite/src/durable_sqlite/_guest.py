@@ -1,0 +1,194 @@
+"""The store as a guest in the application's transactions: joined calls, and steps of an ORM."""
+
+from __future__ import annotations
+
+import os
+import sqlite3
+import time
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+from typing import TypeVar, TypeVarTuple
+
+from durable_core.contract import Client, Guest, Pass, Recorded, Starter
+from durable_core.drivers import is_of_orm
+from durable_core.errors import Fenced, Misconfigured
+from durable_core.keys import check_key
+from durable_sqlite import _claims, _records, schema, sql
+from durable_sqlite._borrowed import Borrowed
+from durable_sqlite._client import ClientHalf
+from durable_sqlite._coding import SqliteCoding, Stored
+from durable_sqlite._process_lock import Alive
+from durable_sqlite._transaction import Clock, Tx
+from durable_sqlite.effect import codes
+
+T = TypeVar("T")
+Ts = TypeVarTuple("Ts")
+
+_WRITES = codes("INSERT UPDATE DELETE")
+
+
+class SqliteGuest:
+    """A `Guest`. It uses no connection of the store, and no event loop."""
+
+    def __init__(self, path: str, clock: Clock, queue: str, coding: SqliteCoding) -> None:
+        self.path: str = path
+        self._clock = clock
+        self._queue = queue
+        self._coding = coding
+
+    def __repr__(self) -> str:
+        return f"<SqliteGuest in {self.path!r}>"
+
+    def joined(self, connection: object, /) -> Client:
+        """Returns a client that writes in the connection's transaction. [DUR-JOINED]"""
+        if not is_of_orm(connection):
+            borrowed = Borrowed(connection)
+            if borrowed.connection is connection:  # no other thread is needed to look at it
+                borrowed.with_plain_text(partial(self._check, borrowed))
+        return JoinedClient(connection, self, self._queue, self._coding)
+
+    async def apply(
+        self, connection: object, holder: Pass, key: str, work: Callable[[], Awaitable[object]], /
+    ) -> Recorded:
+        """Awaits `work`, and records its result in the connection's transaction.
+
+        It holds SQLite's only writer meanwhile, so nobody else can take the workflow or the key.
+
+        Clauses: [GST-ATOMIC] [GST-ONCE] [GST-FENCED] [GST-OWN]
+        """
+        workflow = holder.workflow
+        check_key(workflow, key)
+        borrowed = await Borrowed.of(connection)
+        earlier = await self.write(borrowed, _find_record, holder, key)
+        if earlier is not None:
+            return Recorded(self._coding.decode(workflow, key, earlier), False)
+        began = time.monotonic_ns()
+        result = await _without_commit(borrowed, work, f"step {key!r} of workflow {workflow!r}")
+        took = (time.monotonic_ns() - began) // 1_000
+        stored, value = self._coding.encode(workflow, key, result)
+        await self.write(borrowed, _record, holder, key, stored, took)
+        return Recorded(value, True)
+
+    async def write(self, borrowed: Borrowed, work: Callable[[Tx, *Ts], T], *args: *Ts) -> T:
+        """Writes atomically under the write lock, and leaves the caller's transaction open."""
+        return await borrowed.run(lambda: self._write(borrowed, lambda tx: work(tx, *args)))
+
+    def _write(self, borrowed: Borrowed, work: Callable[[Tx], T]) -> T:
+        tx = self._check(borrowed)
+        tx.execute(sql.JOINED)
+        try:
+            # After a read SQLite would not wait for the lock, and fail at once.
+            tx.execute(sql.LOCK)
+            self._verify_schema(tx)
+            schema.adapt(tx)
+            tx.tick()
+            value = work(tx)
+        except BaseException:
+            if tx.connection.in_transaction:  # else SQLite has rolled back all of it
+                tx.execute(sql.JOINED_UNDONE)
+                tx.execute(sql.JOINED_KEPT)
+            raise
+        tx.execute(sql.JOINED_KEPT)
+        return value
+
+    def _check(self, borrowed: Borrowed) -> Tx:
+        """Returns the open transaction. It reads no table, unless it raises `Misconfigured`."""
+        borrowed.need_transaction()
+        tx = Tx(borrowed.connection, self._clock, Alive(self.path))
+        files = {name: path for _, name, path in tx.execute(sql.DATABASES).fetchall()}
+        if not os.path.exists(files["main"]) or not os.path.samefile(files["main"], self.path):
+            raise Misconfigured(
+                "joined() and transactional steps take a connection whose main database is "
+                f"{self.path!r}, not {files['main'] or ':memory:'!r}: no commit can hold both"
+            )
+        try:
+            tx.execute(f"EXPLAIN {sql.LOCK}").fetchall()
+        except sqlite3.OperationalError:
+            self._verify_schema(tx)
+            raise
+        return tx
+
+    def _verify_schema(self, tx: Tx) -> None:
+        if not schema.verify(tx.connection, self.path):
+            raise Misconfigured(f"{self.path!r} has no schema yet: prepare the store first")
+
+
+def _find_record(tx: Tx, holder: Pass, key: str) -> Stored | None:
+    claim = _claims.unless_fenced(tx, holder.workflow, holder.token)
+    if claim is None:
+        raise Fenced(holder.workflow, holder.token, key)
+    _claims.count_as_sign_of_life(tx, holder.workflow, claim)
+    return _records.recorded(tx, holder.workflow, key)
+
+
+def _record(tx: Tx, holder: Pass, key: str, stored: Stored, took: int) -> None:
+    if _records.record(tx, holder, key, stored, took) is not None:
+        raise Misconfigured(f"step {key!r} of workflow {holder.workflow!r} has answered itself")
+
+
+class _CommitGuard:
+    """An authorizer that refuses a commit, and after a rollback every write."""
+
+    def __init__(self) -> None:
+        self.was_ended = False
+        self.has_refused = False
+
+    def __call__(self, action: int, first: str | None, *_: str | None) -> int:
+        if action == sqlite3.SQLITE_TRANSACTION and first != "BEGIN":
+            self.was_ended = True
+        is_commit = action == sqlite3.SQLITE_TRANSACTION and first == "COMMIT"
+        if is_commit or (self.was_ended and action in _WRITES):
+            self.has_refused = True
+            return sqlite3.SQLITE_DENY
+        return sqlite3.SQLITE_OK
+
+
+async def _without_commit(
+    borrowed: Borrowed, work: Callable[[], Awaitable[object]], step: str
+) -> object:
+    """Awaits `work`. Raises: `Misconfigured` if it tries to end the transaction. [GST-OWN]"""
+    connection = borrowed.connection
+    guard = _CommitGuard()
+    ended = Misconfigured(
+        f"{step} tried to end its transaction, and is undone: remove the commit or rollback, "
+        "because the step commits when the function returns"
+    )
+    try:
+        await borrowed.run(partial(connection.set_authorizer, guard))
+        result = await work()
+    except Exception as error:
+        if guard.has_refused:
+            raise ended from error
+        raise
+    finally:
+        with suppress(sqlite3.ProgrammingError, ValueError):  # the ORM has closed the connection
+            await borrowed.run(partial(connection.set_authorizer, None))
+    if guard.was_ended or not connection.in_transaction:
+        raise ended
+    return result
+
+
+class JoinedClient(ClientHalf):
+    """A `Client` bound to an open transaction.
+
+    Each call is all or nothing within it; its commit decides about all of them.
+    """
+
+    def __init__(
+        self, connection: object, guest: SqliteGuest, queue: str, coding: SqliteCoding
+    ) -> None:
+        super().__init__(queue, coding)
+        self._connection = connection
+        self._guest = guest
+
+    def __repr__(self) -> str:
+        return f"JoinedClient({self._guest.path!r}, queue={self._queue!r})"
+
+    async def _write(self, work: Callable[[Tx, *Ts], T], *args: *Ts) -> T:
+        return await self._guest.write(await Borrowed.of(self._connection), work, *args)
+
+
+_: type[Client] = JoinedClient
+_starter: type[Starter] = JoinedClient
+_guest: type[Guest] = SqliteGuest
