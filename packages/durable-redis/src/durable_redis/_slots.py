@@ -7,73 +7,101 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Sequence
-from datetime import timedelta
+from typing import NamedTuple
 
-from durable_core.contract import Pass
+from durable_core.contract import Pass, Slot
 from durable_core.errors import Fenced
-from durable_redis._coding import micros, number, parts
-from durable_redis._connection import Argument
+from durable_redis._coding import micros, number, parts, text
+from durable_redis._connection import Argument, Reply
 from durable_redis._server import Server
 from durable_redis.schema import Layout
 
+_FENCED, _TAKEN = 0, 1  # replies of the script `enter`; any other says that all are taken
 
-async def enter(
-    server: Server,
-    layout: Layout,
-    holder: Pass,
-    name: str,
-    step: str,
-    most: int,
-    keep: timedelta | None,
-) -> int:
+
+class Usage(NamedTuple):
+    """How the places under a name are taken, at `now`. Times are microseconds.
+
+    `first_end` is known only when all are taken. `ended` are places whose pass is over, each
+    followed by its score.
+    """
+
+    now: int
+    taken: int
+    first_end: int
+    has_own: bool
+    ended: list[bytes]
+
+
+async def enter(server: Server, layout: Layout, holder: Pass, slot: Slot) -> int:
     """Takes a place and returns zero, or returns in how many microseconds one ends.
 
     Raises: `Fenced`. [PLC-MOST] [PLC-FENCED]
+    """
+    await check_holder(server, layout, holder, slot.step)
+    return await take(server, layout, holder, slot)
+
+
+async def check_holder(server: Server, layout: Layout, holder: Pass, step: str) -> None:
+    """Refuses a pass that does not hold its workflow. [PLC-FENCED]"""
+    if (await _left(server, layout, [(holder.workflow, holder.token)])) == [0]:
+        raise Fenced(holder.workflow, holder.token, step)
+
+
+async def take(server: Server, layout: Layout, holder: Pass, slot: Slot) -> int:
+    """Like `enter`, for a pass that is known to hold its workflow.
 
     Nobody cleans up after a dead worker: whoever finds all places taken asks for the claims of
     those who have them, and names those that have ended in the next try. A place is removed only as
     it was seen, so one that was taken again stays.
     """
-    if (await _left(server, layout, [(holder.workflow, holder.token)])) == [0]:
-        raise Fenced(holder.workflow, holder.token, step)
-    ended = list[Argument]()
-    by_pass = place(holder, step), most, str(holder.token), ""
-    asked = (
-        by_pass
-        if keep is None
-        else (f"{place(holder, step)}\0{holder.token}", most, "", micros(keep))
+    ends: tuple[Argument, ...] = (
+        (str(holder.token), "") if slot.keep is None else ("", micros(slot.keep))
     )
+    asked = (_member(holder, slot), slot.most, *ends, slot.name)
+    ended = list[bytes]()
     while True:
-        reply = await server.run("enter", layout.of_places(name), *asked, *ended)
-        if reply == 0:
-            raise Fenced(holder.workflow, holder.token, step)
-        if reply == 1:
+        reply = await server.run("enter", layout.of_places(slot.name), *asked, *ended)
+        if reply == _FENCED:
+            raise Fenced(holder.workflow, holder.token, slot.step)
+        if reply == _TAKEN:
             return 0
-        now, taken = parts(reply)
-        places = list(
-            zip(map(_bytes, parts(taken)[::2]), map(_bytes, parts(taken)[1::2]), strict=True)
-        )
-        held = [(one, token) for one, token in places if token.startswith(b"-")]
-        left = await _left(
-            server,
-            layout,
-            [(one.decode().split("\0")[0], -int(float(token))) for one, token in held],
-        )
-        ended = [part for one, each in zip(held, left, strict=True) if not each for part in one]
-        if not ended:
-            return max(
-                min(
-                    [
-                        *left,
-                        *(
-                            int(float(time)) - number(now)
-                            for _, time in places
-                            if not time.startswith(b"-")
-                        ),
-                    ]
-                ),
-                1,
-            )
+        used = await usage(server, layout, holder, slot)
+        if used.taken >= slot.most and not used.ended:
+            return max(used.first_end - used.now, 1)
+        ended = used.ended
+
+
+async def usage(server: Server, layout: Layout, holder: Pass, slot: Slot) -> Usage:
+    """Returns how the places under a name are taken. Claims are checked only when all are."""
+    keys = layout.of_places(slot.name)
+    reply = await server.run("vacancy", keys, slot.most, _member(holder, slot))
+    clock, taken, own_score, first_kept, held = parts(reply)
+    now = number(clock)
+    left = await left_of_held(server, layout, held)
+    ends = [now + time for time in left.values() if time]
+    if first_kept is not None:
+        ends.append(_score(first_kept))
+    ended = [part for place, time in left.items() if not time for part in place]
+    own = 0 if own_score is None else _score(own_score)
+    has_own = own == -holder.token or own > now
+    return Usage(now, number(taken) - len(ended) // 2, min(ends, default=now), has_own, ended)
+
+
+async def left_of_held(
+    server: Server, layout: Layout, held: Reply
+) -> dict[tuple[bytes, bytes], int]:
+    """Returns the microseconds left of places that end with a pass, by place and score."""
+    listed = [_bytes(part) for part in parts(held)]
+    places = list(zip(listed[::2], listed[1::2], strict=True))
+    passes = [(holder_of(place)[0], -_score(score)) for place, score in places]
+    return dict(zip(places, await _left(server, layout, passes), strict=True))
+
+
+def holder_of(place: Reply) -> tuple[str, str]:
+    """Returns the workflow and the step that have a place."""
+    workflow, step, *_ = text(place).split("\0")
+    return workflow, step
 
 
 async def leave(server: Server, layout: Layout, holder: Pass, name: str, step: str) -> None:
@@ -84,6 +112,16 @@ async def leave(server: Server, layout: Layout, holder: Pass, name: str, step: s
 def place(holder: Pass, step: str) -> str:
     """Returns the name of a step's place in the set. [PLC-REPEAT]"""
     return f"{holder.workflow}\0{step}"
+
+
+def _member(holder: Pass, slot: Slot) -> str:
+    """A place that ends by time is not replaced by that of a later pass."""
+    member = place(holder, slot.step)
+    return member if slot.keep is None else f"{member}\0{holder.token}"
+
+
+def _score(reply: Reply) -> int:
+    return int(float(text(reply)))
 
 
 async def _left(server: Server, layout: Layout, holders: Sequence[tuple[str, int]]) -> list[int]:

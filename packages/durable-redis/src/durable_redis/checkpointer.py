@@ -16,6 +16,7 @@ from durable_core.contract import (
     Places,
     Published,
     Recorded,
+    Slot,
     Streams,
     Written,
 )
@@ -412,7 +413,7 @@ class RedisCheckpointer:
         check_limit(most, "most")
         if keep is not None:
             check_duration(keep, "keep")
-        left = await _slots.enter(self._server, self._layout, holder, name, step, most, keep)
+        left = await _slots.enter(self._server, self._layout, holder, Slot(name, step, most, keep))
         return timedelta(microseconds=left) if left else None
 
     async def leave(self, holder: Pass, name: str, step: str, /) -> None:

@@ -67,6 +67,7 @@ from durable_redis._listed import check_asked, listed, what_to_leave
 from durable_redis._queues import RedisQueues
 from durable_redis._server import Client, Server, nonce, together
 from durable_redis._starts import EncodedStart, batches, encoded_start
+from durable_redis._wait_lists import RedisWaitLists
 from durable_redis._watchers import Watchers
 from durable_redis.checkpointer import RedisCheckpointer, entry, message_id
 from durable_redis.effect import LuaEffect
@@ -89,11 +90,11 @@ class Closable(Protocol):
 
 
 @reveals
-class RedisDurable(Opened, RedisCatalog, RedisQueues):
+class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisWaitLists):
     """A `Durable[LuaEffect]` that makes each transition in one script.
 
-    It is also a `Catalog`, `Starter`, `Tags` and `Queues`. The clauses of `durable_core.contract`
-    hold.
+    It is also a `Catalog`, `Starter`, `Tags`, `Queues` and `WaitList`. The clauses of
+    `durable_core.contract` hold.
 
     `partitions` says over how many tags workflows are spread, each with its queue: with one, all is
     in one slot and effects of all workflows can touch the same keys; on a cluster, more use more

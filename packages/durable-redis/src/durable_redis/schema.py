@@ -29,6 +29,10 @@ def tags_of(name: str, partitions: int) -> list[str]:
     return [f"{{{name}}}", *(f"{{{name}:{number}}}" for number in numbers)]
 
 
+def _limit_names(tag: str) -> bytes:
+    return f"{tag}:limits".encode()
+
+
 class Layout:
     """Where everything is.
 
@@ -146,11 +150,21 @@ class Layout:
         return self.of_partition(partition, f"{self._tags[partition]}:swept:{nonce}".encode())
 
     def of_places(self, name: str) -> Keys:
-        """Returns the key of the places under the name of a limit.
+        """Returns the key of the places under the name of a limit, and that of the names in use.
 
-        Its partition is found as that of a workflow.
+        Their partition is found as that of a workflow.
         """
-        return (f"{self._tags[self.partition_of(name)]}:e:{name}".encode(),)
+        tag = self._tags[self.partition_of(name)]
+        return f"{tag}:e:{name}".encode(), _limit_names(tag)
+
+    def of_waiters(self, name: str) -> Keys:
+        """Returns the keys of a limit's wait list: see `lua/include/waiters.lua`."""
+        tag = self._tags[self.partition_of(name)]
+        return f"{tag}:line:{name}".encode(), f"{tag}:waiters:{name}".encode()
+
+    def limit_names(self) -> list[bytes]:
+        """Returns the key of the names of limits, for each partition."""
+        return [_limit_names(tag) for tag in self._tags]
 
     def queues(self, partition: int) -> bytes:
         """Returns the key under which a partition has the names of its queues."""

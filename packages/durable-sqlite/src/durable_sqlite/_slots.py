@@ -2,26 +2,25 @@
 
 from __future__ import annotations
 
+from durable_core.contract import Pass, Slot
 from durable_core.errors import Fenced
 from durable_sqlite import _claims, sql
-from durable_sqlite._transaction import Tx
+from durable_sqlite._transaction import Tx, micros
 
 
-def enter(
-    tx: Tx, workflow: str, token: int, name: str, step: str, most: int, keep: int | None
-) -> int | None:
+def enter(tx: Tx, holder: Pass, slot: Slot) -> int | None:
     """Takes a place, or says after how long one ends by itself.
 
-    Clauses: [PLC-MOST] [PLC-REPEAT] [PLC-FULL] [PLC-FENCED]
+    Clauses: [PLC-MOST] [PLC-REPEAT] [PLC-FULL]
     """
-    if _lapses(tx, workflow, token) is None:
-        raise Fenced(workflow, token, step)
-    ends = _ends(tx, name)
-    if tx.execute(sql.PLACE, (name, workflow, token, step)).fetchone() is not None:
+    check_holder(tx, holder.workflow, holder.token, slot.step)
+    remove_ended(tx, slot.name)
+    if is_taken(tx, holder, slot):
         return None
-    if len(ends) >= most:
-        return min(ends) - tx.now
-    tx.execute(sql.ENTER, (name, 0 if keep is None else tx.now + keep, workflow, token, step))
+    count, first_end = taken(tx, slot.name)
+    if count >= slot.most:
+        return first_end - tx.now
+    take(tx, holder, slot)
     return None
 
 
@@ -30,21 +29,36 @@ def leave(tx: Tx, workflow: str, token: int, name: str, step: str) -> None:
     tx.execute(sql.LEAVE, (name, workflow, token, step))
 
 
-def _ends(tx: Tx, name: str) -> list[int]:
-    """Removes the places under a name that have ended, for good, and says when the others end.
+def check_holder(tx: Tx, workflow: str, token: int, step: str) -> None:
+    """Refuses a pass that does not hold its workflow. [PLC-FENCED]"""
+    if _lapses(tx, workflow, token) is None:
+        raise Fenced(workflow, token, step)
 
-    Clauses: [PLC-END]
-    """
+
+def remove_ended(tx: Tx, name: str) -> None:
+    """Removes the places under a name that have ended. [PLC-END]"""
     tx.execute(sql.PLACES_OVER, (name, tx.now))
-    count, first = tx.execute(sql.PLACES_KEPT, (name,)).fetchone()
-    ends: list[int] = [first] * count
     for workflow, token in tx.execute(sql.PLACES_HELD, (name,)).fetchall():
-        lapses = _lapses(tx, workflow, token)
-        if lapses is None:
+        if _lapses(tx, workflow, token) is None:
             tx.execute(sql.LEAVE_ALL, (name, workflow, token))
-        else:
-            ends.append(lapses)
-    return ends
+
+
+def is_taken(tx: Tx, holder: Pass, slot: Slot) -> bool:
+    """Returns whether the step of a pass has its place."""
+    values = (slot.name, holder.workflow, holder.token, slot.step)
+    return bool(tx.execute(sql.PLACE, values).fetchall())
+
+
+def taken(tx: Tx, name: str) -> tuple[int, int]:
+    """Returns how many places are taken under a name, and when the first of them ends."""
+    ((count, first_end),) = tx.execute(sql.PLACES_TAKEN, {"name": name, "now": tx.now}).fetchall()
+    return count, first_end or 0
+
+
+def take(tx: Tx, holder: Pass, slot: Slot) -> None:
+    """Takes a place that is known to be free."""
+    until = 0 if slot.keep is None else tx.now + micros(slot.keep)
+    tx.execute(sql.ENTER, (slot.name, until, holder.workflow, holder.token, slot.step))
 
 
 def _lapses(tx: Tx, workflow: str, token: int) -> int | None:

@@ -48,6 +48,12 @@ def make_due(tx: Tx, workflow: str, queue: str, revive: bool = False, ahead: int
     tx.changes.due = True
 
 
+def bring_forward(tx: Tx, workflow: str, queue: str, due: int) -> bool:
+    """Makes a workflow due then at the latest, and returns whether it can run. [LIM-GONE]"""
+    tx.due = True
+    return tx.execute(sql.BRING_FORWARD, (workflow, queue, due)).rowcount > 0
+
+
 def next_due(tx: Tx, queue: str) -> int | None:
     """Says when a taker of the queue should look again. [SCH-NEXT-DEEP]"""
     earliest: int | None = tx.execute(sql.NEXT_DUE, (queue,)).fetchall()[0][0]

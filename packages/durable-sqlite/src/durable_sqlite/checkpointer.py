@@ -15,6 +15,7 @@ from durable_core.contract import (
     Places,
     Published,
     Recorded,
+    Slot,
     Streams,
     Written,
 )
@@ -292,10 +293,7 @@ class SqliteCheckpointer:
         check_limit(most, "most")
         if keep is not None:
             check_duration(keep, "keep")
-        kept = None if keep is None else micros(keep)
-        left = await self.connection.write(
-            _slots.enter, holder.workflow, holder.token, name, step, most, kept
-        )
+        left = await self.connection.write(_slots.enter, holder, Slot(name, step, most, keep))
         return None if left is None else timedelta(microseconds=left)
 
     async def leave(self, holder: Pass, name: str, step: str, /) -> None:

@@ -17,12 +17,15 @@ from durable_core.contract import (
     Failed,
     Failure,
     Finished,
+    LimitSeen,
     Listed,
     Minute,
     Pass,
     Queues,
     QueueSeen,
     Recorded,
+    Slot,
+    Standing,
     Starter,
     State,
     Tags,
@@ -44,6 +47,7 @@ from durable_core.keys import (
     check_moment,
     check_queue,
     check_search,
+    check_slots,
     check_tags,
     check_wait,
     check_workflow,
@@ -52,7 +56,7 @@ from durable_core.keys import (
     storable,
 )
 from durable_core.sealing import reveals
-from durable_sqlite import _catalog, _queues, _search, _tags, _turns, _wakeups
+from durable_sqlite import _catalog, _queues, _search, _tags, _turns, _wait_lists, _wakeups
 from durable_sqlite._claims import Said
 from durable_sqlite._client import ClientHalf
 from durable_sqlite._coding import SqliteCodec
@@ -75,7 +79,8 @@ _MINUTE = 60.0
 class SqliteDurable(ClientHalf, Opened):
     """A `Durable[SqliteEffect]` and a `Catalog` that makes each transition in one commit.
 
-    The clauses of `durable_core.contract` hold, with those of `Starter`, `Tags` and `Queues`.
+    The clauses of `durable_core.contract` hold, with those of `Starter`, `Tags`, `Queues` and
+    `WaitList`.
 
     `retention` is how long a finished workflow is kept: for ever by default. Workers on this store
     delete the older ones, in every queue of the file. [DUR-RETENTION]
@@ -461,6 +466,26 @@ class SqliteDurable(ClientHalf, Opened):
         """Returns the tags of a workflow. [TAG-KEPT]"""
         check_workflow(workflow)
         return await self._connection.read(_tags.tags_of, workflow, is_short=True)
+
+    async def acquire(
+        self, holder: Pass, slots: Sequence[Slot], patience: timedelta, /
+    ) -> Standing | None:
+        """Takes the slots, or joins the wait list. Raises: `Fenced`. [LIM-SLOTS] [LIM-ORDER]"""
+        check_slots(holder.workflow, slots, patience)
+        queue = self._scheduler.queue
+        return await self._connection.write(
+            _wait_lists.acquire, holder, queue, slots, micros(patience)
+        )
+
+    async def vacate(self, holder: Pass, slots: Sequence[Slot], patience: timedelta, /) -> None:
+        """Gives the slots back, and wakes the next waiters. [LIM-WAKE]"""
+        check_slots(holder.workflow, slots, patience)
+        await self._connection.write(_wait_lists.vacate, holder, slots, micros(patience))
+
+    async def limits(self, /, *, limit: int = 100) -> Sequence[LimitSeen]:
+        """Returns who holds slots and who waits, by name. [LIM-LIST]"""
+        check_limit(limit)
+        return await self._connection.read(_wait_lists.limits, limit)
 
     async def queues(self, /) -> Sequence[QueueSeen]:
         """Returns the queues of the file in the order of their names. [QUE-LIST]"""

@@ -200,7 +200,14 @@ WHERE workflow = ? AND number > ? ORDER BY number LIMIT ?
 
 PLACES_OVER = "DELETE FROM workflow_place WHERE name = ? AND until > 0 AND until <= ?"
 PLACE = "SELECT 1 FROM workflow_place WHERE name = ? AND workflow = ? AND token = ? AND step = ?"
-PLACES_KEPT = "SELECT count(*), min(until) FROM workflow_place WHERE name = ? AND until > 0"
+# The places with their ends: one that lasts as long as its pass ends with the claim.
+_PLACES = """
+SELECT name, place.workflow, step, iif(place.until > 0, place.until, (
+    SELECT min(seen + alive, claim.until) FROM workflow_claim AS claim
+    WHERE claim.workflow = place.workflow AND claim.token = place.token AND held = 1
+)) AS ends FROM workflow_place AS place
+"""
+PLACES_TAKEN = f"SELECT count(*), min(ends) FROM ({_PLACES}) WHERE name = :name AND ends > :now"
 PLACES_HELD = "SELECT workflow, token FROM workflow_place WHERE name = ? AND until = 0"
 ENTER = "INSERT INTO workflow_place (name, until, workflow, token, step) VALUES (?, ?, ?, ?, ?)"
 LEAVE = (
@@ -208,6 +215,43 @@ LEAVE = (
     "step = ?"
 )
 LEAVE_ALL = "DELETE FROM workflow_place WHERE name = ? AND until = 0 AND workflow = ? AND token = ?"
+
+WAITERS = """
+SELECT ticket, workflow, queue, since, asks FROM workflow_waiter
+WHERE name = ? AND ticket > ? ORDER BY ticket LIMIT ?
+"""
+WAITERS_AHEAD = """
+SELECT count(*) FROM (
+    SELECT 1 FROM workflow_waiter
+    WHERE name = ?1 AND coalesce(asks >= ?3, 1) AND ticket < coalesce(
+        (SELECT ticket FROM workflow_waiter WHERE name = ?1 AND workflow = ?2), 0x7FFFFFFFFFFFFFFF)
+    LIMIT ?4
+)
+"""
+JOIN_WAITERS = """
+INSERT INTO workflow_waiter (name, ticket, workflow, queue, since, asks)
+VALUES (
+    ?1, (SELECT coalesce(max(ticket) + 1, 0) FROM workflow_waiter WHERE name = ?1), ?2, ?3, ?4, ?5
+)
+ON CONFLICT (name, workflow) DO UPDATE SET asks = excluded.asks, queue = excluded.queue
+RETURNING ticket, since
+"""
+WAITER_ASKS = "UPDATE workflow_waiter SET asks = ? WHERE name = ? AND ticket = ?"
+DROP_WAITER = "DELETE FROM workflow_waiter WHERE name = ? AND workflow = ?"
+BRING_FORWARD = """
+UPDATE workflow_queue SET newer = receipt IS NOT NULL,
+    due = iif(receipt IS NULL, min(due, ?3), due), look = iif(receipt IS NULL, min(look, ?3), look)
+WHERE workflow = ?1 AND queue = ?2 AND reason IS NULL
+"""
+LIMITS = f"""
+SELECT name, sum(taken), sum(waiting) FROM (
+    SELECT name, count(*) AS taken, 0 AS waiting FROM ({_PLACES}) WHERE ends > :now GROUP BY name
+    UNION ALL SELECT name, 0, count(*) FROM workflow_waiter GROUP BY name
+) GROUP BY name ORDER BY name LIMIT :limit
+"""
+SLOT_HOLDERS = (
+    f"SELECT workflow, step FROM ({_PLACES}) WHERE name = :name AND ends > :now LIMIT :limit"
+)
 # Removes places that have ended, also under names that nobody uses any more. [CAT-SWEEP]
 SWEEP_PLACES = """
 DELETE FROM workflow_place WHERE iif(until > 0, until <= ?, NOT EXISTS (

@@ -1,13 +1,14 @@
 #!lua
 -- enter: takes one of the places under a name.
--- KEYS: the places, as a sorted set. The score is the time when a place ends or, if it ends with a pass, the negated token of that pass
--- ARGV: the place, how many there are, the token or '', for how many microseconds or '', then places that have ended, each followed by its score
--- returns: 1; 0 when a later pass has this place; or, when all are taken, the clock, and each place followed by its score
+-- KEYS: the places, as a sorted set. The score is the time when a place ends or, if it ends with a pass, the negated token of that pass.
+-- Then the names in use, by when they may be forgotten [LIM-LIST]
+-- ARGV: the place, how many there are, the token or '', for how many microseconds or '', the name, then places that have ended, each followed by its score
+-- returns: 1; 0 when a later pass has this place; or, when all are taken, 2
 -- The claims of those who have a place may be in another slot: the caller asks for them. A pass that runs a step again removes the place that
 -- a dead worker had for it. [PLC-MOST] [PLC-END] [PLC-REPEAT] [PLC-FULL]
 --@include clock
 local places, place, token = KEYS[1], ARGV[1], ARGV[3]
-for at = 5, #ARGV, 2 do
+for at = 6, #ARGV, 2 do
   if redis.call('ZSCORE', places, ARGV[at]) == ARGV[at + 1] then
     redis.call('ZREM', places, ARGV[at])
   end
@@ -24,7 +25,7 @@ end
 if mine then
   return 1
 elseif redis.call('ZCARD', places) >= tonumber(ARGV[2]) then
-  return {clock, redis.call('ZRANGE', places, 0, -1, 'WITHSCORES')}
+  return 2
 elseif token ~= '' then
   redis.call('ZADD', places, '-' .. token, place)
   redis.call('PERSIST', places)
@@ -34,4 +35,8 @@ else
     redis.call('PEXPIREAT', places, int(math.ceil(redis.call('ZRANGE', places, -1, -1, 'WITHSCORES')[2] / 1000)))
   end
 end
+local WEEK = 7 * 24 * 3600 * 1e6
+redis.call('ZREMRANGEBYSCORE', KEYS[2], 0, clock)
+redis.call('ZADD', KEYS[2], int(now + WEEK), ARGV[5])
+redis.call('PEXPIREAT', KEYS[2], int((now + WEEK) / 1000))
 return 1

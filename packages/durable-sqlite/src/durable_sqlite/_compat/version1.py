@@ -16,6 +16,7 @@ _COLUMNS = {
     "workflow_paused": ("queue",),
     "workflow_priority": ("workflow", "ahead", "queue", "due"),
     "workflow_tag": ("workflow", "name", "value"),
+    "workflow_waiter": ("name", "ticket", "workflow", "queue", "since", "asks"),
 }
 
 

@@ -1,4 +1,4 @@
--- Version 2: tags, lasting priority, and paused queues. It only adds, so code that knows version 1 works on.
+-- Version 2: tags, lasting priority, paused queues and wait lists. It only adds, so code that knows version 1 works on.
 
 INSERT INTO workflow_schema (version, oldest) VALUES (2, 1);
 
@@ -39,3 +39,15 @@ BEGIN
     DELETE FROM workflow_tag WHERE workflow = OLD.workflow;
     DELETE FROM workflow_priority WHERE workflow = OLD.workflow;
 END;
+
+-- The wait list of each limit, in the order of `ticket`. `asks` is when the workflow will ask again, and NULL until it is woken. [LIM-ORDER]
+CREATE TABLE workflow_waiter (
+    name TEXT NOT NULL,
+    ticket INTEGER NOT NULL,
+    workflow TEXT NOT NULL,
+    queue TEXT NOT NULL,
+    since INTEGER NOT NULL,
+    asks INTEGER,
+    PRIMARY KEY (name, ticket),
+    UNIQUE (name, workflow)
+) STRICT, WITHOUT ROWID;

@@ -1,0 +1,70 @@
+"""The wait lists of limits."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from datetime import datetime, timedelta
+from typing import cast
+
+from durable_core.contract import LimitSeen, Pass, Slot, Standing, WaitList
+from durable_core.errors import Fenced
+from durable_core.keys import MOST_SHOWN, check_limit, check_slots
+from durable_postgres import sql
+from durable_postgres._coding import instant, number, span, text
+from durable_postgres._connection import Connections
+from durable_postgres._notifications import Notifier
+
+
+class PostgresWaitLists:
+    """The methods of `WaitList`, for `PostgresDurable`."""
+
+    _connections: Connections
+    _notifier: Notifier
+    _queue: str
+
+    async def acquire(
+        self, holder: Pass, slots: Sequence[Slot], patience: timedelta, /
+    ) -> Standing | None:
+        """Takes the slots, or joins the wait list. Raises: `Fenced`. [LIM-SLOTS] [LIM-ORDER]"""
+        check_slots(holder.workflow, slots, patience)
+        params = (holder.workflow, holder.token, self._queue, _as_json(slots), span(patience))
+        (row,) = await self._connections.call(sql.ACQUIRE, params)
+        fenced, has_woken, behind, waited, ask_in = row
+        if fenced:
+            raise Fenced(holder.workflow, holder.token, slots[0].step)
+        if has_woken:
+            self._notifier.ready()
+        if behind is None:
+            return None
+        return Standing(number(behind), cast("timedelta", waited), cast("timedelta | None", ask_in))
+
+    async def vacate(self, holder: Pass, slots: Sequence[Slot], patience: timedelta, /) -> None:
+        """Gives the slots back, and wakes the next waiters. [LIM-WAKE]"""
+        check_slots(holder.workflow, slots, patience)
+        params = (holder.workflow, holder.token, _as_json(slots), span(patience))
+        ((has_woken,),) = await self._connections.call(sql.VACATE, params)
+        if has_woken:
+            self._notifier.ready()
+
+    async def limits(self, /, *, limit: int = 100) -> Sequence[LimitSeen]:
+        """Returns who holds slots and who waits, by name. [LIM-LIST]"""
+        check_limit(limit)
+        rows = await self._connections.call(sql.LIMITS, {"limit": limit, "shown": MOST_SHOWN})
+        return [_seen(*row) for row in rows]
+
+
+def _as_json(slots: Sequence[Slot]) -> str:
+    return json.dumps([{**vars(slot), "keep": slot.keep and span(slot.keep)} for slot in slots])
+
+
+def _seen(
+    name: object, taken: object, waiting: object, holders: object, waiters: object, since: object
+) -> LimitSeen:
+    pairs = tuple((workflow, step) for workflow, step in cast("list[list[str]]", holders))
+    times = map(instant, cast("list[datetime]", since))
+    line = tuple(zip(cast("list[str]", waiters), times, strict=True))
+    return LimitSeen(text(name), number(taken), number(waiting), pairs, line)
+
+
+_: type[WaitList] = PostgresWaitLists

@@ -1,0 +1,166 @@
+"""The wait lists of limits.
+
+On a cluster a list, its slots and its waiters may be on different nodes, so each call is several
+scripts. `enter` alone keeps the limit. No wakeup is lost, because a waiter joins before it looks at
+the slots, and a holder leaves before it looks at the list.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import timedelta
+from typing import NamedTuple
+
+from durable_core.contract import LimitSeen, Pass, Slot, Standing, WaitList
+from durable_core.keys import (
+    FORGOTTEN_AFTER,
+    MOST_SHOWN,
+    MOST_WOKEN,
+    WAKE_SLACK,
+    check_limit,
+    check_slots,
+)
+from durable_redis import _slots
+from durable_redis._coding import micros, moment, number, parts, text
+from durable_redis._connection import Argument, Reply
+from durable_redis._server import Server, together
+from durable_redis.schema import Layout
+
+
+class Vacancy(NamedTuple):
+    """How many slots are free, and when the first waiter who gets none of them should ask."""
+
+    free: int
+    soon: int
+
+
+class RedisWaitLists:
+    """The methods of `WaitList`, for `RedisDurable`."""
+
+    _server: Server
+    _layout: Layout
+
+    async def acquire(
+        self, holder: Pass, slots: Sequence[Slot], patience: timedelta, /
+    ) -> Standing | None:
+        """Takes the slots, or joins the wait list. Raises: `Fenced`. [LIM-SLOTS] [LIM-ORDER]"""
+        check_slots(holder.workflow, slots, patience)
+        await _slots.check_holder(self._server, self._layout, holder, slots[0].step)
+        name = slots[0].name
+        while True:
+            usages = await self._usages(holder, slots)
+            lacking = {slot: usage for slot, usage in usages.items() if not usage.has_own}
+            if not lacking:
+                return None
+            reply = await self._server.run(
+                "line_up",
+                self._layout.of_waiters(name),
+                *(holder.workflow, self._layout.queue),
+                *(*_vacancy(lacking, patience), micros(patience)),
+            )
+            if not isinstance(reply, int):
+                await self._advance(holder, slots, patience)
+                return _standing(*parts(reply))
+            if await self._take_all(holder, list(lacking)):
+                if reply:
+                    await self._advance(holder, slots, patience, leaving=holder.workflow)
+                return None
+
+    async def vacate(self, holder: Pass, slots: Sequence[Slot], patience: timedelta, /) -> None:
+        """Gives the slots back, and wakes the next waiters. [LIM-WAKE]"""
+        check_slots(holder.workflow, slots, patience)
+        for slot in slots:
+            if slot.keep is None:
+                await _slots.leave(self._server, self._layout, holder, slot.name, slot.step)
+        line, *_ = self._layout.of_waiters(slots[0].name)
+        if await self._server.read("ZCARD", line):
+            await self._advance(holder, slots, patience)
+
+    async def limits(self, /, *, limit: int = 100) -> Sequence[LimitSeen]:
+        """Returns who holds slots and who waits, under the names of slots taken within a week.
+
+        Clauses: [LIM-LIST]
+        """
+        check_limit(limit)
+        names = list[str]()
+        for key in self._layout.limit_names():
+            names += map(text, parts(await self._server.read("ZRANGE", key, 0, -1)))
+        names.sort()
+        seen = list[LimitSeen]()
+        for first in range(0, len(names), limit):
+            page = await together([self._seen(name) for name in names[first : first + limit]])
+            seen += [one for one in page if one.taken or one.waiting]
+            if len(seen) >= limit:
+                break
+        return seen[:limit]
+
+    async def _usages(self, holder: Pass, slots: Sequence[Slot]) -> dict[Slot, _slots.Usage]:
+        return {
+            slot: await _slots.usage(self._server, self._layout, holder, slot) for slot in slots
+        }
+
+    async def _take_all(self, holder: Pass, slots: Sequence[Slot]) -> bool:
+        """Takes the slots, or none if somebody was faster. One with `keep` cannot be given back."""
+        taken = list[Slot]()
+        for slot in sorted(slots, key=lambda slot: slot.keep is not None):
+            if await _slots.take(self._server, self._layout, holder, slot):
+                for one in taken:
+                    await _slots.leave(self._server, self._layout, holder, one.name, one.step)
+                return False
+            taken.append(slot)
+        return True
+
+    async def _advance(
+        self, holder: Pass, slots: Sequence[Slot], patience: timedelta, leaving: str = ""
+    ) -> None:
+        """Wakes those for whom there is a slot, and sets the timer of the next. [LIM-GONE]"""
+        keys = self._layout.of_waiters(slots[0].name)
+        times = micros(patience), micros(WAKE_SLACK), micros(patience) * FORGOTTEN_AFTER
+        while True:
+            free, soon = _vacancy(await self._usages(holder, slots), patience)
+            most = min(free, MOST_WOKEN)
+            waiters = parts(await self._server.run("advance", keys, leaving, most, soon, *times))
+            if not waiters:
+                return
+            reports = await together([self._wake(patience, *parts(one)) for one in waiters])
+            await self._server.run("woken", keys, *(part for one in reports for part in one))
+            if all(asks for _, _, asks in reports):
+                return
+
+    async def _wake(self, patience: timedelta, *waiter: Reply) -> tuple[Argument, ...]:
+        """Wakes a waiter as `advance` gave it, and returns what `woken` has to know."""
+        workflow, queue, state, asks, has_slot = map(text, waiter)
+        ahead = micros(patience) if has_slot else 0
+        keys = self._layout.of(workflow)
+        can_run = await self._server.run("bring_forward", keys, workflow, queue, asks, ahead)
+        return workflow, state, asks if can_run else ""
+
+    async def _seen(self, name: str) -> LimitSeen:
+        keys = (*self._layout.of_waiters(name), *self._layout.of_places(name))
+        reply = await self._server.run("limit", keys, MOST_SHOWN)
+        held, kept, first_kept, waiting, first_waiting = parts(reply)
+        left = await _slots.left_of_held(self._server, self._layout, held)
+        live = [place for (place, _), time in left.items() if time]
+        shown = [*live, *parts(first_kept)][:MOST_SHOWN]
+        holders = tuple(_slots.holder_of(place) for place in shown)
+        line = parts(first_waiting)
+        waiters = tuple(zip(map(text, line[::2]), map(moment, line[1::2]), strict=True))
+        return LimitSeen(name, len(live) + number(kept), number(waiting), holders, waiters)
+
+
+def _vacancy(usages: dict[Slot, _slots.Usage], patience: timedelta) -> Vacancy:
+    free = min(slot.most - usage.taken for slot, usage in usages.items())
+    full = [usage.first_end for slot, usage in usages.items() if usage.taken >= slot.most]
+    now = max(usage.now for usage in usages.values())
+    return Vacancy(max(free, 0), max(full, default=now + micros(patience)))
+
+
+def _standing(behind: Reply, waited: Reply, ask_in: Reply) -> Standing:
+    return Standing(
+        number(behind),
+        timedelta(microseconds=number(waited)),
+        timedelta(microseconds=number(ask_in)) if ask_in else None,
+    )
+
+
+_: type[WaitList] = RedisWaitLists

@@ -1,0 +1,135 @@
+"""The wait lists of limits, inside an open transaction. Times are microseconds."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import timedelta
+from typing import NamedTuple
+
+from durable_core.contract import LimitSeen, Pass, Slot, Standing
+from durable_core.keys import FORGOTTEN_AFTER, MOST_SHOWN, MOST_WOKEN, WAKE_SLACK
+from durable_sqlite import _slots, _wakeups, schema, sql
+from durable_sqlite._transaction import Tx, micros, moment
+
+_POLL = timedelta(seconds=1)  # how often a waiter asks where the schema has no wait lists
+
+
+class Vacancy(NamedTuple):
+    """How many slots are free, and when the first waiter who gets none of them should ask."""
+
+    free: int
+    soon: int
+
+
+def acquire(
+    tx: Tx, holder: Pass, queue: str, slots: Sequence[Slot], patience: int
+) -> Standing | None:
+    """Takes the slots, or joins the wait list. [LIM-SLOTS] [LIM-ORDER] [LIM-KEPT] [LIM-NEXT]"""
+    _slots.check_holder(tx, holder.workflow, holder.token, slots[0].step)
+    for slot in slots:
+        _slots.remove_ended(tx, slot.name)
+    lacking = [slot for slot in slots if not _slots.is_taken(tx, holder, slot)]
+    if not lacking:
+        return None
+    name = slots[0].name
+    vacancy = _vacancy(tx, lacking, patience)
+    has_line = bool(tx.execute(sql.WAITERS, (name, -1, 1)).fetchall())
+    ahead = 0
+    if has_line:
+        values = (name, holder.workflow, tx.now - patience, vacancy.free + 1)
+        ahead = tx.execute(sql.WAITERS_AHEAD, values).fetchall()[0][0]
+    standing = None
+    if ahead < vacancy.free:
+        for slot in lacking:
+            _slots.take(tx, holder, slot)
+        if has_line:
+            tx.execute(sql.DROP_WAITER, (name, holder.workflow))
+    elif schema.is_current(tx):
+        asks = vacancy.soon if ahead == vacancy.free else None
+        standing = _join(tx, name, holder.workflow, queue, asks)
+    else:
+        return Standing(0, timedelta(0), _POLL)
+    if has_line:
+        _advance(tx, slots, patience)
+    return standing
+
+
+def vacate(tx: Tx, holder: Pass, slots: Sequence[Slot], patience: int) -> None:
+    """Gives the slots back, and wakes the next waiters. [LIM-WAKE]"""
+    for slot in slots:
+        _slots.leave(tx, holder.workflow, holder.token, slot.name, slot.step)
+    if tx.execute(sql.WAITERS, (slots[0].name, -1, 1)).fetchall():
+        for slot in slots:
+            _slots.remove_ended(tx, slot.name)
+        _advance(tx, slots, patience)
+
+
+def limits(tx: Tx, limit: int) -> list[LimitSeen]:
+    """Returns who holds slots and who waits, by name. [LIM-LIST]"""
+    seen = list[LimitSeen]()
+    names = tx.execute(sql.LIMITS, {"now": tx.now, "limit": limit}).fetchall()
+    for name, taken, waiting in names:
+        values = {"name": name, "now": tx.now, "limit": MOST_SHOWN}
+        holders = tuple(tx.execute(sql.SLOT_HOLDERS, values).fetchall())
+        rows = tx.execute(sql.WAITERS, (name, -1, MOST_SHOWN)).fetchall()
+        waiters = tuple((row.workflow, moment(row.since)) for row in map(Waiter._make, rows))
+        seen.append(LimitSeen(name, taken, waiting, holders, waiters))
+    return seen
+
+
+class Waiter(NamedTuple):
+    """A workflow in a wait list. `asks` is when it will ask again; `None` until it is woken."""
+
+    ticket: int
+    workflow: str
+    queue: str
+    since: int
+    asks: int | None
+
+
+def _vacancy(tx: Tx, slots: Sequence[Slot], patience: int) -> Vacancy:
+    frees = list[int]()
+    ends_of_full = list[int]()
+    for slot in slots:
+        taken, first_end = _slots.taken(tx, slot.name)
+        frees.append(max(slot.most - taken, 0))
+        if taken >= slot.most:
+            ends_of_full.append(first_end)
+    return Vacancy(min(frees), max(ends_of_full, default=tx.now + patience))
+
+
+def _join(tx: Tx, name: str, workflow: str, queue: str, asks: int | None) -> Standing:
+    values = (name, workflow, queue, tx.now, asks)
+    ((ticket, since),) = tx.execute(sql.JOIN_WAITERS, values).fetchall()
+    first = Waiter._make(tx.execute(sql.WAITERS, (name, -1, 1)).fetchall()[0])
+    ask_in = None if asks is None else timedelta(microseconds=asks - tx.now)
+    return Standing(ticket - first.ticket, timedelta(microseconds=tx.now - since), ask_in)
+
+
+def _advance(tx: Tx, slots: Sequence[Slot], patience: int) -> None:
+    """Wakes those for whom there is a slot, and sets the timer of the next.
+
+    Clauses: [LIM-WAKE] [LIM-NEXT] [LIM-OVERDUE] [LIM-GONE]
+    """
+    name = slots[0].name
+    vacancy = _vacancy(tx, slots, patience)
+    left = min(vacancy.free, MOST_WOKEN)
+    ticket = -1
+    while rows := tx.execute(sql.WAITERS, (name, ticket, left + 1)).fetchall():
+        for waiter in map(Waiter._make, rows):
+            ticket = waiter.ticket
+            if waiter.asks is not None and waiter.asks < tx.now - patience:
+                if waiter.asks < tx.now - patience * FORGOTTEN_AFTER:
+                    tx.execute(sql.DROP_WAITER, (name, waiter.workflow))
+                continue
+            asks = tx.now if left else vacancy.soon
+            latest = asks if left else asks + micros(WAKE_SLACK)
+            if waiter.asks is None or waiter.asks > latest:
+                due = asks - patience if left else asks
+                if not _wakeups.bring_forward(tx, waiter.workflow, waiter.queue, due):
+                    tx.execute(sql.DROP_WAITER, (name, waiter.workflow))
+                    continue
+                tx.execute(sql.WAITER_ASKS, (asks, name, ticket))
+            if not left:
+                return
+            left -= 1
