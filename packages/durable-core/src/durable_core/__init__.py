@@ -63,6 +63,7 @@ from durable_core.sizes import SizeLimits
 
 if TYPE_CHECKING:
     from durable_core._engine.threads import in_thread
+    from durable_core.caching import WorkflowCache
     from durable_core.execution import Blocked, Completed, Outcome, Sleeping, resume
     from durable_core.progress import checkpoint, last_checkpoint, raise_if_cancelled
     from durable_core.run import Again, Run
@@ -72,6 +73,7 @@ if TYPE_CHECKING:
 __all__ = ["Again", "JsonCodec", "Retry", "Run", "Worker", "in_thread", "optional", "serve", "tell"]
 # What the function of a long step can call
 __all__ += ["checkpoint", "last_checkpoint", "raise_if_cancelled"]
+__all__ += ["WorkflowCache"]
 # One pass, for an application with a queue of its own
 __all__ += ["Blocked", "Completed", "Outcome", "Sleeping", "resume"]
 # What an application does with workflows, and what it is told
@@ -117,6 +119,7 @@ _ENGINE = {
     "in_thread": "_engine.threads",
     "Retry": "_backoff",
     "Worker": "worker",
+    "WorkflowCache": "caching",
     "serve": "worker",
 }
 _ENGINE.update(

@@ -22,6 +22,7 @@ from durable_core._worker.routing import Postponement, Router, Unrouted, by_name
 from durable_core._worker.settings import Bodies
 from durable_core._worker.signals import call_on_signals, quiet_interrupt
 from durable_core._worker.startup import default_worker_name
+from durable_core.caching import WorkflowCache
 from durable_core.client import Store, monotonic_of, open
 from durable_core.contract import Durable, E
 from durable_core.deprecation import current_store, former_argument, former_names
@@ -36,6 +37,7 @@ __all__ = ["Retry", "Worker", "serve"]
 
 _GRACE = timedelta(seconds=30)
 _RETRY = Retry()
+_CACHE = WorkflowCache()
 
 
 @former_argument("lapses_alone", "crashes")
@@ -59,6 +61,7 @@ class Worker(Generic[E]):
         name: What operators see. By default the host, the process id and the version.
         log_messages: With `False`, the log names only the types of errors, because messages may
             hold personal data. With an encrypting codec it always does.
+        cache: Which waiting workflows stay in memory. With `None`, every wakeup is a replay.
 
     Raises:
         ValueError: The budget is shorter than the store's lease, `limit` or `crashes` is below 1,
@@ -82,12 +85,15 @@ class Worker(Generic[E]):
     grace: timedelta = _GRACE
     name: str = field(default_factory=default_worker_name)
     log_messages: bool = True
+    cache: WorkflowCache | None = _CACHE
 
     def __post_init__(self) -> None:
         self.durable = current_store(self.durable)
         self.lease: timedelta = self.durable.scheduler.lease
         self.monotonic: Callable[[], float] = monotonic_of(self.durable)
         self.sealer: Sealer = Sealer.of(self.durable)
+        if not isinstance(self.cache, WorkflowCache | None):  # pyright: ignore[reportUnnecessaryIsInstance]
+            raise TypeError(f"cache must be a WorkflowCache or None, not {self.cache!r}")
         check_limit(self.limit)
         check_limit(self.crashes, "crashes")
         check_duration(self.budget, "budget")

@@ -24,3 +24,31 @@ async def _(real, records, key, refused):
 @breaks("RUN-EACH-LAZY", "durable_core._engine.each:Window.__init__", "every item has a task")
 def _(real, window, step, names, items, at_once):
     real(window, step, names, items, len(items))
+
+
+KEEPING = "durable_core._engine.keeping:Keeping"
+
+
+@breaks("RUN-CACHE", f"{KEEPING}.keep", "no workflow is kept")
+def _(real, *arguments):
+    return False
+
+
+@breaks("RUN-CACHE", "durable_core._worker.cache:Cache._evict_entry", "nothing leaves the cache")
+def _(real, cache, workflow):
+    return None
+
+
+@breaks("RUN-CACHE-SAME", f"{KEEPING}._has_obstacle", "a `finally` runs late")
+def _(real, *arguments):
+    return False
+
+
+@breaks("RUN-CACHE-FRESH", f"{KEEPING}._is_expected", "records of another pass are ignored")
+def _(real, *arguments):
+    return True
+
+
+@breaks("RUN-CACHE-COST", "durable_core._engine.dormant:hide_task", "every wait is looked at")
+def _(real, task):
+    return None

@@ -63,6 +63,10 @@ class Claim:
         self.gate: Gate | None = None
         self.store: object = None  # the whole store, where the pass has more than a checkpointer
 
+    def continue_as(self, later: "Claim") -> None:
+        """Becomes a later claim of the same workflow, for all that refer to this one."""
+        vars(self).update(vars(later))
+
     @property
     def spent(self) -> bool:
         """Whether the granted budget is over."""

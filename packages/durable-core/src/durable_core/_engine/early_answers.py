@@ -31,12 +31,19 @@ class EarlyAnswers(Generic[E_contra]):
         self._records = records
         self._workflow = records.claim.holder.workflow
         self._asked: dict[str, bool] = {}  # by key: whether it had an answer when the body asked
+        self._has_positions = True  # whether `record_positions` has seen all early answers
         self.read: set[str] = set()  # the keys whose answers the body has got
 
     def note_question(self, key: str) -> None:
         """Notes that the body asks for an answer."""
         if type(key) is str:  # another one is refused later
             self._asked[key] = key in self._records
+            self._has_positions = self._has_positions and not self._asked[key]
+
+    def note_answer(self, key: str) -> None:
+        """Notes that an answer came while the body waited for it. [RUN-CACHE]"""
+        if key in self._asked:
+            self._asked[key] = True
 
     def signal_for(self, key: str, returns: Parser[object]) -> Signal | None:
         """Returns the oldest signal that the wait can read, if there is one.
@@ -110,6 +117,12 @@ class EarlyAnswers(Generic[E_contra]):
         that a failed pass could not read always gets the record, so that a fork can tell that a
         worker has looked.
         """
+        if self._has_positions and not has_failed:
+            return
+        await self._record_positions(calls, has_failed=has_failed)
+        self._has_positions = True
+
+    async def _record_positions(self, calls: Iterable[str], *, has_failed: bool) -> None:
         records = self._records
         answers = {
             key

@@ -18,7 +18,7 @@ from collections.abc import Callable, Generator, Iterator
 from contextvars import Context, Token
 from dataclasses import dataclass
 from operator import attrgetter
-from types import AsyncGeneratorType, CoroutineType, FrameType, MethodType
+from types import AsyncGeneratorType, CoroutineType, FrameType, GeneratorType, MethodType
 from typing import TypeAlias, TypeVar
 
 T = TypeVar("T")
@@ -29,6 +29,8 @@ _Running: TypeAlias = "CoroutineType[object, object, object] | AsyncGeneratorTyp
 _WRAPPERS = frozenset({"async_generator_asend", "coroutine_wrapper", "Unawaited"})
 # The classes of asyncio and anyio with which one task waits for another.
 _PRIMITIVES = frozenset({"Queue", "Lock", "Semaphore", "Event", "Condition"})
+# The modules whose own cleanup the application does not notice.
+_TRANSPARENT = ("asyncio.", "durable_core.")
 
 
 # References: they tell what belongs to one pass without a search of all tasks
@@ -82,7 +84,25 @@ context_of_callback: Callable[[asyncio.Handle], Context] = attrgetter("_context"
 """Returns the context of one of the `ready_callbacks`. Python 3.11 has no `get_context`."""
 
 
+def contexts_of_timers(loop: asyncio.AbstractEventLoop) -> list[Context]:
+    """Returns the contexts of the pending timers; none if the loop does not show them."""
+    timers: list[asyncio.TimerHandle] = getattr(loop, "_scheduled", [])
+    return [context_of_callback(timer) for timer in timers if not timer.cancelled()]
+
+
 # Tasks: what they wait for decides whether a pass can suspend
+
+
+def _leave_task(_: Task) -> None:
+    """Stands in for the two functions below. Each search for branches is slower then."""
+
+
+hide_task: Callable[[Task], None] = getattr(asyncio, "_unregister_task", _leave_task)
+"""Removes a task from `asyncio.all_tasks`, which every pass goes through when it suspends."""
+
+show_task: Callable[[Task], None] = getattr(asyncio, "_register_task", _leave_task)
+"""Undoes `hide_task`."""
+
 
 if sys.version_info >= (3, 12):
 
@@ -249,6 +269,39 @@ def coroutines_of(task: Task) -> Iterator[_Running]:
             return
         yield awaited
         awaited = awaited.cr_await if isinstance(awaited, CoroutineType) else awaited.ag_await
+
+
+def suspended_frames(task: Task) -> list[tuple[FrameType, int]] | None:
+    """Returns the application's frames in a task, each with the number of its open task groups.
+
+    They include the generators that it iterates over. It returns `None` if it cannot see them all.
+    """
+    stack = list(coroutines_of(task))
+    innermost = stack[-1] if stack else None
+    if (
+        not isinstance(innermost, CoroutineType)
+        or type(innermost.cr_await).__name__ != "FutureIter"
+    ):
+        return None
+    frames: list[tuple[FrameType, int]] = []
+    unvisited = list(stack)
+    seen = set(map(id, stack))
+    while unvisited:
+        running = unvisited.pop()
+        frame = (
+            getattr(running, "gi_frame", None)
+            if type(running) is GeneratorType
+            else _frame_of(running)
+        )
+        if frame is None or str(frame.f_globals.get("__name__")).startswith(_TRANSPARENT):
+            continue
+        groups = sum(type(manager) is asyncio.TaskGroup for manager in _managers_of(running))
+        frames.append((frame, groups))
+        for held in gc.get_referents(running):
+            if type(held) in (GeneratorType, AsyncGeneratorType) and id(held) not in seen:
+                seen.add(id(held))
+                unvisited.append(held)
+    return frames
 
 
 def is_called_by_asyncio() -> bool:

@@ -54,7 +54,7 @@ from durable_core._engine.tickets import (
     first_parked,
 )
 from durable_core._engine.tickets import Ticket as Ticket
-from durable_core.contract import E_contra
+from durable_core.contract import E_contra, Wait
 from durable_core.errors import Cancelled, Nondeterministic
 
 _MOST_INLINE_TURNS = 8  # a cancelled step that takes longer to end is waiting for something
@@ -529,6 +529,23 @@ class Order(Generic[E_contra]):
         if has_skipped:
             self.move()
         return has_skipped
+
+    # When a kept pass goes on [RUN-CACHE]
+
+    def continues(self, news: Collection[str]) -> None:
+        """Notes new records. No call is released until all that they wake have ended."""
+        self._ranking.extend(news)
+        self.move()
+
+    def wakes(self, key: str, wait: Wait, *, is_overdue: bool) -> None:
+        """Gives a call whose wait has ended between two turns the rank that a replay would."""
+        if (ticket := self._by_key.get(key)) is None:
+            return
+        ticket.rank = self._ranking.of(key)
+        if ticket.rank is LIVE and wait.kind in ("value", "message"):
+            self._looking[ticket] = Rank(Source.FOUND)
+            if is_overdue and wait.due is not None:
+                self.note_overdue(key, wait.due)
 
     # What is recorded
 

@@ -1,7 +1,7 @@
 """One pass: call the body, and find out how that ended."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import Generic, TypeVar, cast
@@ -16,6 +16,7 @@ from durable_core._engine.children import Children
 from durable_core._engine.early_answers import EarlyAnswers
 from durable_core._engine.interception import StepInterceptor
 from durable_core._engine.introspection import until_done
+from durable_core._engine.keeping import Keeping, Policy
 from durable_core._engine.patterns import Patterns
 from durable_core._engine.quiet import begin_body
 from durable_core._engine.records import Records
@@ -28,7 +29,7 @@ from durable_core._engine.unawaited import check_all_awaited
 from durable_core._engine.versions import Patches
 from durable_core._engine.waits import Waits
 from durable_core._failure_report import is_group, leaves, step_of
-from durable_core.contract import Durable, E_contra, Failed, Finished, T, T_co, Wait
+from durable_core.contract import Durable, E_contra, Failed, Finished, Pass, T, T_co, Wait
 from durable_core.errors import (
     Cancelled,
     DurableError,
@@ -76,6 +77,7 @@ class ActivePass(Generic[E_contra]):
         durable: Durable[E_contra] | None = None,
         *,
         interceptor: StepInterceptor[E_contra] | None = None,
+        cache: Policy | None = None,
     ) -> None:
         claim = records.claim
         self._workflow = claim.holder.workflow
@@ -95,6 +97,9 @@ class ActivePass(Generic[E_contra]):
         self._hidden: tuple[str, ...] = ()  # as in `PassResult`
         # whether a cancellation is left to a version of the body that reads more records
         self.waits_for_other_code: bool = True
+        self._keeping = None if cache is None else Keeping(self.replay, cache)
+        self.calls.keeper = self._keeping
+        self._kept: asyncio.Task[object] | None = None  # the body, between two turns
 
     @property
     def patterns(self) -> Patterns[E_contra]:
@@ -147,14 +152,86 @@ class ActivePass(Generic[E_contra]):
 
     async def execute(self, body: Callable[[R], Awaitable[T]], run: R) -> PassResult[T]:
         """Implements `execute_pass`."""
-        outcome = await self._run_body(body, run)
+        if OUTCOME in self.records:
+            return self._result_of(Finished(cast(T, self.records[OUTCOME])))  # as in `_outcome_of`
+        return self._result_of(await self._run_body(self._start_body(body, run)))
+
+    def _start_body(self, body: Callable[[R], Awaitable[T]], run: R) -> asyncio.Task[T]:
+        task = self.calls.body = asyncio.create_task(self._call_body(body, run))
+        if self._keeping is not None:
+            task.add_done_callback(self._keeping.stop)
+        return task
+
+    def _result_of(self, outcome: Finished[T] | tuple[Wait, ...]) -> PassResult[T]:
         unasked = self.replay.unasked if isinstance(outcome, Finished) else ()
         return PassResult(outcome, self._hidden, unasked, self.waits.seen)
 
-    async def _run_body(
-        self, body: Callable[[R], Awaitable[T]], run: R
-    ) -> Finished[T] | tuple[Wait, ...]:
-        """Calls the body and returns how the pass ended.
+    # A kept pass, for the worker [RUN-CACHE]
+
+    @property
+    def is_kept(self) -> bool:
+        """Whether the body is still there after its turn. Then `go_on` or `evict` has to follow."""
+        return self._kept is not None
+
+    @property
+    def kept_size(self) -> int:
+        """An estimate of the bytes that a kept pass holds."""
+        return 0 if self._keeping is None else self._keeping.size
+
+    async def news(
+        self, holder: Pass, given: Mapping[str, object] | None
+    ) -> Mapping[str, object] | None:
+        """Returns the new records with which a kept pass can go on, or `None` if it cannot."""
+        if self._keeping is None or self._kept is None:
+            return None
+        news = await self._keeping.news(holder, given)
+        has_moved = self._kept.done() or not self.calls.is_kept
+        return None if has_moved else news
+
+    async def go_on(self, news: Mapping[str, object]) -> PassResult[object]:
+        """Runs another turn of a kept pass, whose claim is the new one already."""
+        assert self._keeping is not None
+        self._keeping.wake(news)
+        return self._result_of(await self._run_body(self._take_kept()))
+
+    async def evict(self) -> None:
+        """Ends a kept pass. What the body does with its suspension is ignored."""
+        task = self._take_kept()
+        self.calls.unwind()
+        try:
+            await until_done(task, self.calls.cancel)
+        finally:
+            await until_done(self.calls.close(), self.calls.cancel)
+            _error_of(task)
+            del task  # avoids a reference cycle: task, exception, this frame
+            await self._stop_saving()
+
+    def _take_kept(self) -> asyncio.Task[object]:
+        task, self._kept = self._kept, None
+        assert task is not None
+        return task
+
+    async def _try_to_keep(self, keeping: Keeping[E_contra]) -> bool:
+        """Waits until the body is kept or has ended, and returns whether it is kept."""
+        self._kept = self.calls.body
+        try:
+            await until_done(keeping.stopped, self.calls.cancel)
+            if self.calls.is_kept:
+                await self.replay.order.save()
+                await self.replay.record_empty_reads()
+                await keeping.mark_history()
+                await self.records.stream.publish()
+        except BaseException:
+            await self.evict()
+            raise
+        if not self.calls.is_kept:  # it may also have lost its claim meanwhile
+            self._kept = None
+        return self.is_kept
+
+    # One turn
+
+    async def _run_body(self, task: asyncio.Task[T]) -> Finished[T] | tuple[Wait, ...]:
+        """Waits for the body and returns how the pass ended.
 
         Cancelling this cancels the body, and waits for its calls.
 
@@ -172,12 +249,10 @@ class ActivePass(Generic[E_contra]):
 
         Raises: `Fenced`, `NotEncodable` for the body's value, and whatever the body raises.
         """
-        if OUTCOME in self.records:
-            return Finished(cast(T, self.records[OUTCOME]))  # as in `_outcome_of`
         calls = self.calls
         order = self.replay.order
-        task = asyncio.create_task(self._call_body(body, run))
-        calls.body = task
+        if self._keeping is not None and await self._try_to_keep(self._keeping):
+            return calls.suspended
         try:
             try:
                 await until_done(task, calls.cancel)
@@ -198,9 +273,12 @@ class ActivePass(Generic[E_contra]):
         finally:
             _error_of(task)  # retrieves it: whoever cancelled the pass gets the cancellation
             del task  # avoids a reference cycle: task, exception, this frame
-            writer = order.log.stop_saving()
-            if writer is not None and not writer.done():
-                await until_done(writer, calls.cancel)
+            await self._stop_saving()
+
+    async def _stop_saving(self) -> None:
+        writer = self.replay.order.log.stop_saving()
+        if writer is not None and not writer.done():
+            await until_done(writer, self.calls.cancel)
 
     async def record_suspension(self) -> None:
         """Records what a pass that suspends has to record before it ends."""

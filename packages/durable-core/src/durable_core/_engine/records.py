@@ -6,7 +6,7 @@ from bisect import bisect_right, insort
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import datetime, timedelta
 from functools import cached_property, partial
-from itertools import takewhile
+from itertools import chain, takewhile
 from typing import TYPE_CHECKING, Generic, TypeAlias
 
 from durable_core import history, sizes
@@ -41,6 +41,26 @@ OnFailure: TypeAlias = Callable[[str, str, Exception, timedelta | None], object]
 """Is called after a failed attempt with the step, a label, the error, and the backoff."""
 
 
+class _Extended(Mapping[str, object]):
+    """Records that a store decodes on access, and later ones."""
+
+    def __init__(self, first: Mapping[str, object]) -> None:
+        self._first = first
+        self.added: dict[str, object] = {}
+
+    def __getitem__(self, key: str) -> object:
+        return self.added[key] if key in self.added else self._first[key]
+
+    def __contains__(self, key: object) -> bool:
+        return key in self.added or key in self._first
+
+    def __iter__(self) -> Iterator[str]:
+        return chain(self._first, self.added)
+
+    def __len__(self) -> int:
+        return len(self._first) + len(self.added)
+
+
 class Records(Generic[E_contra]):
     """The records that were loaded, and those that came since.
 
@@ -57,13 +77,11 @@ class Records(Generic[E_contra]):
         self.checkpointer: Checkpointer[E_contra] = checkpointer
         self.claim: Claim = claim
         self.on_failure: OnFailure | None = None
-        self.events: StepEvents | None = None
-        if observer is not None:
-            from durable_core._engine import step_events
-
-            self.events = step_events.StepEvents(observer, claim.holder)
+        self._observer = observer
+        self.events: StepEvents | None = self._create_events()
         self.loaded: Mapping[str, object] = loaded
         self._since: dict[str, object] = {}
+        self.written: set[str] = set()  # the keys among those that this pass has written
         names = "\n".join(loaded)  # one search takes less than one for each name
         self.has_failures: bool = FAILED in names or AGAIN in names  # most workflows have none
         self._inbox: list[str] = []
@@ -86,6 +104,33 @@ class Records(Generic[E_contra]):
 
             migrated = self._of_format_1 if FORMAT in loaded else frozenset[str]()
             self._former_names = histories.FormerNames(claim.holder.workflow, migrated)
+
+    def _create_events(self) -> StepEvents | None:
+        if self._observer is None:
+            return None
+        from durable_core._engine import step_events
+
+        return step_events.StepEvents(self._observer, self.claim.holder)
+
+    @property
+    def since(self) -> Mapping[str, object]:
+        """The records that were not loaded."""
+        return self._since
+
+    def extend(self, news: Mapping[str, object]) -> None:
+        """Begins another turn of a kept pass. `news` are all records after the loaded ones."""
+        unknown = [key for key in news if key not in self]
+        if not isinstance(self.loaded, _Extended):
+            self.loaded = _Extended(self.loaded)
+        self.loaded.added.update(news)
+        self._since.clear()
+        self.written.clear()
+        self._add_entries(unknown)
+        self._count = len(self.loaded)
+        self._refreshed_at = self.claim.monotonic()
+        self.is_new = False
+        self.events = self._create_events()
+        self.stream.continue_as(self.claim.holder)
 
     @cached_property
     def limits(self) -> sizes.SizeLimits:
@@ -227,6 +272,7 @@ class Records(Generic[E_contra]):
         )
         self.claim.wrote(sent)
         self._since[key] = recorded.value
+        self.written.add(key)
 
     async def record(self, key: str, value: object, took: timedelta | None = None) -> Recorded:
         """Records a value."""
@@ -258,6 +304,7 @@ class Records(Generic[E_contra]):
         """Notes what the store answered to a write that was sent then."""
         self.claim.wrote(sent)
         self._since[key] = recorded.value
+        self.written.add(key)
         self.has_failures = self.has_failures or key.startswith((FAILED, AGAIN))
         self.is_new = self.is_new or recorded.first
         if self.events is not None:

@@ -44,6 +44,11 @@ class Stream(Generic[E_contra]):
         self._is_due = False
         self._task: asyncio.Task[None] | None = None
 
+    def continue_as(self, holder: Pass) -> None:
+        """Publishes under a later claim from now on."""
+        self._holder = holder
+        self.names.clear()
+
     def add(self, step: str, value: object) -> None:
         """Adds a value, which is published soon."""
         streams_of(self._checkpointer)

@@ -27,13 +27,16 @@
 from __future__ import annotations
 
 import asyncio
+from collections import ChainMap
 from collections.abc import Awaitable, Callable, Collection, Mapping
-from dataclasses import dataclass
 from datetime import datetime, timedelta
 from threading import get_ident
-from typing import Protocol, cast
+from typing import cast
 
 from durable_core._engine.branches import Task, branches_of, scope
+from durable_core._engine.call import Call as Call
+from durable_core._engine.call import Gate, Keeper, Ordering
+from durable_core._engine.dormant import Dormant
 from durable_core._engine.introspection import awaited_by, line_of, reference_count
 from durable_core._engine.outside import Outside, Waiters
 from durable_core._engine.timers import in_timeout
@@ -65,66 +68,6 @@ class Ended(asyncio.CancelledError):
     """Ends, quietly, a task that still uses the run of a pass that is over. [RUN-CLOSED]"""
 
 
-@dataclass(slots=True, eq=False)
-class Call:
-    """One call of the run. It waits while it has a `wait`, and is at work otherwise.
-
-    `made_in` is where its task was made, see `scope`. `effect` says that its effect runs, and
-    `once` that this may happen only once. `spared` cancels an effect that goes on though its step
-    was cancelled. A limit calls `interrupted` when the step is cancelled and cannot end at once.
-    With `poll`, a wait ends after so many seconds if the pass is still running.
-    """
-
-    key: str
-    task: Task
-    made_in: object
-    effect: bool = False
-    once: bool = False
-    spared: Callable[[], object] | None = None
-    wait: Wait | None = None
-    answer: asyncio.Future[None] | None = None
-    interrupted: Callable[[], object] = lambda: None
-    poll: float | None = None
-
-    def go_on(self, error: BaseException | None = None) -> None:
-        """Ends the wait of the call, if it waits; with an error the wait raises that."""
-        if self.answer is None or self.answer.done():
-            return
-        if error is None:
-            self.answer.set_result(None)
-        else:
-            self.answer.set_exception(error)
-
-
-class Ordering(Protocol):
-    """What `Calls` needs of `Order`, which has the details."""
-
-    is_moving: bool
-
-    @property
-    def awaits_interruption(self) -> bool: ...
-    @property
-    def delays_effects(self) -> bool: ...
-    def waits(self, key: str) -> None: ...
-    def note_overdue(self, key: str, due: datetime) -> None: ...
-    def writes(self, key: str) -> None: ...
-    def interrupt(self, key: str) -> None: ...
-    def move(self) -> None: ...
-    def is_blocked(self) -> bool: ...
-    def fire_timer(self, branches: Collection[Task], *, waits_outside: bool) -> bool: ...
-    def unblock(self, branches: Collection[Task], *, waits_outside: bool) -> bool: ...
-    def suspending(self) -> None: ...
-    async def admit(self) -> None: ...
-
-
-class Gate(Protocol):
-    """Holds calls until the body is idle, then releases them. `Cancellation` has the details."""
-
-    def holds(self, call: Call) -> bool: ...
-    def next_released(self, held: Collection[Call]) -> list[str]: ...
-    def release(self, held: list[Call], branches: Collection[Task]) -> bool: ...
-
-
 class Calls:
     """Knows the calls of one pass, and when the pass ends.
 
@@ -140,6 +83,8 @@ class Calls:
 
     asyncio does not report that a task is idle. So `_check_idle` inspects the branches when no call
     is at work, and again as long as one of them can move.
+
+    A *kept* pass is suspended, but its waits have not raised yet. It may go on in a later turn.
     """
 
     def __init__(self, holder: Pass, clock: Callable[[], datetime], patience: float) -> None:
@@ -149,6 +94,8 @@ class Calls:
         self._clock = clock
         self._patience = patience
         self._calls: dict[Call, None] = {}
+        self.dormant: Dormant = Dormant(self._calls, clock)  # more calls, all of which wait
+        self.is_kept: bool = False
         self._at_work = 0
         self.has_returned: bool = False
         self._is_cancelled = False
@@ -165,6 +112,7 @@ class Calls:
         self._retrieve_at_close: list[Task] = []
         self.order: Ordering | None = None  # until the pass is closed
         self.gate: Gate | None = None  # likewise
+        self.keeper: Keeper | None = None  # likewise
         self.is_over: bool = False  # whether it is suspended, lost, cancelled, aborted or closed
         self.aborted: Nondeterministic | None = None
         self.body: Task | None = None
@@ -187,13 +135,12 @@ class Calls:
     @property
     def questions(self) -> tuple[Wait, ...]:
         """The values that the body waits for now, beside steps that are at work."""
-        return tuple(
-            call.wait for call in self._calls if call.wait is not None and call.wait.kind == "value"
-        )
+        awake = (wait for wait in self._waits().values() if wait.kind == "value")
+        return (*self.dormant.questions.values(), *awake)
 
     def is_under_way(self, key: str) -> bool:
         """Says whether a call of this name has not ended."""
-        return any(call.key == key for call in self._calls)
+        return any(call.key == key for call in (*self._calls, *self.dormant.calls))
 
     def is_gated(self, key: str) -> bool:
         """Says whether the gate releases a call, or a step of an `each`, when the body is idle."""
@@ -231,6 +178,8 @@ class Calls:
                 f"the run of workflow {self._workflow!r} belongs to another event loop: use that "
                 "of the body"
             )
+        if self.is_kept:
+            self.unwind()
         self._idle_since = None
 
     def raise_if_over(self) -> None:
@@ -274,7 +223,7 @@ class Calls:
             self._note_failure(call, error)
         if not self._is_closed:
             # otherwise the body simply goes on
-            if self._calls or self.has_returned or self.is_over:
+            if self._calls or self.dormant.calls or self.has_returned or self.is_over:
                 self._check_soon()
         elif not self._calls and self._over is not None:
             self._over.set_result(None)
@@ -293,6 +242,7 @@ class Calls:
 
     async def hold(self, call: Call, wait: Wait) -> None:
         """Holds a branch until the deadline of its wait. Raises when the pass suspends."""
+        call.is_woken_early = False
         if wait.due is not None and wait.due <= self._clock():
             if self.order is not None:
                 self.order.note_overdue(call.key, wait.due)
@@ -308,10 +258,10 @@ class Calls:
             )
         call.wait = wait
         call.answer = self._loop.create_future()
-        timer = None
+        call.timer = None
         if wait.due is not None:
             seconds = (wait.due - self._clock()).total_seconds()
-            timer = self._loop.call_later(min(seconds, call.poll or seconds), call.go_on)
+            call.timer = self._loop.call_later(min(seconds, call.poll or seconds), call.go_on)
         self._at_work -= 1
         if self.order is not None:
             self.order.waits(call.key)
@@ -324,8 +274,10 @@ class Calls:
             raise
         finally:
             self._at_work += 1  # until `end`
-            if timer is not None:
-                timer.cancel()
+            self.unwind()  # if the pass is kept, something outside the run has ended this wait
+            self.dormant.restore(call)
+            if call.timer is not None:
+                call.timer.cancel()
             call.wait = call.answer = None  # the answer may be an exception, which holds this frame
 
     async def park(
@@ -353,6 +305,36 @@ class Calls:
         """Checks whether the body is idle, now that `Order` has nothing to do."""
         if not self._is_closed:
             self._check_soon()
+
+    # A kept pass [RUN-CACHE]
+
+    def continue_kept(self) -> None:
+        """Takes back the suspension of a kept pass, which has a claim again."""
+        self.is_kept = self.is_over = False
+        self.suspended = ()
+        self._idle_since = None
+
+    def unwind(self) -> None:
+        """Raises the suspension in the waits of a pass, if it is kept."""
+        if self.is_kept:
+            self._restore_dormant()
+            self._raise_suspension(self._waits(), Outside())
+
+    def _restore_dormant(self) -> None:
+        self.is_kept = False
+        self.dormant.restore_all()
+
+    def _keep(self, waits: Mapping[Call, Wait], branches: Collection[Task]) -> bool:
+        """Suspends the pass without raising anything, if it may be kept."""
+        is_only_waiting = len(waits) == len(self._calls)
+        if self.keeper is None or not is_only_waiting or not self.keeper.keep(waits, branches):
+            return False
+        self.dormant.stop_timer()
+        self.suspended = self.dormant.summary()
+        self.is_kept = self.is_over = True
+        if self.order is not None:
+            self.order.suspending()
+        return True
 
     # How a pass is interrupted
 
@@ -400,6 +382,7 @@ class Calls:
 
     def _cancel_tasks(self) -> None:
         """Cancels the body, or what it has left behind when it has ended."""
+        self._restore_dormant()
         if self.body is not None and not self.body.done():
             self.body.cancel()
         for call in list(self._calls):
@@ -429,7 +412,8 @@ class Calls:
         self._is_closed = True
         self.is_over = True
         self._over = self._loop.create_future()
-        self.body = self.order = self.gate = None  # each of them refers to this object
+        self.body = self.order = self.gate = self.keeper = None  # each refers to this object
+        self.dormant.stop_timer()
         self._waiters.forget()
         while self._retrieve_at_close:
             task = self._retrieve_at_close.pop()
@@ -460,9 +444,10 @@ class Calls:
 
     def _can_be_idle(self) -> bool:
         """Says whether no call is working, and the pass may have to suspend or end."""
-        if self._at_work or (self.order is not None and self.order.is_moving):
+        if self._at_work or self.is_kept or (self.order is not None and self.order.is_moving):
             return False
-        return bool(self._calls or self.has_returned or self._is_ending() or self._is_cancelled)
+        has_calls = self._calls or self.dormant.calls
+        return bool(has_calls or self.has_returned or self._is_ending() or self._is_cancelled)
 
     def _is_ending(self) -> bool:
         """Says whether the pass is suspended, lost or aborted, so that the body should end."""
@@ -488,10 +473,12 @@ class Calls:
         branches: dict[Task, object] = {}
         if self._has_branches():
             branches = {task: awaited_by(task) for task in branches_of(self.mark)}
-        if branches and left > 0 and (branches != before or None in branches.values()):
+        may_move = branches or self.dormant.calls  # a dormant call may just have been cancelled
+        if may_move and left > 0 and (branches != before or None in branches.values()):
             self._next_check = self._loop.call_soon(self._check_idle, branches, _QUIET_TURNS)
             return
-        known = {*branches, *(call.task for call in self._calls)}
+        callers: dict[Task, object] = dict.fromkeys(call.task for call in self._calls)
+        known = ChainMap(branches, callers, self.dormant.tasks)
         order = None if self.is_over else self.order
         is_blocked = order is not None and order.is_blocked() and not self.has_returned
         outside = self._waiters.outside(branches, known, self._idle_since, is_blocked=is_blocked)
@@ -504,6 +491,7 @@ class Calls:
             return
         # to skip the call that is missing would change the path [RUN-SUSPEND-SHARED]
         if outside.is_contended:
+            self._restore_dormant()
             self._raise_suspension(self._waits(), outside)
             self._cancel_tasks()  # the parked calls may not return
         elif order is None or not order.unblock(known, waits_outside=is_waited_for):
@@ -533,7 +521,7 @@ class Calls:
                 "long, and is cut off: %s"
             )
             log.warning(message, self._workflow, _lines_of(outside.tasks))
-        if self._is_ending() or not self._calls:
+        if self._is_ending() or not (self._calls or self.dormant.calls):
             self._idle_since = None
             self._cancel_tasks()
             self._check_soon()
@@ -550,16 +538,27 @@ class Calls:
         """
         is_answered = any(call.answer is not None and call.answer.done() for call in self._calls)
         # this object's, and that of the call itself
-        return is_answered or reference_count(self.mark) > 2 + len(self._calls)
+        return is_answered or reference_count(self.mark) > 2 + len(self._calls) + len(
+            self.dormant.calls
+        )
 
     def _suspend(self, branches: Collection[Task], outside: Outside) -> None:
         """Suspends the pass, unless a call that waits can go on."""
         now = self._clock()
         waits = self._waits()
         overdue = [call for call, wait in waits.items() if wait.due is not None and wait.due <= now]
+        overdue += self.dormant.take_overdue()
         if overdue:
             for call in overdue:
                 call.go_on()
+            return
+        if not (outside.tasks or outside.at_shared or outside.timed) and self._keep(
+            waits, branches
+        ):
+            return
+        if self.dormant.calls:
+            self._restore_dormant()
+            self._check_soon()
             return
         at_gate = self._at_gate()
         if self.gate is not None and self.gate.release(at_gate, branches):

@@ -95,6 +95,11 @@ class Ranking(Generic[E_contra]):
     def _positions(self) -> dict[str, int]:
         return dict(zip(self._records.loaded, count()))
 
+    def extend(self, news: Collection[str]) -> None:
+        """Notes the positions of records that were added to the loaded ones."""
+        first = len(self._records.loaded) - len(news)
+        self._positions.update(zip(news, count(first)))
+
     def of_last(self, parts: Collection[str]) -> Rank:
         """Returns the highest rank of some steps. An `each` may have a million."""
         positions = self._positions

@@ -156,11 +156,16 @@ class Waits(Generic[E_contra]):
             parsed(self._workflow, key, returns, self._records.as_stored(key, default), fresh=True)
             due = await self._fix_deadline(call, keys.UNTIL + key, timeout)
         signal = self.early.signal_for(key, returns)
-        if signal is None:
+        while signal is None:
             await self._calls.hold(call, Wait("value", key, due, type_stored(returns)))
+            if key in self._records:
+                self.early.note_answer(key)
+                return Recorded(self._replay.look_up(key, key), False)
             # a signal that came before the default wins, as an answer does
             await self._records.refresh()
             signal = self.early.signal_for(key, returns)
+            if not call.is_woken_early:
+                break
         if signal is not None:
             self._replay.order.note_found(key, signal.origin)
         await self._replay.before_write(call)
@@ -238,4 +243,4 @@ class Waits(Generic[E_contra]):
             if timeout is not None:
                 due = await self._fix_deadline(call, keys.UNTIL + key, timeout)
             await self._calls.hold(call, Wait("message", key, due))
-            wait = False
+            wait = call.is_woken_early

@@ -26,6 +26,7 @@ from typing import Generic
 
 from durable_core._engine.threads import executor, slots
 from durable_core._failure_report import reason_of
+from durable_core._worker.cache import Cache
 from durable_core._worker.crash_loops import CrashLoopDetector
 from durable_core._worker.decisions import SHUTTING_DOWN
 from durable_core._worker.drain import Grace
@@ -63,6 +64,7 @@ class Loop(Generic[E]):
         self._settling = settling
         self._outage = Outage(settings.lease, settings.observer)
         self._crash_loops = CrashLoopDetector(settings, self._outage, settling=settling)
+        self._cache = Cache(settings, None if settling else settings.cache)
         self.grace: Grace = Grace(settings.grace)
         self._turns: dict[ActiveTurn[E], None] = {}  # an ordered set
         self._stage = Stage.WORKING
@@ -85,6 +87,7 @@ class Loop(Generic[E]):
         while True:  # a cancellation is not the end: the lease of an abandoned turn would expire
             try:
                 await self._wait_for_turns(polling)
+                await self._cache.clear()
                 heartbeat.cancel()
                 await asyncio.wait((heartbeat,))
                 break
@@ -211,7 +214,9 @@ class Loop(Generic[E]):
 
     def _start(self, turn: Turn, sent: float) -> None:
         lease = Lease(turn, sent, self._settings, self._outage)
-        active = ActiveTurn(lease, self._settings, self._outage, self._crash_loops, self)
+        active = ActiveTurn(
+            lease, self._settings, self._outage, self._crash_loops, self._cache, self
+        )
         workflow = turn.delivery.workflow
         if self._stage >= Stage.DRAINING:
             work = active.acknowledge(SHUTTING_DOWN)
@@ -259,6 +264,7 @@ class Loop(Generic[E]):
                 skips_tick = lag >= interval / 2 and not skips_tick
                 if not skips_tick:
                     self._renew_due_turns(renewals, interval)
+                self._cache.expire()
 
     def _renew_due_turns(self, renewals: asyncio.TaskGroup, interval: float) -> None:
         now = self._settings.monotonic()

@@ -26,6 +26,10 @@ class ParentLink(Generic[E]):
         """Whether there is a parent that has yet to be notified."""
         return self._parent is not None
 
+    def recall(self, records: Mapping[str, object]) -> None:
+        """Reads who the parent is, for a workflow that was admitted in an earlier turn."""
+        self._parent = history.parent_of(records)
+
     async def admit(self, records: Mapping[str, object]) -> Fail | None:
         """Reads who the parent is. Returns a failure if a child that has failed must not run."""
         parent = self._parent = history.parent_of(records)

@@ -5,6 +5,7 @@ from datetime import timedelta
 from typing import Protocol, TypeAlias
 
 from durable_core._backoff import Retry
+from durable_core.caching import WorkflowCache
 from durable_core.contract import Durable, E, E_contra
 from durable_core.events import Observer
 from durable_core.run import Run
@@ -29,6 +30,7 @@ class WorkerSettings(Protocol[E_contra]):
     grace: timedelta
     name: str
     log_messages: bool
+    cache: WorkflowCache | None
 
     lease: timedelta
     monotonic: Callable[[], float]

@@ -23,6 +23,7 @@ from durable_core._failure_report import (
     reason_of,
     trace_of,
 )
+from durable_core._worker.cache import Cache
 from durable_core._worker.crash_loops import CrashLoopDetector
 from durable_core._worker.decisions import (
     CLAIM_LOST,
@@ -96,6 +97,7 @@ class ActiveTurn(Generic[E]):
         settings: WorkerSettings[E],
         outage: Outage,
         crash_loops: CrashLoopDetector[E],
+        cache: Cache[E],
         shutdown: Shutdown,
     ) -> None:
         self.lease: Lease[E] = lease
@@ -105,6 +107,7 @@ class ActiveTurn(Generic[E]):
         self._settings = settings
         self._outage = outage
         self._crash_loops = crash_loops
+        self._cache = cache
         self._shutdown = shutdown
         self._parent = ParentLink(settings.durable, lease)
         self._records: Records[E] | None = None
@@ -138,11 +141,27 @@ class ActiveTurn(Generic[E]):
         self._crash_loops.release(self._turn.holder)
         if self._records is not None:
             decision = wake_by_deadline(decision, self._records)
-        await self.acknowledge(decision)
+        if self._pass is not None and self._pass.is_kept:
+            await self._acknowledge_kept(self._pass, decision)
+        else:
+            await self.acknowledge(decision)
         # Breaks reference cycles, which would keep all records until the garbage collector runs.
         self._pass = None
         self._records = None
         self.lease.claim.gate = None
+
+    async def _acknowledge_kept(self, active: ActivePass[E], decision: Decision) -> None:
+        """Acknowledges the turn, and caches its pass if the workflow now waits. [RUN-CACHE]"""
+        accepted = None
+        with self._cache.pausing(self.workflow):
+            try:
+                accepted = await self.acknowledge(decision)
+            finally:
+                if isinstance(accepted, Pause):
+                    active.records.on_failure = None
+                    self._cache.put(self.workflow, active)
+                else:
+                    self._cache.evict(active)
 
     # Shutdown
 
@@ -211,6 +230,8 @@ class ActiveTurn(Generic[E]):
 
     async def _execute(self, body: Body[E]) -> Decision:
         """Executes a pass, unless the workflow must not run now, and returns the decision."""
+        if (cached := await self._cache.take(self._turn)) is not None:
+            return await self._continue(*cached)
         try:
             records = await self._load()
             refusal = await self._admit(records)
@@ -230,11 +251,22 @@ class ActiveTurn(Generic[E]):
         if refusal is not None:
             return refusal
 
-        active = self._pass = self._create_pass(self._records)
-        delivery = self._turn.delivery
-        began = PassBegan(self.workflow, self._turn.holder.token, delivery.attempt, delivery.lapses)
-        notify(self._settings.observer, began)
-        result = await execute_pass(active, body)
+        active = ActivePass(self._records, self._settings.durable, cache=self._cache.policy)
+        self._begin_pass(active)
+        return await self._decide(active, await execute_pass(active, body))
+
+    async def _continue(self, active: ActivePass[E], news: Mapping[str, object]) -> Decision:
+        """Runs a cached pass under the claim of this turn, and returns the decision."""
+        self._records = active.records
+        active.records.claim.continue_as(self.lease.claim)
+        self.lease.claim = active.records.claim
+        self._parent.recall(active.records.loaded)
+        self._begin_pass(active)
+        if self._shutdown.is_ending:  # as in `_execute`
+            raise asyncio.CancelledError
+        return await self._decide(active, await active.go_on(news))
+
+    async def _decide(self, active: ActivePass[E], result: PassResult[object]) -> Decision:
         if isinstance(result.outcome, Finished):
             return await self._decide_finish(active, result, result.outcome.value)
         log_hidden(self.workflow, result.hidden)
@@ -255,13 +287,15 @@ class ActiveTurn(Generic[E]):
             return refusal
         return await self._crash_loops.admit(self._turn, records)
 
-    def _create_pass(self, records: Records[E]) -> ActivePass[E]:
-        active = ActivePass(records, self._settings.durable)
-        active.waits_for_other_code = self._turn.delivery.attempt < _CANCEL_ATTEMPTS
-        records.on_failure = self._note_step_failure
+    def _begin_pass(self, active: ActivePass[E]) -> None:
+        self._pass = active
+        delivery = self._turn.delivery
+        active.waits_for_other_code = delivery.attempt < _CANCEL_ATTEMPTS
+        active.records.on_failure = self._note_step_failure
         grace = self._shutdown.grace
         self.lease.claim.gate = StepGate(grace, self._has_running_steps, self._stop_at_boundary)
-        return active
+        began = PassBegan(self.workflow, self._turn.holder.token, delivery.attempt, delivery.lapses)
+        notify(self._settings.observer, began)
 
     def _note_step_failure(
         self, key: str, step: str, error: Exception, again_in: timedelta | None
@@ -346,8 +380,8 @@ class ActiveTurn(Generic[E]):
 
     # The acknowledgement
 
-    async def acknowledge(self, decision: Decision) -> None:
-        """Ends the turn at the store, and reports how it ended.
+    async def acknowledge(self, decision: Decision) -> Decision | None:
+        """Ends the turn at the store, reports how it ended, and returns what the store accepted.
 
         It gives up once the lease has expired, so that the worker has room for other turns. The
         store then delivers the workflow again.
@@ -367,6 +401,7 @@ class ActiveTurn(Generic[E]):
         self._report(accepted)
         if isinstance(accepted, Fail) and accepted.is_permanent and not self._is_abandoned:
             await finalizer.revive_if_cancelled()
+        return accepted
 
     async def _send_until_accepted(self, finalizer: Finalizer[E]) -> Decision | None:
         """Returns the decision that the store has accepted, or `None` if it accepts none."""

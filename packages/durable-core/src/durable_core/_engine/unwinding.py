@@ -1,0 +1,114 @@
+"""Whether a suspension would pass through a task without running any code of the application.
+
+Only then it makes no difference when the suspension is raised, or whether it is. This follows the
+exception table of each frame as the interpreter would. Every instruction that it does not know
+counts as code of the application, so on another Python it may refuse too much, never too little.
+"""
+
+import asyncio
+import dis
+from dataclasses import dataclass
+from functools import lru_cache
+from types import CodeType, FrameType, ModuleType
+from typing import cast
+
+from durable_core._engine.introspection import Task, suspended_frames
+from durable_core.errors import Suspended
+
+# what a branch gets when a pass suspends: a `TaskGroup` cancels its tasks and wraps their errors
+_RAISED = (Suspended, asyncio.CancelledError, BaseExceptionGroup, GeneratorExit)
+_RERAISING = frozenset({"RERAISE", "CLEANUP_THROW", "END_ASYNC_FOR"})
+_JUMPS_IF_UNMATCHED = frozenset({"POP_JUMP_FORWARD_IF_FALSE", "POP_JUMP_IF_FALSE"})
+# These change only the stack, and the locals of a frame that is about to end.
+_HARMLESS = frozenset(
+    {"PUSH_EXC_INFO", "POP_EXCEPT", "COPY", "SWAP", "POP_TOP", "NOP", "EXTENDED_ARG", "BUILD_TUPLE"}
+    | {"LOAD_CONST", "STORE_FAST", "STORE_FAST_STORE_FAST", "DELETE_FAST"}
+)
+
+
+@dataclass(slots=True)
+class _Handlers:
+    """What is around one instruction: the dotted names in `except`, and how many `with`."""
+
+    caught: list[list[str]]
+    blocks: int = 0
+
+
+def obstacle_in(task: Task) -> str | None:
+    """Returns the line at which a suspension would run the application's code, if there is one."""
+    frames = suspended_frames(task)
+    if frames is None:
+        return task.get_name()
+    for frame, task_groups in frames:
+        handlers = _handlers_around(frame.f_code, frame.f_lasti)
+        if (
+            handlers is None
+            or handlers.blocks > task_groups
+            or any(_may_catch(frame, name) for name in handlers.caught)
+        ):
+            code = frame.f_code
+            return f"{code.co_qualname} ({code.co_filename}:{frame.f_lineno})"
+    return None
+
+
+def _may_catch(frame: FrameType, name: list[str]) -> bool:
+    found: object = frame.f_globals.get(name[0], frame.f_builtins.get(name[0]))
+    for attribute in name[1:]:
+        found = vars(found).get(attribute) if isinstance(found, (ModuleType, type)) else None
+    classes = cast("tuple[object, ...]", found) if isinstance(found, tuple) else (found,)
+    return any(
+        not isinstance(one, type)
+        or issubclass(one, Suspended)
+        or any(issubclass(raised, one) for raised in _RAISED)
+        for one in classes
+    )
+
+
+@lru_cache(maxsize=1_000)
+def _handlers_around(code: CodeType, offset: int) -> _Handlers | None:
+    """Follows an exception from an instruction out of its frame; `None` if other code runs."""
+    bytecode = dis.Bytecode(code)
+    entries = getattr(bytecode, "exception_entries", None)
+    if entries is None:
+        return None
+    instructions = list(bytecode)
+    indexes = {instruction.offset: index for index, instruction in enumerate(instructions)}
+    handlers = _Handlers([])
+    for _ in range(len(entries) + 1):  # no handler is entered twice
+        target = next((one.target for one in entries if one.start <= offset < one.end), None)
+        if target is None:
+            return handlers
+        raising = _follow_handler(instructions, indexes, indexes[target], handlers)
+        if raising is None:
+            return None
+        offset = raising
+    return None
+
+
+def _follow_handler(
+    instructions: list[dis.Instruction], indexes: dict[int, int], index: int, handlers: _Handlers
+) -> int | None:
+    """Returns where a handler raises an exception again that none of its clauses matches."""
+    while index < len(instructions):
+        instruction = instructions[index]
+        operation = instruction.opname
+        index += 1
+        if operation in _RERAISING or instruction.argrepr == "INTRINSIC_STOPITERATION_ERROR":
+            return instruction.offset
+        if operation == "WITH_EXCEPT_START":
+            handlers.blocks += 1
+            return instruction.offset
+        if operation == "LOAD_GLOBAL":
+            handlers.caught.append([instruction.argval])
+        elif operation == "LOAD_ATTR" and instructions[index - 2].opname.startswith("LOAD_"):
+            if not handlers.caught:
+                return None
+            handlers.caught[-1].append(instruction.argval)
+        elif operation == "CHECK_EXC_MATCH":
+            jump = next(one for one in instructions[index:] if one.opname != "EXTENDED_ARG")
+            if jump.opname not in _JUMPS_IF_UNMATCHED:
+                return None
+            index = indexes[jump.argval]
+        elif operation not in _HARMLESS:
+            return None
+    return None

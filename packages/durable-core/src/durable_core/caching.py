@@ -1,0 +1,58 @@
+"""The settings of a worker's cache of waiting workflows."""
+
+from dataclasses import KW_ONLY
+from datetime import timedelta
+
+from durable_core._engine.branches import running
+from durable_core.contract import Value
+from durable_core.keys import check_duration, check_limit
+
+__all__ = ["WorkflowCache", "never_cache"]
+
+
+class WorkflowCache(Value):
+    """Which waiting workflows a worker keeps in memory, so that a wakeup needs no replay.
+
+    A cached workflow holds no claim and no slot of the worker. Any worker may run it next.
+
+    Attributes:
+        max_workflows: How many are kept at most. The one that has waited longest leaves first.
+        max_bytes: How much memory they may take, estimated from their records and open waits.
+        max_idle: How long one is kept without a wakeup.
+        min_records: How long a history has to be. A shorter one is replayed.
+        defer_cleanup: Also keep workflows that wait inside a `finally`, a `with`, or an `except`
+            that catches `Suspended`. That code then runs when the workflow leaves the cache, and
+            not at each wait. Until then it holds its locks and connections.
+
+    Raises:
+        ValueError: A bound is zero or less.
+
+    Example:
+        ```python
+        worker = Worker(store, cache=WorkflowCache(max_bytes=500_000_000))
+        ```
+    """
+
+    _: KW_ONLY
+    max_workflows: int = 1_000
+    max_bytes: int = 128_000_000
+    max_idle: timedelta = timedelta(minutes=5)
+    min_records: int = 32
+    defer_cleanup: bool = False
+
+    def __post_init__(self) -> None:
+        check_limit(self.max_workflows, "max_workflows")
+        check_limit(self.max_bytes, "max_bytes")
+        check_duration(self.max_idle, "max_idle")
+        check_limit(self.min_records, "min_records", 0)
+
+
+def never_cache() -> None:
+    """Keeps the calling workflow out of the cache, so that each wakeup replays it.
+
+    Call it at the top of a workflow function that holds something scarce, such as a thread.
+    Outside a workflow it does nothing.
+    """
+    held = running.get()
+    if held is not None and (run := held()) is not None:
+        vars(run)["_pass"].calls.keeper = None

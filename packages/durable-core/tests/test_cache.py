@@ -1,0 +1,630 @@
+"""A worker keeps waiting workflows in memory, and wakes them without a replay."""
+
+import asyncio
+import contextlib
+import random
+from collections import Counter
+from datetime import timedelta
+
+import pytest
+
+from durable_conformance.clock import ManualClock
+from durable_conformance.memory import MemoryDurable
+from durable_core import (
+    Again,
+    Cancelled,
+    Failed,
+    Finished,
+    Retry,
+    Suspended,
+    Worker,
+    WorkflowCache,
+    answer,
+    cancel,
+    delete,
+    result,
+    revive,
+    send,
+    signal,
+    sizes,
+    start,
+    status,
+    tell,
+)
+from durable_core._engine import suspension
+from durable_core.caching import never_cache
+from durable_core.contract import Turn
+from durable_core.events import PassEnded, StepRecorded
+from probe import Effect
+
+MINUTE = timedelta(minutes=1)
+W = "w/1"
+
+
+class Store(MemoryDurable):
+    """Gives turns to one worker at a time, when a test lets it."""
+
+    def __init__(self, *, lean):
+        self.time = ManualClock()
+        super().__init__(clock=self.time)
+        self.lean = lean
+        self.is_open = asyncio.Event()
+        self.is_idle = asyncio.Event()
+        self.taken = 0
+
+    async def begin(self, wait, budget, /, *, limit=1, worker=""):
+        if worker != "caching":
+            return await super().begin(wait, budget, limit=limit)
+        await self.is_open.wait()
+        turns = await super().begin(timedelta(0), budget, limit=limit)
+        self.taken += len(turns)
+        if not turns:
+            self.is_open.clear()
+            self.is_idle.set()
+        return [Turn(turn.holder, turn.delivery, None) for turn in turns] if self.lean else turns
+
+
+class World:
+    """A worker with a cache, which counts how often it calls a body from the top."""
+
+    def __init__(self, body, lean):
+        self.store = Store(lean=lean)
+        self.body = body
+        self.replays = Counter()
+        self.events = []
+        self._ended = 0
+        self._has_event = asyncio.Event()
+
+    def counted(self, run):
+        self.replays[run.workflow] += 1
+        return self.body(run)
+
+    def observe(self, event):
+        self.events.append(event)
+        self._ended += isinstance(event, PassEnded)
+        self._has_event.set()
+
+    async def work(self):
+        """Lets the worker run all that is due."""
+        store = self.store
+        while True:
+            before = store.taken
+            store.is_idle.clear()
+            store.is_open.set()
+            await store.is_idle.wait()
+            while self._ended < store.taken:
+                self._has_event.clear()
+                await self._has_event.wait()
+            if store.taken == before:
+                return
+
+    async def answer(self, key, value=1, workflow=W):
+        await answer(self.store, workflow, key, value)
+        await self.work()
+
+    async def elsewhere(self):
+        """Lets another worker run all that is due."""
+        await Worker(self.store).settle(self.body)
+
+
+@contextlib.asynccontextmanager
+async def caching(body, *, lean=False, **options):
+    world = World(body, lean)
+    cache = WorkflowCache(**{"min_records": 0, **options})
+    worker = Worker(world.store, cache=cache, name="caching", observer=world.observe)
+    before = asyncio.all_tasks()
+    async with worker.running(world.counted):
+        await start(world.store, W, 1)
+        await world.work()
+        yield world
+    assert asyncio.all_tasks() <= before
+
+
+async def three_answers(run):
+    return [await run.input(int), *[await run.awaiting(key, int) for key in "abc"]]
+
+
+async def same(number) -> int:
+    return number
+
+
+both_loads = pytest.mark.parametrize("lean", [False, True], ids=["with records", "without"])
+
+
+@both_loads
+async def test_every_kind_of_wait_ends_without_a_replay(lean):
+    """RUN-CACHE: the workflow holds no claim meanwhile, and each turn has its own token."""
+    flaky = Effect(ConnectionError(), 5)
+
+    async def body(run):
+        if run.workflow != W:
+            return await run.input(int)
+        await run.sleep("sleep", MINUTE)
+        return [
+            await run.awaiting("answer", int),
+            await run.awaiting("signal", int),
+            (await run.receive("message", int, after=None))[0].value,
+            await run.child("child", "w/2", 4, returns=int),
+            await run.step("retry", flaky, retry=Retry(first=MINUTE)),
+            await run.awaiting("deadline", int, timeout=MINUTE, default=6),
+            len(await run.receive("silence", int, after="inbox:" + "0" * 19 + "9", timeout=MINUTE)),
+        ]
+
+    async with caching(body, lean=lean) as world:
+        store = world.store
+        assert (await status(store, W)).state == "sleeping"
+        for event in (
+            None,
+            lambda: answer(store, W, "answer", 1),
+            lambda: signal(store, W, "signal", 2, once="id"),
+            lambda: send(store, W, 3),
+            None,
+            None,
+            None,
+        ):
+            if event is None:
+                store.time.advance(2 * MINUTE)
+            else:
+                await event()
+            await world.work()
+        assert await result(store, W) == Finished([1, 2, 3, 4, 5, 6, 0])
+        assert world.replays[W] == 1
+    history = await store.checkpointer.history(W)
+    for event in world.events:
+        if isinstance(event, StepRecorded) and event.workflow == W:
+            assert history[event.key].token == event.token
+
+
+async def test_a_stream_goes_on_under_the_new_claim():
+    async def speak() -> None:
+        tell("a word")
+
+    async def body(run):
+        await run.awaiting("a", int)
+        await run.step("speak", speak)
+
+    async with caching(body) as world:
+        await world.answer("a")
+        assert [entry.value for entry in await world.store.checkpointer.published(W)] == ["a word"]
+
+
+async def test_a_short_history_and_settle_always_replay():
+    """RUN-CACHE: they leave no record of the cache."""
+    async with caching(three_answers, min_records=32) as world:
+        await world.answer("a")
+        assert world.replays[W] == 2
+        await answer(world.store, W, "b", 1)
+        await Worker(world.store, cache=WorkflowCache(min_records=0)).settle(three_answers)
+        assert list(await world.store.checkpointer.load(W)) == ["input", "a", "b"]
+
+
+async def test_the_oldest_workflow_leaves_a_full_cache():
+    """RUN-CACHE: by count."""
+    async with caching(three_answers, max_workflows=1) as world:
+        await start(world.store, "w/2", 1)
+        await world.work()
+        await world.answer("a", workflow="w/2")
+        await world.answer("a")
+        assert world.replays == {W: 2, "w/2": 1}
+
+
+async def test_a_workflow_that_has_grown_too_large_leaves():
+    async with caching(texts, max_bytes=100_000) as world:
+        await world.answer("a", "x")
+        await world.answer("b", "x" * 100_000)
+        assert world.replays[W] == 1
+        await world.answer("c", "x")
+        assert world.replays[W] == 2
+
+
+async def texts(run):
+    return len([await run.awaiting(key, str) for key in "abc"])
+
+
+async def test_deferred_cleanup_runs_when_the_time_is_over_and_writes_nothing():
+    cleaned, undo = asyncio.Event(), Effect(None)
+
+    async def body(run):
+        try:
+            await three_answers(run)
+        finally:
+            cleaned.set()
+            await run.step("undo", undo)
+
+    async with caching(body, defer_cleanup=True) as world:
+        await world.answer("a")
+        assert not cleaned.is_set()
+        world.store.time.advance(6 * MINUTE)
+        await cleaned.wait()
+    assert undo.runs == 0
+
+
+# Which bodies are kept
+
+
+async def in_finally(run, log):
+    try:
+        await three_answers(run)
+    finally:
+        log.append("ran")
+
+
+async def in_bare_except(run, log):
+    try:
+        await three_answers(run)
+    except:
+        log.append("ran")
+        raise
+
+
+async def in_except_suspended(run, log):
+    try:
+        await three_answers(run)
+    except ValueError:
+        pass
+    except (KeyError, Suspended):
+        log.append("ran")
+        raise
+
+
+async def in_except_of_a_variable(run, log, kind=BaseException):
+    try:
+        await three_answers(run)
+    except kind:
+        log.append("ran")
+        raise
+
+
+async def in_with(run, log):
+    with contextlib.ExitStack() as stack:
+        stack.callback(log.append, "ran")
+        await three_answers(run)
+
+
+async def in_with_around_a_group(run, log):
+    async with contextlib.AsyncExitStack() as stack, asyncio.TaskGroup():
+        stack.callback(log.append, "ran")
+        await three_answers(run)
+
+
+async def in_a_branch(run, log):
+    await asyncio.gather(run.awaiting("other", int), in_finally(run, log))
+
+
+async def in_an_outer_finally(run, log):
+    try:
+        try:
+            raise ValueError
+        except ValueError as error:
+            await three_answers(run)
+            log.append(error)
+    finally:
+        log.append("ran")
+
+
+async def in_a_loop_over_a_generator(run, log):
+    def rows():
+        try:
+            yield 1
+        finally:
+            log.append("ran")
+
+    for _ in rows():
+        await three_answers(run)
+
+
+async def with_a_timer(run, log):
+    log.append("ran")
+    asyncio.get_running_loop().call_later(3_600, print)
+    await three_answers(run)
+
+
+async def opted_out(run, log):
+    log.append("ran")
+    never_cache()
+    await three_answers(run)
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        in_finally,
+        in_bare_except,
+        in_except_suspended,
+        in_except_of_a_variable,
+        in_with,
+        in_with_around_a_group,
+        in_a_branch,
+        in_an_outer_finally,
+        in_a_loop_over_a_generator,
+        with_a_timer,
+        opted_out,
+    ],
+)
+async def test_a_body_whose_code_a_suspension_would_run_is_replayed(body):
+    """RUN-CACHE-SAME: that code runs at each wait."""
+    log = []
+    async with caching(lambda run: body(run, log)) as world:
+        await world.answer("a")
+        assert world.replays[W] == 2
+        assert log == ["ran", "ran"]
+
+
+async def in_except_exception(run):
+    try:
+        await three_answers(run)
+    except (asyncio.InvalidStateError, Cancelled) as error:
+        print(error)
+    except Exception:
+        print()
+
+
+async def in_a_handler(run):
+    try:
+        raise ValueError
+    except ValueError as error:
+        return [await three_answers(run), str(error)]
+
+
+async def in_a_group(run):
+    async with asyncio.TaskGroup() as group:
+        group.create_task(run.awaiting("other", int))
+        await three_answers(run)
+
+
+async def after_a_with(run):
+    with contextlib.nullcontext():
+        await run.step("step", same, 1)
+    await asyncio.gather(three_answers(run), run.sleep("sleep", MINUTE))
+
+
+@pytest.mark.parametrize("body", [in_except_exception, in_a_handler, in_a_group, after_a_with])
+async def test_a_body_that_would_not_notice_is_kept(body):
+    async with caching(body) as world:
+        await world.answer("a")
+        await world.answer("b")
+        assert world.replays[W] == 1
+
+
+async def test_the_log_suggests_the_option_once(monkeypatch, caplog):
+    monkeypatch.setattr("durable_core._engine.keeping._EXPENSIVE", 1)
+    monkeypatch.setattr(sizes, "_warned", set())
+    async with caching(lambda run: in_finally(run, [])) as world:
+        await world.answer("a")
+    assert caplog.text.count("defer_cleanup=True") == 1
+    assert "in_finally" in caplog.text
+
+
+async def test_a_body_that_something_outside_moves_begins_nothing():
+    """RUN-CACHE-SAME: it has no claim."""
+    waits, effect = [], Effect(1)
+
+    async def body(run):
+        waits.append(asyncio.create_task(run.awaiting("a", int)))
+        await asyncio.wait(waits[-1:])
+        if waits[-1].cancelled():
+            await run.step("step", effect)
+        return waits[-1].result()
+
+    async with caching(body) as world:
+        waits[0].cancel()
+        await world.answer("a")
+        assert await result(world.store, W) == Finished(1)
+    assert effect.runs == 0
+
+
+# What may happen between two turns
+
+
+@both_loads
+async def test_a_step_that_another_worker_has_run_does_not_run_again(lean):
+    """RUN-CACHE-FRESH: the workflow is replayed."""
+    flaky = Effect(ConnectionError(), 5)
+
+    async def body(run):
+        return await run.step("a", flaky, retry=Retry(first=MINUTE)) + await run.awaiting("b", int)
+
+    async with caching(body, lean=lean) as world:
+        world.store.time.advance(2 * MINUTE)
+        await world.elsewhere()
+        await world.answer("b")
+        assert await result(world.store, W) == Finished(6)
+    assert flaky.runs == 2
+
+
+@both_loads
+async def test_an_id_that_is_deleted_and_started_again_begins_anew(lean):
+    """RUN-CACHE-FRESH: although the new history has the same keys."""
+    async with caching(three_answers, lean=lean) as world:
+        await world.answer("a")
+        await delete(world.store, W)
+        await start(world.store, W, 2)
+        for key, value in ("life:cached", -1), ("a", 2), ("b", 2):
+            await world.store.checkpointer.supply(W, key, value)
+        await world.work()
+        await world.answer("c", 2)
+        assert await result(world.store, W) == Finished([2, 2, 2, 2])
+
+
+@both_loads
+@pytest.mark.parametrize("is_elsewhere", [False, True])
+async def test_again_begins_anew(lean, is_elsewhere):
+    async def body(run):
+        total = await run.input(int) + await run.awaiting("a", int)
+        return Again(total) if total < 3 else total
+
+    async with caching(body, lean=lean) as world:
+        await answer(world.store, W, "a", 1)
+        await (world.elsewhere() if is_elsewhere else world.work())
+        await world.answer("a", 5)
+        assert await result(world.store, W) == Finished(7)
+
+
+async def test_a_cancellation_reaches_a_cached_workflow():
+    undo = Effect(None)
+
+    async def body(run):
+        try:
+            await three_answers(run)
+        except Cancelled:
+            await run.step("undo", undo)
+            raise
+
+    async with caching(body) as world:
+        await cancel(world.store, W, "stop")
+        await world.work()
+        assert await result(world.store, W) == Failed("stop", cancelled=True)
+    assert undo.runs == 1
+
+
+async def test_a_workflow_that_fails_after_a_wakeup_is_replayed_when_it_is_revived():
+    effect = Effect(ConnectionError(), 5)
+
+    async def body(run):
+        await run.awaiting("a", int)
+        return await run.step("step", effect, retry=Retry(attempts=1))
+
+    async with caching(body) as world:
+        await world.answer("a")
+        assert await revive(world.store, W)
+        await world.work()
+        assert await result(world.store, W) == Finished(5)
+
+
+async def test_a_load_that_fails_leads_to_a_replay(monkeypatch):
+    async with caching(three_answers, lean=True) as world:
+        load = world.store.checkpointer.load
+
+        async def broken(workflow, /, *, skip=0):
+            if skip:
+                raise ConnectionError
+            return await load(workflow)
+
+        monkeypatch.setattr(world.store.checkpointer, "load", broken)
+        await world.answer("a")
+        assert [wait.key for wait in (await status(world.store, W)).waiting] == ["b"]
+
+
+async def test_what_came_between_two_turns_returns_in_the_order_of_a_replay():
+    """RUN-ORDER: stored results first, then messages, then timers."""
+
+    async def body(run):
+        order = []
+
+        async def note(name, call):
+            await call
+            order.append(name)
+
+        await asyncio.gather(
+            note("late", run.sleep("late", 2 * MINUTE)),
+            note("soon", run.awaiting("soon", int, timeout=MINUTE, default=0)),
+            note("message", run.receive("message", int, after=None)),
+            note("b", run.awaiting("b", int)),
+            note("a", run.awaiting("a", int)),
+        )
+        return order
+
+    async with caching(body) as world:
+        world.store.time.advance(3 * MINUTE)
+        await send(world.store, W, 1)
+        await answer(world.store, W, "a", 1)
+        await world.answer("b")
+        assert await result(world.store, W) == Finished(["a", "b", "message", "soon", "late"])
+        assert world.replays[W] == 1
+
+
+async def test_a_wakeup_does_not_look_at_the_other_waits(monkeypatch):
+    """RUN-CACHE-COST: nor does it load the whole history."""
+
+    async def body(run):
+        if run.workflow != W:
+            return await run.awaiting("go", int)
+        async with asyncio.TaskGroup() as group:
+            for number in range(20):
+                group.create_task(run.child(f"c{number}", f"w/c{number}", returns=int))
+
+    found = []
+
+    def branches_of(mark, real=suspension.branches_of):
+        found.append(len(branches := real(mark)))
+        return branches
+
+    async with caching(body, lean=True) as world:
+        load = world.store.checkpointer.load
+        await world.answer("go", workflow="w/c0")
+
+        async def counted(workflow, /, *, skip=0):
+            found.append(len(records := await load(workflow, skip=skip)))
+            return records
+
+        monkeypatch.setattr(suspension, "branches_of", branches_of)
+        monkeypatch.setattr(world.store.checkpointer, "load", counted)
+        await world.answer("go", workflow="w/c1")
+        assert 0 < max(found) < 5
+
+
+# Random programs
+
+
+def program(chance, depth, name="n"):
+    """Returns a random workflow, which appends to a list in which order its calls return."""
+    leaves = ["step", "sleep", "answer", "deadline", "message"]
+    kind = chance.choice(["sequence", "gather", "race"] if depth else leaves)
+    parts = [program(chance, chance.randrange(depth), f"{name}{n}") for n in range(depth and 3)]
+    duration = chance.randint(1, 9) * MINUTE
+
+    async def call(run, path):
+        match kind:
+            case "step":
+                await run.step(name, same, 1)
+            case "sleep":
+                await run.sleep(name, duration)
+            case "answer":
+                await run.awaiting(name, int)
+            case "deadline":
+                await run.awaiting(name, int, timeout=duration, default=0)
+            case "message":
+                await run.receive(name, int, after=None, timeout=duration)
+            case "sequence":
+                for part in parts:
+                    await part(run, path)
+            case "gather":
+                await asyncio.gather(*(part(run, path) for part in parts))
+            case "race":
+                tasks = [asyncio.create_task(part(run, path)) for part in parts]
+                for task in tasks:
+                    task.add_done_callback(lambda task: task.cancelled() or task.exception())
+                done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+                done.pop().result()
+                for task in tasks:
+                    task.cancel()
+        path.append(name)
+        position = len(path)  # a replay that takes another path finds another one recorded
+        assert await run.step(f"place of {name}", same, position) == position
+
+    return call
+
+
+@pytest.mark.parametrize(
+    "seed", [pytest.param(n, marks=[pytest.mark.slow] if n > 2 else []) for n in range(150)]
+)
+async def test_a_replay_takes_the_path_that_a_cached_workflow_took(seed, caplog):
+    chance = random.Random(seed)
+    call = program(chance, 3)
+
+    async def body(run):
+        await call(run, [])
+        await run.awaiting("the end", int)
+
+    async with caching(body, lean=seed % 2, max_idle=60 * MINUTE) as world:
+        store = world.store
+        while (listed := await status(store, W)).state != "finished":
+            asked = [wait.key for wait in listed.waiting if wait.kind == "value"]
+            for key in chance.sample(asked, min(len(asked), chance.randint(0, 2))):
+                await answer(store, W, key, 1)
+            if chance.random() < 0.1:
+                await send(store, W, 1)
+            store.time.advance(chance.randint(1, 3) * MINUTE)
+            is_elsewhere = "the end" in asked or chance.random() < 0.2
+            await (world.elsewhere() if is_elsewhere else world.work())
+            assert "failed" not in caplog.text
