@@ -477,6 +477,28 @@ async def test_a_cancellation_reaches_a_cached_workflow():
     assert undo.runs == 1
 
 
+async def test_the_deadline_cancels_a_cached_workflow():
+    async with caching(three_answers) as world:
+        await start(world.store, "w/2", 1, deadline=MINUTE)
+        await world.work()
+        await world.answer("a", workflow="w/2")
+        world.store.time.advance(2 * MINUTE)
+        await world.work()
+        assert (await result(world.store, "w/2")).cancelled
+
+
+async def test_a_message_starts_a_new_run_of_a_finished_workflow():
+    async def body(run):
+        return [await run.input(int), (await run.receive("read", int, after=None))[0].value]
+
+    async with caching(body) as world:
+        await send(world.store, W, 2)
+        await world.elsewhere()
+        await send(world.store, W, 4, start=3)
+        await world.work()
+        assert await result(world.store, W) == Finished([3, 4])
+
+
 async def test_a_workflow_that_fails_after_a_wakeup_is_replayed_when_it_is_revived():
     effect = Effect(ConnectionError(), 5)
 

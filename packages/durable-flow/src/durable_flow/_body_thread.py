@@ -24,6 +24,7 @@ from dataclasses import dataclass
 from queue import SimpleQueue
 from typing import Never, TypeVar, cast
 
+from durable_core.caching import never_cache
 from durable_core.errors import Interruption, Misconfigured
 from durable_core.events import log
 from durable_core.execution import ReadAhead, read_ahead
@@ -132,6 +133,7 @@ class BodyThread:
 
     async def run(self, body: Callable[[], T]) -> T:
         """Runs the body in the thread, makes its calls, and returns or raises what it does."""
+        never_cache()  # a workflow that waits holds no thread
         self._thread = threading.Thread(
             target=copy_context().run,
             args=(self._run_body, body),

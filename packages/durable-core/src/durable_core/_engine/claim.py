@@ -65,7 +65,7 @@ class Claim:
 
     def continue_as(self, later: "Claim") -> None:
         """Becomes a later claim of the same workflow, for all that refer to this one."""
-        vars(self).update(vars(later))
+        vars(self).update(vars(later), store=self.store)
 
     @property
     def spent(self) -> bool:

@@ -9,8 +9,8 @@ pass would, and a replay takes the same path.
     pending is never kept. One that moves while it is kept is suspended at once, and begins nothing.
 [RUN-CACHE-FRESH] A kept body goes on only if the history is still its own, and all that others
     have added are messages, ends of children, and answers that it waits for. After anything else,
-    such as a record of another pass, a cancellation, a restart or a deletion, the workflow is
-    replayed.
+    such as a record of another pass, a cancellation, a restart or a deletion, and after its
+    deadline, the workflow is replayed.
 [RUN-CACHE-COST] A turn of a kept body loads only the records since its last turn, and does not
     look at the calls that go on waiting.
 """
@@ -163,6 +163,8 @@ class Keeping(Generic[E_contra]):
         `given` is the whole history, if it came with the turn.
         """
         records = self._records
+        if records.deadline is not None and records.deadline <= holder.at:
+            return None
         known = len(records.loaded)
         if given is None:
             checkpointer = records.checkpointer

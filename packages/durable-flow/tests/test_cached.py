@@ -1,0 +1,67 @@
+"""Plain workflows and limits, with a worker that caches all it may."""
+
+import asyncio
+import threading
+
+from durable_conformance.memory import MemoryDurable
+from durable_core import Finished, Worker, WorkflowCache, answer, result, start
+from durable_core.events import PassEnded
+from durable_flow import workflow
+from durable_flow.blocking import BlockingRun
+from durable_flow.limit import Limit
+
+ALL = WorkflowCache(min_records=0, defer_cleanup=True)
+
+
+def worker_and_endings(store):
+    endings = asyncio.Queue()
+
+    def observe(event):
+        if isinstance(event, PassEnded):
+            endings.put_nowait(event)
+
+    return Worker(store, cache=ALL, observer=observe), endings
+
+
+async def test_a_plain_workflow_is_never_cached():
+    threads = []
+
+    @workflow
+    def plain(run: BlockingRun) -> int:
+        threads.append(threading.current_thread())
+        return run.awaiting("go", int)
+
+    store = MemoryDurable()
+    worker, endings = worker_and_endings(store)
+    async with worker.running({"plain": plain}):
+        await start(store, "plain/1")
+        await endings.get()
+        await answer(store, "plain/1", "go", 1)
+        await endings.get()
+    assert len(threads) == 2
+
+
+async def test_a_cached_workflow_gets_the_slot_that_it_waits_for():
+    began, go, calls = asyncio.Event(), asyncio.Event(), []
+
+    async def hold() -> int:
+        began.set()
+        await go.wait()
+        return 1
+
+    async def body(run):
+        calls.append(run.workflow)
+        return await run.step("hold", hold, limit=Limit("one", at_once=1))
+
+    store = MemoryDurable()
+    worker, endings = worker_and_endings(store)
+    async with worker.running(body):
+        await start(store, "w/1")
+        await began.wait()
+        await start(store, "w/2")
+        assert (await endings.get()).ending == "sleeping"
+        go.set()
+        while await result(store, "w/2") is None:
+            await endings.get()
+    assert await result(store, "w/2") == Finished(1)
+    assert calls == ["w/1", "w/2"]
