@@ -221,6 +221,26 @@ async def test_a_deadline_outlasts_again(shared_place):
     assert ended == Failed("its deadline has passed", cancelled=True)
 
 
+async def test_replies_expire_like_finished_workflows(shared_place):
+    """RUN-ASK: nothing of a request outlasts the retention period."""
+
+    async def echo(run: Run):
+        (request,) = await run.receive("request", int, after=None)
+        await run.reply(request, request.value)
+
+    place = replace(shared_place, at=replace(shared_place.at, retention=SECOND))
+    async with place.open() as store, asyncio.timeout(PATIENCE.seconds), asyncio.TaskGroup() as tg:
+
+        async def is_empty():
+            return not await workflows(store)
+
+        working = tg.create_task(Worker(store).run(echo))
+        assert await ask(store, "echo", 1, start=None) == 1
+        assert await workflows(store, prefix="durable:reply/")
+        await until(is_empty)
+        working.cancel()
+
+
 async def test_an_urgent_workflow_stays_urgent(shared_place):
     """RUN-START-AHEAD: its answer and its child each wait for fewer than 100 of 5,000."""
     backlog = []

@@ -140,6 +140,21 @@ async def test_a_child_runs_and_is_revived_in_its_queue():
     assert await shop.result("parent") == Finished(9)
 
 
+async def test_a_cancellation_does_not_wait_for_a_child_that_a_crash_left_unstarted():
+    """RUN-CHILD-QUEUE: no worker of the parent's queue could end it."""
+    shop = Shop()
+
+    async def parent(run: Run):
+        await run.child("child", "square/3", 3, returns=int, queue="gpu")
+
+    await start(shop.store, "parent")
+    await shop.store.checkpointer.supply("square/3", "parent:", ["parent", "child"])
+    await cancel(shop.store, "parent", "stop")
+    await shop.settle({"parent": parent})
+    assert await shop.result("parent") == Failed("stop", cancelled=True)
+    assert await workflows(shop.store, prefix="square/") == []
+
+
 @pytest.mark.slow
 async def test_ten_times_the_children_load_about_ten_times_the_records(monkeypatch):
     """RUN-CHILDREN: also when they end one by one, and each wakeup replays."""

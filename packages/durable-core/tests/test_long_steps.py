@@ -181,3 +181,33 @@ async def test_a_workflow_cannot_take_a_checkpoint_itself():
     await start(shop.store, "w")
     await shop.settle(body)
     assert "function of a step" in (await shop.result("w")).reason
+
+
+async def test_all_cancellable_steps_stop_beside_other_branches():
+    """RUN-STEP-CANCELLABLE: those of an `each` too, while a step without the option finishes."""
+    shop = Shop()
+    began = []
+    stopped = asyncio.Event()
+
+    async def item(number) -> None:
+        began.append(number)
+        try:
+            await asyncio.Event().wait()
+        finally:
+            stopped.set()
+
+    async def steady() -> None:
+        await cancel(shop.store, "w", "stop")
+        await stopped.wait()
+        shop.log.append("finished")
+
+    async def body(run: Run):
+        async with asyncio.TaskGroup() as group:
+            group.create_task(run.each("item", item, range(5), at_once=2, cancellable=True))
+            group.create_task(run.awaiting("never", bool))
+            group.create_task(run.step("steady", steady))
+
+    await start(shop.store, "w")
+    await shop.settle(body)
+    assert await shop.result("w") == Failed("stop", cancelled=True)
+    assert (began, shop.log) == ([0, 1], ["finished"])

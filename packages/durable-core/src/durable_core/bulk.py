@@ -10,6 +10,7 @@ from typing import Unpack, cast
 from durable_core import keys
 from durable_core._starts import check_client, compare_input, write_starts
 from durable_core._store_calls import plain_form_in
+from durable_core._values.classes import is_sequence
 from durable_core.contract import Catalog, Client, Durable, Listed, Recorded, State
 from durable_core.deprecation import current_store
 from durable_core.errors import shortened
@@ -70,14 +71,13 @@ def _pairs(inputs: object) -> Iterable[tuple[str, object]]:
         yield from cast("Mapping[str, object]", inputs).items()  # the ids are checked later
         return
     for pair in cast("Iterable[object]", inputs) if isinstance(inputs, Iterable) else [inputs]:
-        match pair:
-            case [workflow, value]:
-                yield cast("tuple[str, object]", (workflow, value))
-            case _:
-                raise TypeError(
-                    "start_many() takes a mapping from id to input, or pairs of both, and was "
-                    f"given {shortened(pair)}"
-                )
+        if not is_sequence(pair) or len(pair) != 2:
+            raise TypeError(
+                "start_many() takes a mapping from id to input, or pairs of both, and was given "
+                f"{shortened(pair)}"
+            )
+        workflow, value = pair
+        yield cast("str", workflow), value
 
 
 async def workflows(

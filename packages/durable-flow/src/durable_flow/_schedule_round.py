@@ -230,7 +230,7 @@ class Round(Generic[E]):
         elif len(queued := joined(self._queued, span)) <= MOST_SPANS:
             self._queued = queued
         else:
-            await self._skip(span.runs, "too many triggers and backfills are queued", "overlap")
+            await self._skip(span.runs, "too many runs are queued", "overlap")
 
     async def _enqueue_if_idle(self, span: Span) -> None:
         skipped = span.runs

@@ -50,9 +50,13 @@ class CancellableSteps(Generic[E_contra]):
         finally:
             self._stopped.discard(call.key)
             del self._running[call]
-            if not self._running and self._watcher is not None:
-                self._watcher.cancel()
-                self._watcher = None
+            if not self._running:
+                self._stop_watching()
+
+    def _stop_watching(self) -> None:
+        if self._watcher is not None:
+            self._watcher.cancel()
+            self._watcher = None
 
     async def _watch(self) -> None:
         while not self._cancellation.is_noticed:

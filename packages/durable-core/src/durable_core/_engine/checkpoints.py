@@ -45,10 +45,8 @@ class StepCheckpoints(Generic[E_contra]):
             return asyncio.shield(self._write_soon())
         if self._timer is None:
             self._timer = self._loop.call_later(too_soon_by, self._write_soon)
-        deferred: asyncio.Future[None] = self._loop.create_future()
         # through the loop, so that an effect which awaits nothing else lets the timer fire
-        self._loop.call_soon(lambda: deferred.done() or deferred.set_result(None))
-        return deferred
+        return self._loop.create_task(asyncio.sleep(0))
 
     def _gap(self) -> float:
         return 0.0 if self._count < _AT_ONCE else _FIRST_GAP * _GROWTH ** (self._count - _AT_ONCE)

@@ -126,7 +126,7 @@ class FanOut(Generic[E_contra]):
             number = batch.numbers[position]
             child = f"{batch.settings['prefix']}{number}"
             try:
-                value = await self._children.call(
+                value: object = await self._children.call(
                     f"{self._key} {number}",
                     child,
                     batch.items[position],
@@ -142,13 +142,13 @@ class FanOut(Generic[E_contra]):
         part = self._batch.part(positions, at_once)
         key = f"{self._key}, group {part.numbers[0]}"
         try:
-            ends = await self._children.call(
+            ends: list[object] = await self._children.call(
                 key, self._child_id(keys.GROUP, key), part.as_input(), None
             )
         except StepFailed as failed:
             self._note_failure(positions, failed)
         else:
-            self._ends[positions] = cast("list[object]", ends)  # as `ends` has returned them there
+            self._ends[positions] = ends
 
     def _note_failure(self, positions: slice, failed: StepFailed) -> None:
         self._failures[positions.start] = failed

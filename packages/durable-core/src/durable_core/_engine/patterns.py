@@ -10,7 +10,7 @@ from durable_core._engine.children import Children
 from durable_core._engine.fan_out import Batch, FanOut, describe_batch
 from durable_core._engine.replay import Replay
 from durable_core._engine.steps import Steps
-from durable_core.contract import Durable, E_contra, Entry, Tags
+from durable_core.contract import Durable, E_contra, Entry
 from durable_core.errors import Misconfigured, shortened
 from durable_core.messages import open_envelope
 from durable_core.parsing import Parser, check_parser
@@ -75,7 +75,7 @@ class Patterns(Generic[E_contra]):
 
     async def reply(self, entry: Entry[object], value: object) -> None:
         """Implements `Run.reply`. [RUN-ASK]"""
-        if not isinstance(entry, Entry) or entry.key not in self._records:  # pyright: ignore[reportUnnecessaryIsInstance]
+        if getattr(entry, "key", "") not in self._records:
             raise Misconfigured(
                 f"run.reply() of workflow {self._workflow!r} was given {shortened(entry)}: it "
                 "takes an entry that run.receive() has returned since the last Again"
@@ -101,6 +101,6 @@ class Patterns(Generic[E_contra]):
 
     async def _write_tags(self, key: str, changes: dict[str, str | None]) -> object:
         claim = self._records.claim
-        store: Tags = tags_in(self._durable or self._records.checkpointer)
+        store = tags_in(self._records.checkpointer if self._durable is None else self._durable)
         await claim.insist(key, partial(store.tag, claim.holder, changes))
         return changes
