@@ -348,9 +348,7 @@ async def main():
         except sqlite3.OperationalError as error:
             print(error.sqlite_errorname)
         await durable.aclose()
-        # SQLite gave the files of the log the same rights
-        for name in os.listdir(os.path.dirname(path)):
-            os.chmod(f"{os.path.dirname(path)}/{name}", 0o644)
+        os.chmod(path, 0o644)
         async with SqliteDurable.at(path) as durable:
             print((await durable.arrive("w", f"{create}", 1)).first)
         os.chmod(path, 0o444)

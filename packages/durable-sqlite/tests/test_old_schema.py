@@ -10,6 +10,7 @@ import pytest
 from durable_core.contract import Finished, Start
 from durable_core.errors import SchemaMismatch
 from durable_sqlite import SqliteDurable, schema
+from durable_sqlite.__main__ import main
 
 NOW, MINUTE = timedelta(0), timedelta(minutes=1)
 
@@ -50,6 +51,13 @@ async def test_what_needs_the_new_tables_is_refused_until_they_are_there(old):
         await store.start_many(starts)
         assert await store.tags_of("tagged") == {"a": "b"}
         assert await store.begin(NOW, MINUTE) == []
+
+
+def test_migrate_says_what_it_did(old, capsys):
+    assert main(["migrate", str(old)]) == main(["migrate", str(old)]) == 0
+    first, second = capsys.readouterr().out.splitlines()
+    assert first.endswith(f"migrated from schema version 1 to {schema.VERSION}")
+    assert second.endswith("nothing was changed")
 
 
 async def test_a_joined_client_works_on_such_a_file(old):

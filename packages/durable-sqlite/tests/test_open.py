@@ -59,7 +59,7 @@ async def test_open_takes_three_slashes_or_four(
         "sqlite://host/shop.db",
         "sqlite:///shop.db?mode=ro",
         "postgresql:///shop",
-        "shop.db",
+        "localhost:5432/shop",
     ],
 )
 async def test_open_refuses_what_names_no_file(url: str) -> None:
@@ -86,6 +86,31 @@ async def test_connection_refuses_bad_options(path: Path) -> None:
     for options in ({"busy_timeout": timedelta(0)}, {"lease": timedelta(0)}, {"queue": ""}):
         with pytest.raises(ValueError):
             SqliteDurable.at(path, **options)  # pyright: ignore[reportArgumentType]
+
+
+@pytest.mark.parametrize(
+    "url",
+    [
+        "sqlite+aiosqlite:///shop.db",
+        "sqlite+pysqlite:///shop.db",
+        "SQLITE:///shop.db",
+        " sqlite:///shop.db \n",
+        "sqlite:///shop.db ",
+        "sqlite:///~/shop.db",
+        "~/shop.db",
+        "shop.db",
+        Path("shop.db"),
+    ],
+)
+def test_every_spelling_names_one_file(url, path, monkeypatch):
+    monkeypatch.chdir(path.parent)
+    monkeypatch.setenv("HOME", str(path.parent))
+    assert durable_sqlite.open(url).checkpointer.connection.path == str(path)
+
+
+def test_a_file_that_was_made_with_a_trailing_space_is_still_opened(path):
+    Path(f"{path} ").touch()
+    assert durable_sqlite.open(f"sqlite:///{path} ").checkpointer.connection.path == f"{path} "
 
 
 def test_open_is_an_entry_point() -> None:
@@ -322,7 +347,7 @@ async def test_network_file_systems_are_refused_when_opening(
     """
     durable = SqliteDurable.at(path)
     with monkeypatch.context() as patch:
-        patch.setattr(_file, "_mounts", lambda: "22 1 0:36 / / rw - nfs4 server:/ rw")
+        patch.setattr(_file, "mounts", lambda: "22 1 0:36 / / rw - nfs4 server:/ rw")
         with pytest.raises(Misconfigured, match="nfs4"):
             await durable.arrive("w", "k", 1)
         assert files(path) == []

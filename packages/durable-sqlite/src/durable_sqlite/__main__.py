@@ -11,7 +11,7 @@ import sqlite3
 import sys
 
 from durable_core.errors import DurableError, Misconfigured
-from durable_sqlite import schema
+from durable_sqlite import _access, schema
 from durable_sqlite._connection import BUSY_TIMEOUT
 from durable_sqlite._file import open_file
 
@@ -38,10 +38,25 @@ def main(arguments: list[str]) -> int:
 
 
 def _migrate(path: str) -> None:
-    if not os.access(path, os.W_OK):
+    if not os.path.isfile(path) or not _access.may_write(os.path.realpath(path)):
         raise Misconfigured(f"{path!r} does not exist, or this user may not write to it")
-    open_file(os.path.realpath(path), "FULL", BUSY_TIMEOUT.total_seconds(), create=True).close()
-    print(f"{path!r} is up to date")
+    change = _change(path)
+    opened = open_file(os.path.realpath(path), "FULL", BUSY_TIMEOUT.total_seconds(), create=True)
+    opened.connection.close()
+    print(f"{path!r} is up to date: {change}")
+
+
+def _change(path: str) -> str:
+    """Says what a migration does to a file."""
+    try:
+        version = schema.version_of(path)
+    except schema.Unmigrated:
+        return f"migrated from data format 1 to schema version {schema.VERSION}"
+    if version == 0:
+        return f"created the tables of schema version {schema.VERSION}"
+    if version < schema.VERSION:
+        return f"migrated from schema version {version} to {schema.VERSION}"
+    return f"it has schema version {version}, and nothing was changed"
 
 
 if __name__ == "__main__":

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import sqlite3
+from contextlib import closing
+from functools import cache
 from typing import TypeAlias, cast
 
 from durable_core.codec import Coding
@@ -9,6 +12,8 @@ from durable_core.contract import CheckpointCodec, Entry
 
 Stored: TypeAlias = str | bytes
 SqliteCodec: TypeAlias = CheckpointCodec[str] | CheckpointCodec[bytes]
+
+_BESIDE_VALUE = 100_000  # bytes left for the other columns of a row
 
 
 class SqliteCoding(Coding[Stored]):
@@ -18,7 +23,15 @@ class SqliteCoding(Coding[Stored]):
         # What is decoded was encoded by the same codec, or by another that the
         # application replaced: then decoding refuses it.
         super().__init__(cast("CheckpointCodec[Stored] | None", codec), str, bytes)
+        self.capacity: int | None = _longest_row() - _BESIDE_VALUE
 
     def entry(self, workflow: str, found: tuple[str, Stored]) -> Entry[object]:
         """Returns the answer of an append."""
         return Entry(found[0], self.decode(workflow, found[0], found[1]))
+
+
+@cache
+def _longest_row() -> int:
+    """Returns the limit that this build of SQLite has for a row, in bytes."""
+    with closing(sqlite3.connect(":memory:")) as connection:
+        return connection.getlimit(sqlite3.SQLITE_LIMIT_LENGTH)

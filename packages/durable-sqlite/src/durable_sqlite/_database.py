@@ -12,7 +12,7 @@ from collections.abc import Callable
 from types import TracebackType
 from typing import TypeVar, TypeVarTuple
 
-from durable_sqlite import schema, sql
+from durable_sqlite import _access, schema, sql
 from durable_sqlite._file import open_file, unless_busy
 from durable_sqlite._process_lock import Alive
 from durable_sqlite._transaction import Changes, Clock, Tx
@@ -81,6 +81,7 @@ class Database:
         self._synchronous, self._patience, self._create = synchronous, patience, create
         self._clock, self._alive, self._writes = clock, Alive(store_file.path), writes
         self._tx: Tx | None = None
+        self._stamp: _access.Stamp | None = None  # see `OpenFile`
         self._commits = 0
         self._no_waiting_before = 0.0
         # when the next transaction was asked for, by the monotonic clock
@@ -90,17 +91,25 @@ class Database:
         return f"<Database {self.path!r}{'' if self._tx is None else ', open'}>"
 
     def _opened(self) -> Tx:
+        if self._is_outdated():
+            self._close()
         if self._tx is None:
             self._store_file.check()
-            connection = open_file(self.path, self._synchronous, self._patience, self._create)
+            connection, writable, self._stamp = open_file(
+                self.path, self._synchronous, self._patience, self._create
+            )
             self._store_file.opened()
             _open.add(connection)
-            if self._writes:
+            if self._writes and writable:
                 self._alive.open()
             self._tx = Tx(connection, self._clock, self._alive)
             schema.adapt(self._tx)
             self._clock.go_on_from(self._tx.execute(sql.LAST_NUMBER_AT).fetchall()[0][0])
         return self._tx
+
+    def _is_outdated(self) -> bool:
+        """Returns whether it reads without locks, and a writer has come since it was opened."""
+        return self._stamp is not None and _access.at_rest(self.path) != self._stamp
 
     def until(self, due: int) -> float:
         """Returns the seconds until an instant of the store's clock. It is thread-safe."""
@@ -114,7 +123,25 @@ class Database:
         tx = self._opened()
         self._store_file.check()
         tx.tick()
-        return unless_busy(self._patience, work, tx, *args)
+        if self._stamp is None:
+            return unless_busy(self._patience, work, tx, *args)
+        return self._read_without_locks(tx, work, *args)
+
+    def _read_without_locks(self, tx: Tx, work: Callable[[Tx, *Ts], T], *args: *Ts) -> T:
+        """Reads, and reads again if a writer may have changed the file during that."""
+        deadline = time.monotonic() + self._patience
+        while time.monotonic() < deadline:
+            try:
+                found = work(tx, *args)
+            except sqlite3.DatabaseError:
+                if not self._is_outdated():
+                    raise
+            else:
+                if not self._is_outdated():
+                    return found
+            tx = self._opened()
+            tx.tick()
+        raise sqlite3.OperationalError(f"{self.path!r} changed during every read: try again")
 
     def __enter__(self) -> Tx:
         """Begins a transaction.

@@ -7,10 +7,10 @@ import sqlite3
 import sys
 import time
 from collections.abc import Callable
-from typing import TypeVar, TypeVarTuple
+from typing import NamedTuple, TypeVar, TypeVarTuple
 
 from durable_core.errors import Misconfigured, SchemaMismatch
-from durable_sqlite import schema, sql
+from durable_sqlite import _access, schema, sql
 from durable_sqlite.effect import GuardedConnection
 
 T = TypeVar("T")
@@ -26,7 +26,15 @@ vboxsf virtiofs
 _NETWORK = frozenset(_NETWORK_NAMES.split())
 
 
-def open_file(path: str, synchronous: str, patience: float, create: bool) -> sqlite3.Connection:
+class OpenFile(NamedTuple):
+    """A connection. With a `stamp` it reads without locks, and is valid while the file has that."""
+
+    connection: sqlite3.Connection
+    writable: bool
+    stamp: _access.Stamp | None = None
+
+
+def open_file(path: str, synchronous: str, patience: float, create: bool) -> OpenFile:
     """Opens the database in WAL mode, with its schema.
 
     Raises: `Misconfigured`, `SchemaMismatch`, `sqlite3.Error`.
@@ -36,26 +44,49 @@ def open_file(path: str, synchronous: str, patience: float, create: bool) -> sql
             f"durable-sqlite needs SQLite 3.37 or newer, and Python has {sqlite3.sqlite_version} "
             "here"
         )
-    refuse_network(path, _mounts())
+    refuse_network(path, mounts())
     _refuse_no_file(path, create)
     _refuse_orphan(path)
-    writable = not os.path.exists(path) or os.access(path, os.W_OK)
+    if not _access.may_write(path):
+        return _open_read_only(path, synchronous, patience)
+    mode = "mode=rwc" if create else "mode=rw"
     try:
-        return _connect(path, synchronous, patience, create, writable)
+        connection = _connect(path, mode, synchronous, patience, create)
     except schema.Unmigrated:
-        if not (create and writable):
+        if not create:
             raise
-    from durable_sqlite._compat import format1
+        from durable_sqlite._compat import format1
 
-    unless_busy(patience, format1.migrate, path)
-    return _connect(path, synchronous, patience, create, writable)
+        unless_busy(patience, format1.migrate, path)
+        connection = _connect(path, mode, synchronous, patience, create)
+    _access.share(path, "-wal")
+    _access.share(path, "-shm")
+    return OpenFile(connection, writable=True)
+
+
+def _open_read_only(path: str, synchronous: str, patience: float) -> OpenFile:
+    deadline = time.monotonic() + patience
+    while True:
+        stamp = _access.at_rest(path)
+        try:
+            options = _access.read_only_options(path, stamp)
+            connection = _connect(
+                path, options, synchronous, patience, create=False, writable=False
+            )
+        except sqlite3.DatabaseError:
+            _access.remove_own_log(path)
+            # unless a writer has opened or closed the file meanwhile
+            if _access.at_rest(path) == stamp or time.monotonic() > deadline:
+                raise
+        else:
+            return OpenFile(connection, writable=False, stamp=stamp)
 
 
 def _connect(
-    path: str, synchronous: str, patience: float, create: bool, writable: bool
+    path: str, options: str, synchronous: str, patience: float, create: bool, writable: bool = True
 ) -> sqlite3.Connection:
     connection = GuardedConnection(
-        _uri(path, create, writable),
+        _access.uri(path, options),
         timeout=0,
         isolation_level=None,
         uri=True,
@@ -63,7 +94,7 @@ def _connect(
     )
     try:
         connection.guarded()
-        unless_busy(patience, _set_up, connection, path, synchronous, create and writable, writable)
+        unless_busy(patience, _set_up, connection, path, synchronous, create, writable)
     except BaseException:
         connection.close()
         raise
@@ -123,7 +154,8 @@ def _unescaped(point: str) -> str:
     return point
 
 
-def _mounts() -> str:
+def mounts() -> str:
+    """Returns /proc/self/mountinfo, or an empty text where there is none."""
     if not sys.platform.startswith("linux"):
         return ""
     try:
@@ -151,39 +183,26 @@ def _refuse_orphan(path: str) -> None:
     The log is looked at first.
     """
     log = path + "-wal"
-    if _size(log) and not _size(path):
+    if _access.size(log) and not _access.size(path):
         raise sqlite3.DatabaseError(
             f"{log!r} holds a write-ahead log and {path!r} is missing or empty: restore both, or "
             "delete both"
         )
 
 
-def _size(path: str) -> int:
-    try:
-        return os.path.getsize(path)
-    except OSError:
-        return 0
+def set_synchronous(connection: sqlite3.Connection, synchronous: str) -> None:
+    """Sets when SQLite waits for the disk.
 
-
-def _uri(path: str, create: bool, writable: bool) -> str:
-    from urllib.parse import quote  # only whoever opens a file pays for its import
-
-    mode = ("rwc" if create else "rw") if writable else "ro"
-    # On a disk that nobody can write to SQLite cannot make the files of its log, and needs none,
-    # unless the log holds something.
-    frozen = (
-        not writable
-        and hasattr(os, "statvfs")
-        and os.statvfs(path).f_flag & os.ST_RDONLY
-        and not _size(path + "-wal")
-    )
-    return f"file:{quote(path)}?mode={mode}{'&immutable=1' if frozen else ''}"
+    On macOS only a full sync empties the drive's cache. Other systems ignore that setting.
+    """
+    connection.execute(sql.SYNCHRONOUS[synchronous])
+    connection.execute(sql.FULL_SYNC)
 
 
 def _set_up(
     connection: sqlite3.Connection, path: str, synchronous: str, create: bool, writable: bool
 ) -> None:
-    connection.execute(sql.SYNCHRONOUS[synchronous])
+    set_synchronous(connection, synchronous)
     connection.execute(sql.CACHE_SIZE)
     # it waits for the disk only when the log is copied into the file, so do that less often
     if synchronous == "NORMAL":

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import os
 from datetime import timedelta
 
 from durable_core.errors import Misconfigured
+from durable_core.urls import normalize
 from durable_sqlite._coding import SqliteCodec
 from durable_sqlite._connection import BUSY_TIMEOUT, Synchronous
 from durable_sqlite.durable import SqliteDurable
@@ -12,7 +14,7 @@ from durable_sqlite.scheduler import LEASE
 
 
 def open(
-    url: str,
+    url: str | os.PathLike[str],
     *,
     queue: str = "default",
     lease: timedelta = LEASE,
@@ -22,7 +24,7 @@ def open(
     create: bool = True,
     retention: timedelta | None = None,
 ) -> SqliteDurable:
-    """Returns the store at a URL.
+    """Returns the store at a URL or a path: see `durable_core.urls.normalize`.
 
     Use it as `async with durable_sqlite.open("sqlite:///shop.db") as store: …`.
 
@@ -30,7 +32,7 @@ def open(
     percent-encoded. See `SqliteConnection` and `SqliteDurable` for the options. Raises:
     `Misconfigured` for a URL that names no file.
     """
-    path = _path_of(url)
+    path = _path_of(normalize(url))
     return SqliteDurable.at(
         path,
         queue=queue,

@@ -5,6 +5,9 @@ from __future__ import annotations
 import os
 import struct
 import sys
+from contextlib import suppress
+
+from durable_sqlite import _access
 
 if sys.platform == "linux":
     import fcntl
@@ -44,7 +47,7 @@ class Alive:
     """
 
     def __init__(self, path: str) -> None:
-        self._path = path + "-alive"
+        self._path = path
         self._descriptor: int | None = None
         self._file = self.name = ""
 
@@ -56,7 +59,7 @@ class Alive:
         if self._descriptor is not None:
             return
         try:
-            descriptor = os.open(self._path, os.O_RDWR | os.O_CREAT, 0o666)
+            descriptor = self._open_file()
         except OSError:
             return
         place = int.from_bytes(os.urandom(7), "big")
@@ -69,6 +72,17 @@ class Alive:
         # on the old one.
         self._file = str(os.fstat(descriptor).st_ino)
         self._descriptor, self.name = descriptor, f"{self._file}:{place}"
+
+    def _open_file(self) -> int:
+        """Opens the file of the locks. A new one gets the owner and the mode of the database."""
+        try:
+            descriptor = os.open(self._path + "-alive", os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o666)
+        except FileExistsError:
+            return os.open(self._path + "-alive", os.O_RDWR)
+        with suppress(OSError, AttributeError):  # Windows may have no `fchmod`
+            os.fchmod(descriptor, os.stat(self._path).st_mode & 0o666)
+        _access.share(self._path, "-alive")
+        return descriptor
 
     def is_dead(self, name: str) -> bool:
         """Says whether it is proven that the process of this name has died."""

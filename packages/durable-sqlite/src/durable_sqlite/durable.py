@@ -7,7 +7,7 @@ import os
 import time
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta
-from typing import Self, TypeVar, TypeVarTuple
+from typing import Literal, Self, TypeVar, TypeVarTuple
 
 from durable_core.contract import (
     Catalog,
@@ -56,7 +56,16 @@ from durable_core.keys import (
     storable,
 )
 from durable_core.sealing import reveals
-from durable_sqlite import _catalog, _queues, _search, _tags, _turns, _wait_lists, _wakeups
+from durable_sqlite import (
+    _catalog,
+    _diagnosis,
+    _queues,
+    _search,
+    _tags,
+    _turns,
+    _wait_lists,
+    _wakeups,
+)
 from durable_sqlite._claims import Said
 from durable_sqlite._client import ClientHalf
 from durable_sqlite._coding import SqliteCodec
@@ -363,6 +372,14 @@ class SqliteDurable(ClientHalf, Opened):
     async def describe(self, /) -> Description:
         """Says what the store is and promises now. [DUR-DESCRIBE]"""
         return await self._connection.describe()
+
+    async def diagnose(self) -> Sequence[tuple[Literal["good", "warning", "bad", "unknown"], str]]:
+        """Checks the version of SQLite, the file and its disk, for `durable doctor`.
+
+        Returns:
+            A verdict and a sentence for each check. The sentence of a fault has the remedy.
+        """
+        return await self._connection.read(_diagnosis.diagnose, self._connection.path)
 
     # -------------------------------------------------------------------------------------- catalog
 

@@ -10,7 +10,7 @@ from contextlib import closing
 from functools import cache
 
 from durable_core.errors import SchemaMismatch
-from durable_sqlite import sql
+from durable_sqlite import _access, sql
 from durable_sqlite._transaction import Tx
 
 VERSION = 2
@@ -100,12 +100,22 @@ def missing(path: str | None) -> str:
 
     Raises: `SchemaMismatch`.
     """
-    version = 0
-    if path is not None and os.path.exists(path):  # to connect would make the file
-        with closing(sqlite3.connect(path)) as connection:
-            version = _version(connection, path)
-    scripts = migrations()[version:]
+    scripts = migrations()[0 if path is None else version_of(path) :]
     return "\n".join(["BEGIN IMMEDIATE;", *scripts, "COMMIT;"]) if scripts else ""
+
+
+def version_of(path: str) -> int:
+    """Returns the schema version of a file, or 0 without one. Raises: `SchemaMismatch`."""
+    if not os.path.exists(path):  # to connect would make the file
+        return 0
+    if _access.may_write(path):
+        connection = sqlite3.connect(path)
+    else:
+        path = os.path.realpath(path)
+        options = _access.read_only_options(path, _access.at_rest(path))
+        connection = sqlite3.connect(_access.uri(path, options), uri=True)
+    with closing(connection):
+        return _version(connection, path)
 
 
 def has_format1(connection: sqlite3.Connection) -> bool:

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from durable_sqlite import schema, sql
 from durable_sqlite._compat.dependents import Dependents
+from durable_sqlite._file import set_synchronous
 from durable_sqlite._transaction import clock, moment
 
 log = logging.getLogger("durable_sqlite")
@@ -191,7 +192,7 @@ def _lock(connection: sqlite3.Connection, path: str, progress: Progress) -> bool
 
     Returns `False` if another process has migrated the file meanwhile.
     """
-    connection.execute(sql.SYNCHRONOUS["FULL"])
+    set_synchronous(connection, "FULL")
     connection.execute(sql.CACHE_SIZE)
     # With these two, renaming a table leaves the views, triggers and foreign keys that name it as
     # they are.
