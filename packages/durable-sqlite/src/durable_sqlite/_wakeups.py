@@ -50,7 +50,7 @@ def make_due(tx: Tx, workflow: str, queue: str, revive: bool = False, ahead: int
 
 def bring_forward(tx: Tx, workflow: str, queue: str, due: int) -> bool:
     """Makes a workflow due then at the latest, and returns whether it can run. [LIM-GONE]"""
-    tx.due = True
+    tx.changes.due = True
     return tx.execute(sql.BRING_FORWARD, (workflow, queue, due)).rowcount > 0
 
 
