@@ -17,6 +17,7 @@ from typing import Any
 import growth_mutants
 import lifecycle_mutants
 import pattern_mutants
+import plain_mutants
 import transactional_mutants
 import value_mutants
 
@@ -34,6 +35,7 @@ Effect = Callable[..., Awaitable[object]]
 MUTANTS = Mutants(growth_mutants.MUTANTS + lifecycle_mutants.MUTANTS + value_mutants.MUTANTS)
 MUTANTS.extend(pattern_mutants.MUTANTS)
 MUTANTS.extend(transactional_mutants.MUTANTS)
+MUTANTS.extend(plain_mutants.MUTANTS)
 breaks = MUTANTS.breaks
 
 STEP = "durable_core.run:Run.step"

@@ -10,9 +10,9 @@ import os
 import time
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
-from typing import Concatenate, Never, ParamSpec, Self, TypeVar, cast, overload
+from typing import Concatenate, Never, ParamSpec, Self, TypeVar, Unpack, cast, overload
 
-from durable_core import Store, client, keys
+from durable_core import Store, ask, client, keys, workflows
 from durable_core.contract import (
     Client,
     Failed,
@@ -21,20 +21,39 @@ from durable_core.contract import (
     Listed,
     Minute,
     Published,
+    Queues,
+    QueueSeen,
     State,
     WorkerSeen,
 )
 from durable_core.errors import Misconfigured
+from durable_core.messages import NO_START
 from durable_core.parsing import Parser
+from durable_core.starting import StartOptions
+from durable_core.tagging import TagValue, tags_in
 from durable_flow._blocking_writes import AnyWorkflow, BlockingWrites, typed_form
 from durable_flow._store_thread import StoreThread, Url
+from durable_flow.fork import fork
 from durable_flow.joining import JoinedClient, Joiner
-from durable_flow.workflows import Key, Workflow
+from durable_flow.schedule import (
+    Missed,
+    Overlap,
+    Scheduled,
+    backfill,
+    pause,
+    resume,
+    schedule,
+    schedules,
+    trigger,
+)
+from durable_flow.workflows import ASK_TIMEOUT, OMITTED, Key, NoStart, Workflow
 
+A = TypeVar("A")
 P = ParamSpec("P")
 T = TypeVar("T")
 
 _ZERO = timedelta(0)
+_MOMENT = timedelta(milliseconds=1)
 
 
 class BlockingClient(BlockingWrites):
@@ -130,7 +149,7 @@ class BlockingClient(BlockingWrites):
 
         Example:
             ```python
-            client.call(schedule, "report", "0 9 * * 1-5", zone="Europe/Berlin")
+            description = client.call(lambda store: store.describe())
             ```
         """
         return self._thread.call(lambda store: function(store, *args, **kwargs))
@@ -173,6 +192,85 @@ class BlockingClient(BlockingWrites):
         read = typed_form(client.result, workflow, args)
         left = _countdown(wait)
         return self._read(lambda store: read(store, wait=left()))
+
+    @overload
+    def ask(
+        self,
+        workflow: Workflow[A, object],
+        key: Key,
+        message: object,
+        /,
+        *,
+        once: str | None = None,
+        timeout: timedelta = ASK_TIMEOUT,
+        start: A | NoStart = OMITTED,
+        **options: Unpack[StartOptions],
+    ) -> object: ...
+
+    @overload
+    def ask(
+        self,
+        workflow: Workflow[A, object],
+        key: Key,
+        message: object,
+        /,
+        *,
+        returns: Parser[T],
+        once: str | None = None,
+        timeout: timedelta = ASK_TIMEOUT,
+        start: A | NoStart = OMITTED,
+        **options: Unpack[StartOptions],
+    ) -> T: ...
+
+    @overload
+    def ask(
+        self,
+        workflow: str,
+        message: object,
+        /,
+        *,
+        once: str | None = None,
+        timeout: timedelta = ASK_TIMEOUT,
+        start: object = NO_START,
+        **options: Unpack[StartOptions],
+    ) -> object: ...
+
+    @overload
+    def ask(
+        self,
+        workflow: str,
+        message: object,
+        /,
+        *,
+        returns: Parser[T],
+        once: str | None = None,
+        timeout: timedelta = ASK_TIMEOUT,
+        start: object = NO_START,
+        **options: Unpack[StartOptions],
+    ) -> T: ...
+
+    def ask(
+        self,
+        workflow: AnyWorkflow | str,
+        /,
+        *args: object,
+        once: str | None = None,
+        timeout: timedelta = ASK_TIMEOUT,
+        **options: object,
+    ) -> object:
+        """Sends a message, and waits for the workflow's reply. See `durable_core.ask`.
+
+        Example:
+            ```python
+            total = client.ask(cart, user.id, "book", returns=int)
+            ```
+        """
+        request = typed_form(ask, workflow, args)
+        keys.check_duration(timeout, "timeout")
+        left = _countdown(timeout, least=_MOMENT)
+        # With an idempotency key it can be repeated like a read, so a fork need not wait for it.
+        key = os.urandom(16).hex() if once is None else once
+        return self._read(lambda store: request(store, once=key, timeout=left(), **options))
 
     @overload
     def status(self, workflow: AnyWorkflow, key: Key, /) -> Listed | None: ...
@@ -221,20 +319,38 @@ class BlockingClient(BlockingWrites):
         """Returns the last failure of a workflow that is retrying or failed."""
         return self._read(lambda store: store.failure(workflow))
 
+    def tags_of(self, workflow: str, /) -> Mapping[str, str]:
+        """Returns the tags of a workflow."""
+        return self._read(lambda store: tags_in(store).tags_of(workflow))
+
+    def fork(self, source: str, new: str, /, *, before: str) -> None:
+        """Starts a workflow with the earlier records of another. See `durable_flow.fork.fork`."""
+        self.call(fork, source, new, before=before)
+
     # The catalog
 
     def workflows(
         self,
         /,
         *,
+        tags: Mapping[str, TagValue] | None = None,
         prefix: str = "",
+        contains: str = "",
         state: State | None = None,
         after: str | None = None,
         limit: int = 100,
     ) -> Sequence[Listed]:
-        """Returns a page of workflows, in the order of their ids. See `Catalog.workflows`."""
+        """Returns a page of the workflows that match every filter. See `durable_core.workflows`."""
         return self._read(
-            lambda store: store.workflows(prefix=prefix, state=state, after=after, limit=limit)
+            lambda store: workflows(
+                store,
+                tags=tags,
+                prefix=prefix,
+                contains=contains,
+                state=state,
+                after=after,
+                limit=limit,
+            )
         )
 
     def counts(self, /) -> Mapping[State, int]:
@@ -263,9 +379,64 @@ class BlockingClient(BlockingWrites):
         """Deletes the workflows that finished before an instant, and returns how many."""
         return self.call(lambda store: store.sweep(finished_before))
 
+    # Queues
 
-def _countdown(wait: timedelta) -> Callable[[], timedelta]:
+    def queues(self, /) -> Sequence[QueueSeen]:
+        """Returns the queues in the order of their names. See `Queues.queues`."""
+        return self._read(lambda store: _queues_of(store).queues())
+
+    def pause_queue(self, queue: str, /) -> None:
+        """Stops giving out the workflows of a queue. Passes that are running go on."""
+        self.call(lambda store: _queues_of(store).pause_queue(queue))
+
+    def resume_queue(self, queue: str, /) -> None:
+        """Gives out the workflows of a queue again."""
+        self.call(lambda store: _queues_of(store).resume_queue(queue))
+
+    # Schedules: the functions of `durable_flow.schedule`
+
+    def schedule(
+        self,
+        name: str,
+        cron: str,
+        /,
+        *,
+        zone: str = "UTC",
+        missed: Missed = "last",
+        overlap: Overlap = "allow",
+    ) -> None:
+        """Starts the workflow `name` at the times of a cron expression. It is safe to repeat."""
+        self.call(schedule, name, cron, zone=zone, missed=missed, overlap=overlap)
+
+    def schedules(self, /) -> Sequence[Scheduled]:
+        """Returns all schedules."""
+        return self._read(schedules)
+
+    def pause_schedule(self, name: str, /, *, paused: bool = True) -> None:
+        """Pauses a schedule until `resume_schedule` is called."""
+        self.call(pause, name, paused=paused)
+
+    def resume_schedule(self, name: str, /) -> None:
+        """Resumes a paused schedule. Runs that were due during the pause are skipped."""
+        self.call(resume, name)
+
+    def trigger(self, name: str, /) -> str:
+        """Has a schedule start one more run now, and returns the id of that run."""
+        return self.call(trigger, name)
+
+    def backfill(self, name: str, /, since: datetime, until: datetime) -> None:
+        """Has a schedule start the runs of a past period, oldest first."""
+        self.call(backfill, name, since, until)
+
+
+def _queues_of(store: object) -> Queues:
+    if not isinstance(store, Queues):
+        raise Misconfigured(f"{type(store).__name__} cannot show or pause queues")
+    return store
+
+
+def _countdown(wait: timedelta, least: timedelta = _ZERO) -> Callable[[], timedelta]:
     """Returns a function that says how much of a wait is left, for a read that is repeated."""
     total = keys.check_wait(wait)
     began = time.monotonic()
-    return lambda: max(total - timedelta(seconds=time.monotonic() - began), _ZERO)
+    return lambda: max(total - timedelta(seconds=time.monotonic() - began), least)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
 from functools import partial
 from itertools import chain, islice
@@ -23,6 +23,7 @@ from durable_core.errors import StepFailed
 from durable_core.parsing import Parser
 from durable_core.run import EachOptions, Options, Run, TypedWorkflow
 from durable_core.sizes import SizeLimits
+from durable_core.tagging import TagValue
 from durable_flow._body_thread import BodyThread
 
 A = TypeVar("A")
@@ -187,22 +188,112 @@ class BlockingRun(Generic[E_contra]):
 
     @overload
     def child(
-        self, key: str, workflow: TypedWorkflow[None, T], child_key: int | str | UUID, /
+        self,
+        key: str,
+        workflow: TypedWorkflow[None, T],
+        child_key: int | str | UUID,
+        /,
+        *,
+        queue: str | None = None,
     ) -> T: ...
 
     @overload
     def child(
-        self, key: str, workflow: TypedWorkflow[A, T], child_key: int | str | UUID, value: A, /
+        self,
+        key: str,
+        workflow: TypedWorkflow[A, T],
+        child_key: int | str | UUID,
+        value: A,
+        /,
+        *,
+        queue: str | None = None,
     ) -> T: ...
 
     @overload
     def child(
-        self, key: str, workflow: str, value: object = None, /, *, returns: Parser[T]
+        self,
+        key: str,
+        workflow: str,
+        value: object = None,
+        /,
+        *,
+        returns: Parser[T],
+        queue: str | None = None,
     ) -> T: ...
 
     def child(self, key: str, workflow: object, /, *args: object, **options: object) -> object:
         """Starts a child workflow, once, and waits for its end. See `Run.child`."""
         return self._forward(self._run.child, key, workflow, *args, **options)
+
+    def child_id(self, name: str, key: str) -> str:
+        """Returns an id for a child that no other call has. See `Run.child_id`."""
+        return self._run.child_id(name, key)
+
+    @overload
+    def children(
+        self,
+        key: str,
+        workflow: TypedWorkflow[A, T],
+        items: Iterable[A],
+        /,
+        *,
+        at_once: int = 10,
+        queue: str | None = None,
+    ) -> list[T]: ...
+
+    @overload
+    def children(
+        self,
+        key: str,
+        workflow: TypedWorkflow[A, T],
+        items: Iterable[A],
+        /,
+        *,
+        at_once: int = 10,
+        queue: str | None = None,
+        return_failures: Literal[True],
+    ) -> list[T | StepFailed]: ...
+
+    @overload
+    def children(
+        self,
+        key: str,
+        workflow: str,
+        items: Iterable[object],
+        /,
+        *,
+        returns: Parser[T],
+        at_once: int = 10,
+        queue: str | None = None,
+    ) -> list[T]: ...
+
+    @overload
+    def children(
+        self,
+        key: str,
+        workflow: str,
+        items: Iterable[object],
+        /,
+        *,
+        returns: Parser[T],
+        at_once: int = 10,
+        queue: str | None = None,
+        return_failures: Literal[True],
+    ) -> list[T | StepFailed]: ...
+
+    def children(
+        self, key: str, workflow: object, items: Iterable[object], /, **options: object
+    ) -> object:
+        """Runs a child workflow for each item, a few at a time. See `Run.children`."""
+        return self._forward(self._run.children, key, workflow, _read_here(items), **options)
+
+    def tag(self, key: str, tags: Mapping[str, TagValue | None]) -> None:
+        """Sets tags of this workflow, as a step. See `Run.tag`."""
+        self._thread.call(lambda: self._run.tag(key, tags))
+
+    def reply(self, entry: Entry[object], value: object) -> None:
+        """Answers a message that came from `ask`, as a step. See `Run.reply`."""
+        self._thread.call(lambda: self._run.reply(entry, value))
 
     def sleep(self, key: str, duration: timedelta) -> None:
         """Suspends the workflow for `duration`, without holding a thread. See `Run.sleep`."""
@@ -259,7 +350,7 @@ class BlockingRun(Generic[E_contra]):
         *args: P.args,
         **kwargs: P.kwargs,
     ) -> T:
-        """Runs an async part of the workflow: a graph, a race, an agent.
+        """Runs an async part of the workflow: a graph, a race, `debounce`, an agent.
 
         This is not a step. The function runs on every pass, and makes its own steps.
 

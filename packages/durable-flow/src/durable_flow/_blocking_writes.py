@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable, Mapping
-from typing import Never, TypeAlias, TypeVar, Unpack, cast, overload
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from typing import Never, TypeAlias, TypeGuard, TypeVar, Unpack, overload
 
-from durable_core import client
+from durable_core import client, start_many
 from durable_core.contract import Client, Recorded
 from durable_core.errors import Misconfigured
-from durable_flow.workflows import Key, StartOptions, Workflow
+from durable_core.messages import NO_START
+from durable_core.starting import StartOptions
+from durable_flow.workflows import OMITTED, Key, NoStart, Workflow
 
 A = TypeVar("A")
+K = TypeVar("K", bound=Key)
 T = TypeVar("T")
 AnyWorkflow: TypeAlias = Workflow[Never, object]
 
@@ -30,7 +33,7 @@ class BlockingWrites(ABC):
     def _forward(
         self,
         function: Callable[..., Awaitable[T]],
-        workflow: AnyWorkflow | str,
+        workflow: object,
         args: tuple[object, ...],
         options: Mapping[str, object],
     ) -> T:
@@ -62,6 +65,35 @@ class BlockingWrites(ABC):
             ```
         """
         return self._forward(client.start, workflow, args, options)
+
+    @overload
+    def start_many(
+        self,
+        workflow: Workflow[A, object],
+        inputs: Mapping[K, A] | Iterable[tuple[K, A]],
+        /,
+        **options: Unpack[StartOptions],
+    ) -> list[Recorded]: ...
+
+    @overload
+    def start_many(
+        self,
+        inputs: Mapping[str, object] | Iterable[tuple[str, object]],
+        /,
+        **options: Unpack[StartOptions],
+    ) -> list[Recorded]: ...
+
+    def start_many(self, /, *args: object, **options: object) -> list[Recorded]:
+        """Starts many workflows with few commits. See `durable_core.start_many`.
+
+        Example:
+            ```python
+            client.start_many(invoice, {customer.id: customer.plan for customer in customers})
+            ```
+        """
+        # Here, and not in the event loop: a generator may query a database.
+        read = [list(one) if _is_lazy(one) else one for one in args]
+        return self._forward(start_many, read[0] if read else None, tuple(read[1:]), options)
 
     @overload
     def answer(self, workflow: AnyWorkflow, key: Key, name: str, value: object, /) -> Recorded: ...
@@ -108,11 +140,28 @@ class BlockingWrites(ABC):
 
     @overload
     def send(
-        self, workflow: AnyWorkflow, key: Key, message: object, /, *, once: str | None = None
+        self,
+        workflow: Workflow[A, object],
+        key: Key,
+        message: object,
+        /,
+        *,
+        once: str | None = None,
+        start: A | NoStart = OMITTED,
+        **options: Unpack[StartOptions],
     ) -> None: ...
 
     @overload
-    def send(self, workflow: str, message: object, /, *, once: str | None = None) -> None: ...
+    def send(
+        self,
+        workflow: str,
+        message: object,
+        /,
+        *,
+        once: str | None = None,
+        start: object = NO_START,
+        **options: Unpack[StartOptions],
+    ) -> None: ...
 
     def send(self, workflow: AnyWorkflow | str, /, *args: object, **options: object) -> None:
         """Adds a message to a workflow's inbox. See `durable_core.send`.
@@ -141,14 +190,18 @@ class BlockingWrites(ABC):
         self._forward(client.cancel, workflow, args, {})
 
 
+def _is_lazy(given: object) -> TypeGuard[Iterable[object]]:
+    return isinstance(given, Iterable) and not isinstance(given, (Mapping, Sequence))
+
+
 def typed_form(
-    function: Callable[..., Awaitable[T]], workflow: AnyWorkflow | str, args: tuple[object, ...]
+    function: Callable[..., Awaitable[T]], workflow: object, args: tuple[object, ...]
 ) -> Callable[..., Awaitable[T]]:
     """Returns a function of a store and options: `function`, or the workflow's method like it."""
     if isinstance(workflow, Workflow):
         method: Callable[..., Awaitable[T]] = getattr(workflow, function.__name__)
         return lambda store, **options: method(store, *args, **options)
-    if callable(cast("object", workflow)):
+    if callable(workflow):
         name = getattr(workflow, "__name__", "function")
         raise Misconfigured(
             f"{function.__name__}() was given the function {name}: decorate it with @workflow, or "

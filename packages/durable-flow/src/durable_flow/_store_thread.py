@@ -15,6 +15,7 @@ import threading
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from concurrent.futures import Future
 from contextlib import suppress
+from functools import partial
 from typing import TypeAlias, TypeVar
 from weakref import WeakSet
 
@@ -97,10 +98,14 @@ class _Session:
             self._calls[task] = only_reads
             task.add_done_callback(end)
             if only_reads:
-                future.add_done_callback(lambda _: future.cancelled() and self._soon(task.cancel))
+                future.add_done_callback(partial(self._pass_cancellation, task))
 
         self._loop.call_soon_threadsafe(begin)
         return future
+
+    def _pass_cancellation(self, task: asyncio.Task[None], future: Future[T]) -> None:
+        if future.cancelled():
+            self._soon(task.cancel)
 
     def _soon(self, callback: Callable[[], object]) -> None:
         with suppress(RuntimeError):  # the event loop is closed already
@@ -130,7 +135,7 @@ class StoreThread:
         self._is_closed_at_exit = False
         self._unclosed: list[_Session] = []  # those that did not close in time
         self._inherited: list[_Session] = []  # kept, or their finalizers would use the parent's
-        # Held to open, to close and to begin a call, and during a fork. Never during a call.
+        # Held to change the session and to begin a call, and during a fork. Never during a call.
         self._lock = threading.RLock()
         with _fork_lock:
             _instances.add(self)
@@ -138,15 +143,16 @@ class StoreThread:
     @property
     def store(self) -> Store:
         """The open store. Its coroutines belong to the thread's event loop."""
-        with self._lock:
-            return self._open().opened.result()
+        return self._open().opened.result()
 
     def call(self, function: Callable[[Store], Awaitable[T]], *, only_reads: bool = False) -> T:
         """Runs `function(store)` and waits for it. One that only reads may be called again."""
         refuse_event_loop()
         while True:
+            session = self._open()
             with self._lock:
-                session = self._open()
+                if self._session is not session:
+                    continue  # it was closed meanwhile
                 future = session.submit(function, only_reads)
             try:
                 return future.result()
@@ -162,18 +168,25 @@ class StoreThread:
             session.generators.add(generator)
 
     def _open(self) -> _Session:
-        if self._session is None:
-            url = normalize(self._url() if callable(self._url) else self._url)
-            self._check_not_inherited(url)
-            self._session = _Session(url, self._options)
-        session = self._session
-        if (error := session.opened.exception()) is not None:
-            self._session = None
+        """Returns a session whose store was opened. Concurrent callers share one attempt."""
+        with self._lock:
+            if self._session is None:
+                url = normalize(self._url() if callable(self._url) else self._url)
+                self._check_not_inherited(url)
+                self._session = _Session(url, self._options)
+            session = self._session
+            if self._is_closed_at_exit:
+                return session
+        error = session.opened.exception()
+        with self._lock:
+            if self._session is session and error is not None:
+                self._session = None
+            elif self._session is session and not self._is_closed_at_exit:
+                # Only now: handlers run in reverse order, and the store may have its own.
+                atexit.register(self.close)
+                self._is_closed_at_exit = True
+        if error is not None:
             raise error
-        if not self._is_closed_at_exit:
-            # Only now: handlers run in reverse order, and the store may have registered its own.
-            atexit.register(self.close)
-            self._is_closed_at_exit = True
         return session
 
     def _check_not_inherited(self, url: str) -> None:

@@ -87,16 +87,16 @@ def _workflows_in(module: ModuleType) -> list[Workflow[Never, object]]:
 
 
 def _as_body(target: str, found: object) -> Body:
-    if not callable(found) or inspect.isclass(found):
+    if isinstance(found, type) or not callable(found):
         raise Misconfigured(
             f"{target} holds {shortened(found)}: name a workflow, a list or dict of them, or a "
             "module"
         )
-    is_named_function = inspect.isfunction(found) and found.__name__ != "<lambda>"
+    name = getattr(found, "__name__", "")
+    is_named_function = inspect.isroutine(found) and name != "<lambda>"
     layers = (found, inspect.unwrap(found))
     if is_named_function and not any(map(inspect.iscoroutinefunction, layers)):
         raise Misconfigured(
-            f"{target} holds the plain function {found.__name__}: decorate it with "
-            "`@durable_flow.workflow`"
+            f"{target} holds the plain function {name}: decorate it with `@durable_flow.workflow`"
         )
     return cast("Body", found)  # the worker checks its parameters

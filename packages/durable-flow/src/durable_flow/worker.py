@@ -249,12 +249,15 @@ def _load_app(app: str | None) -> object:
     return found() if callable(found) and (inspect.isclass(found) or not is_ready) else found
 
 
+async def _resolved(found: object) -> object:
+    return await found if inspect.isawaitable(found) else found
+
+
 async def _choose_store(
     url: str | None, app: object, options: Mapping[str, object], *, is_url_given: bool
 ) -> AbstractAsyncContextManager[Durable[Never]]:
     """Returns the application's store, or the one at the URL with the application's codec."""
-    if inspect.isawaitable(app):
-        app = await app
+    app = await _resolved(app)
     if app is None or _is_codec(app):
         return _open(url, options if app is None else {**options, "codec": app})
     if not hasattr(app, "__aenter__") and not hasattr(app, "checkpointer"):

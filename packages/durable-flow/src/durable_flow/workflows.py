@@ -8,7 +8,7 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
 from datetime import timedelta
 from enum import Enum
 from functools import cached_property, partial, reduce, update_wrapper
@@ -19,7 +19,6 @@ from typing import (
     Never,
     NoReturn,
     TypeAlias,
-    TypedDict,
     TypeVar,
     Union,
     Unpack,
@@ -30,18 +29,21 @@ from typing import (
 )
 from uuid import UUID
 
-from durable_core import client, keys
+from durable_core import ask, client, keys, start_many
 from durable_core.codec import JsonCodec
 from durable_core.contract import Catalog, Client, Durable, E, Failed, Finished, Listed, Recorded
 from durable_core.errors import Misconfigured, NotEncodable, NotParsed, shortened
-from durable_core.parsing import annotation_of, check_parser, optional, parsed
+from durable_core.messages import NO_START
+from durable_core.parsing import Parser, annotation_of, check_parser, optional, parsed
 from durable_core.run import Again, Run
+from durable_core.starting import StartOptions
 from durable_flow._blocking_run import BlockingRun
 from durable_flow._body_thread import BodyThread
 
-__all__ = ["Key", "StartOptions", "Workflow", "WorkflowDecorator", "workflow"]
+__all__ = ["Key", "Workflow", "WorkflowDecorator", "workflow"]
 
 A = TypeVar("A")
+K = TypeVar("K", bound="Key")
 T = TypeVar("T")
 Input_contra = TypeVar("Input_contra", contravariant=True)
 Result_co = TypeVar("Result_co", covariant=True)
@@ -51,12 +53,14 @@ Key: TypeAlias = int | str | UUID
 
 _JSON = JsonCodec()
 _ZERO = timedelta(0)
+ASK_TIMEOUT = timedelta(seconds=30)  # as in `durable_core.ask`
 
 
-class StartOptions(TypedDict, total=False):
-    """The keywords of `durable_core.start`."""
+class NoStart:
+    """The type of the default of `start=`, for type checkers: nothing else has it."""
 
-    ahead: timedelta
+
+OMITTED = cast("NoStart", NO_START)
 
 
 class Workflow(Generic[Input_contra, Result_co]):
@@ -64,9 +68,6 @@ class Workflow(Generic[Input_contra, Result_co]):
 
     Its methods are the functions of `durable_core` with a key in place of an id. Blocking code
     passes it to a `BlockingClient` instead.
-
-    Attributes:
-        holds_thread: Whether it is a plain function, which has a thread during each pass.
 
     Example:
         ```python
@@ -82,22 +83,25 @@ class Workflow(Generic[Input_contra, Result_co]):
         self._parameter = _input_parameter(function)
         self._function = function
         layers = (function, inspect.unwrap(function))
-        self.holds_thread: bool = not any(map(inspect.iscoroutinefunction, layers))
+        self._is_async = any(map(inspect.iscoroutinefunction, layers))
         update_wrapper(self, function, updated=())
         self.__name__ = _check_name(getattr(function, "__name__", "") if name is None else name)
 
     def __repr__(self) -> str:
         return f"<Workflow {self.__name__!r}>"
 
-    async def __call__(self, run: Run[Never], /) -> Result_co:
+    def __call__(self, run: Run[Never], /) -> Coroutine[object, object, Result_co]:
         """Runs one pass. A worker or a test helper calls this; an application calls `start`."""
         if not isinstance(cast("object", run), Run):
             raise Misconfigured(
                 f"{self.__name__} is a workflow, and only a worker calls it: use `start`, or "
                 "`run.child` in another workflow"
             )
+        return self._run_pass(run)
+
+    async def _run_pass(self, run: Run[Never]) -> Result_co:
         args = () if self._parameter is None else (await self._read_input(run),)
-        if not self.holds_thread:
+        if self._is_async:
             return await cast("Awaitable[Result_co]", self._function(run, *args))  # by `workflow`
         thread = BodyThread(run)
         returned = await thread.run(partial(self._function, BlockingRun(run, thread), *args))
@@ -208,6 +212,24 @@ class Workflow(Generic[Input_contra, Result_co]):
         self.check_input(workflow, cast("Input_contra", value))  # which it finds out
         return await client.start(store, workflow, value, **options)
 
+    async def start_many(
+        self,
+        store: Client,
+        inputs: Mapping[K, Input_contra] | Iterable[tuple[K, Input_contra]],
+        /,
+        **options: Unpack[StartOptions],
+    ) -> list[Recorded]:
+        """Starts a workflow for each key and input. See `durable_core.start_many`."""
+        is_mapping = isinstance(inputs, Mapping)
+        pairs = cast("Mapping[K, Input_contra]", inputs).items() if is_mapping else inputs
+        by_id = [
+            (self.id(key), value)
+            for key, value in cast("Iterable[tuple[K, Input_contra]]", pairs)  # by that test
+        ]
+        for workflow, value in by_id:
+            self.check_input(workflow, value)
+        return await start_many(store, by_id, **options)
+
     async def result(
         self, store: Durable[E], key: Key, /, *, wait: timedelta = _ZERO
     ) -> Finished[Result_co] | Failed | None:
@@ -225,10 +247,81 @@ class Workflow(Generic[Input_contra, Result_co]):
         return await client.signal(store, self.id(key), name, value, once=once)
 
     async def send(
-        self, store: Client, key: Key, message: object, /, *, once: str | None = None
+        self,
+        store: Client,
+        key: Key,
+        message: object,
+        /,
+        *,
+        once: str | None = None,
+        start: Input_contra | NoStart = OMITTED,
+        **options: Unpack[StartOptions],
     ) -> None:
         """Adds a message to the workflow's inbox. See `durable_core.send`."""
-        await client.send(store, self.id(key), message, once=once)
+        workflow = self._id_for_message(key, start)
+        await client.send(store, workflow, message, once=once, start=start, **options)
+
+    @overload
+    async def ask(
+        self,
+        store: Durable[E],
+        key: Key,
+        message: object,
+        /,
+        *,
+        once: str | None = None,
+        timeout: timedelta = ASK_TIMEOUT,
+        start: Input_contra | NoStart = OMITTED,
+        **options: Unpack[StartOptions],
+    ) -> object: ...
+
+    @overload
+    async def ask(
+        self,
+        store: Durable[E],
+        key: Key,
+        message: object,
+        /,
+        *,
+        returns: Parser[T],
+        once: str | None = None,
+        timeout: timedelta = ASK_TIMEOUT,
+        start: Input_contra | NoStart = OMITTED,
+        **options: Unpack[StartOptions],
+    ) -> T: ...
+
+    async def ask(
+        self,
+        store: Durable[E],
+        key: Key,
+        message: object,
+        /,
+        *,
+        returns: Parser[object] = object,
+        once: str | None = None,
+        timeout: timedelta = ASK_TIMEOUT,
+        start: Input_contra | NoStart = OMITTED,
+        **options: Unpack[StartOptions],
+    ) -> object:
+        """Sends a message, and waits for the workflow's reply. See `durable_core.ask`."""
+        workflow = self._id_for_message(key, start)
+        return await ask(
+            store,
+            workflow,
+            message,
+            returns=returns,
+            once=once,
+            timeout=timeout,
+            start=start,
+            **options,
+        )
+
+    def _id_for_message(self, key: Key, start: object) -> str:
+        """Returns the id, and checks the input with which a message may start the workflow."""
+        workflow = self.id(key)
+        if start is not NO_START:
+            self.check_input(workflow, cast("Input_contra", start))  # which it finds out
+        return workflow
 
     async def cancel(self, store: Client, key: Key, reason: str = "", /) -> None:
         """Asks the workflow to end. See `durable_core.cancel`."""

@@ -8,11 +8,14 @@ from collections.abc import Callable
 from dataclasses import replace
 from datetime import datetime
 
+import blocking_mutants
+
 from durable_core import Recorded
 from durable_flow.graph import Node
 from replacing import Mutants
 
 MUTANTS = Mutants()
+MUTANTS.extend(blocking_mutants.MUTANTS)
 breaks = MUTANTS.breaks
 
 

@@ -19,6 +19,7 @@ _LIBRARY = (
     "durable_sqlite",
     "durable_postgres",
     "durable_redis",
+    "durable_flow",
     "durable_conformance",
 )
 _GONE: Final = object()
@@ -105,6 +106,8 @@ def _contents(path: str, value: object) -> Iterator[Named]:
                 for name, one in held
                 if isinstance(one, _CONTAINERS) and name[:2] != "__"
             )
+    elif hasattr(type(value), "workflow_name"):  # a `@workflow`
+        yield path, getattr(value, "__wrapped__", None)
     elif not isinstance(value, ModuleType) and _is_application(type(value).__module__):
         yield path, type(value)
         yield from ((f"{path}.{name}", one) for name, one in _attributes(value))

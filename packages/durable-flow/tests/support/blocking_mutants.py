@@ -1,0 +1,81 @@
+"""Wrong plain workflows, typed workflows, blocking clients and worker commands."""
+
+from replacing import Mutants
+
+MUTANTS = Mutants()
+breaks = MUTANTS.breaks
+
+
+@breaks(
+    "RUN-BLOCKING",
+    "durable_flow._body_thread:_Variables.follow",
+    "steps do not see the body's context variables",
+)
+def _(_real, _variables, _context):
+    return None
+
+
+@breaks(
+    "RUN-BLOCKING-ENDS",
+    "durable_flow._body_thread:BodyThread._begin_unwinding",
+    "a worker waits for a stuck thread",
+)
+def _(_real, _thread):
+    return None
+
+
+@breaks(
+    "RUN-READ-AHEAD",
+    "durable_core._engine.read_ahead:ReadAhead.catch_up",
+    "the run does not learn of replayed steps",
+)
+def _(_real, _ahead):
+    return None
+
+
+@breaks(
+    "RUN-READ-AHEAD",
+    "durable_core._engine.read_ahead:ReadAhead._result_under",
+    "a value outranks a failure",
+)
+def _(_real, ahead, key):
+    return ahead._records[key]
+
+
+@breaks("RUN-TYPED", "durable_flow.workflows:Workflow.check_input", "any input is stored")
+def _(_real, _function, _workflow, _value):
+    return None
+
+
+@breaks("RUN-CLIENT", "durable_flow._store_thread:refuse_event_loop", "a call stops the event loop")
+def _(_real):
+    return None
+
+
+@breaks(
+    "RUN-CLIENT-FORK",
+    "durable_flow._store_thread:StoreThread.before_fork",
+    "the open store crosses a fork",
+)
+def _(_real, thread):
+    thread._lock.acquire()
+
+
+@breaks(
+    "RUN-CLIENT-EXIT",
+    "durable_flow._store_thread:_Session.close",
+    "closing waits for every write",
+)
+def _(real, session):
+    real(session)
+    session._thread.join()
+    return True
+
+
+@breaks(
+    "RUN-COMMAND",
+    "durable_flow._targets:load_workflows",
+    "only the first target is loaded",
+)
+def _(real, targets):
+    return real(targets[:1])

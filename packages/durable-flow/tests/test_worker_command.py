@@ -1,0 +1,114 @@
+"""`python -m durable_flow.worker`."""
+
+import logging
+import signal
+import subprocess
+import sys
+from datetime import timedelta
+
+import pytest
+
+from durable_core import Finished
+from durable_flow.blocking import BlockingClient
+from durable_flow.worker import main
+
+MINUTE = timedelta(minutes=1)
+FLOWS = """
+import os, pathlib, signal, time
+from durable_core import Run, tell
+from durable_flow import workflow
+from durable_flow.blocking import BlockingRun
+
+def slow() -> None:
+    tell("began")
+    while not pathlib.Path("go").exists():
+        time.sleep(0.01)
+
+@workflow
+def order(run: BlockingRun, amount: int) -> int:
+    run.step("slow", slow)
+    return amount
+
+@workflow(name="order")
+def twin(run: BlockingRun) -> None: ...
+
+async def stop(run: Run) -> str:
+    await run.child("order", order, 1, 5)
+    signal.raise_signal(signal.SIGTERM)
+    return "stopped"
+
+def plain(run): ...
+
+nothing = []
+"""
+
+
+@pytest.fixture
+def folder(tmp_path, monkeypatch):
+    (tmp_path / "command_flows.py").write_text(FLOWS)
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(sys, "path", list(sys.path))
+    monkeypatch.setattr(logging, "basicConfig", lambda **_: None)
+    for name in "DURABLE_URL", "DURABLE_APP", "DJANGO_SETTINGS_MODULE":
+        monkeypatch.delenv(name, raising=False)
+    yield tmp_path
+    sys.modules.pop("command_flows", None)
+
+
+def test_the_command_runs_all_targets_until_a_signal(folder, monkeypatch):
+    """RUN-COMMAND: on the store of the environment, in the given queue."""
+    (folder / "go").touch()
+    monkeypatch.setenv("DURABLE_URL", "sqlite:///shop.db")
+    with BlockingClient("sqlite:///shop.db", queue="gpu") as client:
+        client.start("stop/1")
+        targets = ["command_flows:stop", "command_flows:order"]
+        assert main([*targets, "--queue", "gpu", "-c", "2", "--option", "lease=30"]) == 0
+        assert client.result("stop/1") == Finished("stopped")
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        ("command_flows:order", "which store?"),
+        ("absent.flows", "there is no module 'absent.flows'"),
+        ("command_flows.py", "without a path or .py"),
+        ("command_flows:odrer", "no attribute 'odrer'; its workflows are: order"),
+        ("command_flows", "two workflows are called 'order'"),
+        ("command_flows:plain", "decorate it with `@durable_flow.workflow`"),
+        ("command_flows:nothing", "has no workflows"),
+        ("command_flows:os.sep", "name a workflow, a list or dict of them, or a module"),
+        ("command_flows:order -c 0", "--concurrency must be at least 1"),
+        ("command_flows:order --grace nan", "--grace must be"),
+        ("command_flows:order --option lease=long", "lease takes seconds"),
+        ("command_flows:order --app command_flows:nothing", "--app is a list"),
+        ("command_flows:order --store nowhere://", "no store for nowhere://"),
+    ],
+)
+def test_a_mistake_is_one_sentence(folder, capsys, arguments, message):
+    """RUN-COMMAND: and no store is created."""
+    assert main(arguments.split()) == 1
+    assert message in capsys.readouterr().err
+    assert not list(folder.glob("*.db"))
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(sys.platform == "win32", reason="SIGTERM cannot be handled there")
+@pytest.mark.parametrize("command", [["durable_flow.worker"], ["durable_console", "worker"]])
+def test_sigterm_lets_the_running_step_end(folder, command):
+    """RUN-COMMAND: it is recorded, and the process ends with status zero."""
+    arguments = [sys.executable, "-m", *command, "command_flows:order", "--store", "shop.db"]
+    with (
+        BlockingClient("shop.db") as client,
+        subprocess.Popen(arguments, stderr=subprocess.PIPE, text=True) as worker,
+    ):
+        try:
+            client.start("order/1", 5)
+            next(client.told("order/1"))
+            worker.send_signal(signal.SIGTERM)
+            (folder / "go").touch()
+            log = worker.communicate()[1]
+        finally:
+            worker.kill()
+        assert worker.returncode == 0, log
+        assert "runs order on" in log
+        assert "slow" in client.call(lambda store: store.checkpointer.load("order/1"))

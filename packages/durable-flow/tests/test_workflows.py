@@ -1,0 +1,159 @@
+"""`@workflow`: ids, inputs and results."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from dataclasses import dataclass
+from datetime import date, timedelta
+from pathlib import Path
+from uuid import UUID
+
+import pytest
+
+from durable_conformance.memory import MemoryDurable
+from durable_conformance.testing import crash_everywhere
+from durable_core import Again, Finished, Run, Worker, serve, start, status
+from durable_core.errors import Misconfigured
+from durable_flow import workflow
+from durable_flow.blocking import BlockingRun
+
+MINUTE = timedelta(minutes=1)
+
+
+@workflow(name="order")
+async def renamed(run: Run, cart: Cart) -> Again[Cart] | Receipt:
+    return Receipt(cart.day + timedelta(days=await run.child("delay", delay, run.workflow)))
+
+
+@workflow
+def delay(run: BlockingRun, days: int = 2) -> int:
+    return days
+
+
+@dataclass
+class Cart:
+    day: date
+
+
+@dataclass
+class Receipt:
+    day: date
+
+
+CART = Cart(date(2026, 1, 1))
+RECEIPT = Receipt(date(2026, 1, 3))
+
+
+@pytest.mark.parametrize("key", [42, "a/b", UUID(int=1)])
+async def test_input_and_result_have_the_types_of_the_annotations(key):
+    """RUN-TYPED: under an id of the name and the key."""
+    store = MemoryDurable()
+    await renamed.start(store, key, CART)
+    await Worker(store).settle([renamed, delay])
+    assert await renamed.result(store, key) == Finished(RECEIPT)
+    assert (await status(store, f"order/{key}")).state == "finished"
+
+
+async def test_a_wrong_input_is_refused_before_anything_is_written():
+    """RUN-TYPED: at every call that starts a workflow."""
+    store = MemoryDurable()
+    for call in (
+        renamed.start(store, 1, {"day": "soon"}),
+        renamed.start(store, 1),
+        renamed.start_many(store, {1: CART, 2: 7}),
+        renamed.send(store, 1, "hello", start=7),
+        renamed.ask(store, 1, "hello", start=7),
+    ):
+        with pytest.raises(Misconfigured, match=r"'order/\d' cannot be started with this input"):
+            await call
+    assert not await store.workflows()
+
+
+@pytest.mark.parametrize("key", [None, True, 1.5, CART, ""])
+def test_a_key_is_a_number_a_text_or_a_uuid(key):
+    with pytest.raises((TypeError, ValueError), match="the key of a workflow 'order'"):
+        renamed.id(key)
+
+
+async def test_a_workflow_alone_does_not_run_those_of_other_names():
+    """RUN-TYPED: unlike a function without the decorator."""
+    store = MemoryDurable()
+    await start(store, "refund/1")
+    await delay.start(store, 1, 5)
+    await Worker(store).settle(delay)
+    assert await delay.result(store, 1) == Finished(5)
+    assert (await status(store, "refund/1")).state != "finished"
+
+
+@pytest.mark.parametrize("bodies", [delay, [delay, renamed], {"delay": delay}])
+async def test_serve_takes_one_a_list_or_a_dict(bodies, tmp_path):
+    async with serve(f"sqlite:///{tmp_path}/shop.db", bodies) as store:
+        await delay.start(store, 1, 5)
+        assert await delay.result(store, 1, wait=MINUTE) == Finished(5)
+
+
+async def test_a_client_answers_signals_sends_and_asks_by_key():
+    @workflow
+    def chat(run: BlockingRun) -> list[object]:
+        heard = [run.awaiting("answered", int), run.awaiting("signalled", int)]
+        (sent,) = run.receive("sent", str, after=None, limit=1)
+        (asked,) = run.receive("asked", str, after=sent.key)
+        run.tag("tag", {"topic": sent.value})
+        run.reply(asked, asked.value.upper())
+        return [*heard, sent.value]
+
+    store = MemoryDurable()
+    await chat.start(store, 1)
+    await chat.signal(store, 1, "signalled", 2)
+    await Worker(store).settle(chat)
+    await chat.answer(store, 1, "answered", 1)
+    await chat.send(store, 1, "tea")
+    async with Worker(store).running(chat):
+        assert await chat.ask(store, 1, "milk", returns=str) == "MILK"
+        assert await chat.result(store, 1, wait=MINUTE) == Finished([1, 2, "tea"])
+    assert await store.tags_of(chat.id(1)) == {"topic": "tea"}
+
+
+async def test_crash_everywhere_returns_the_typed_result():
+    assert (await crash_everywhere(renamed, {"delay": 2}, value=CART)).value == RECEIPT
+
+
+def generator(run):
+    yield
+
+
+@pytest.mark.parametrize(
+    ("declare", "advice"),
+    [
+        (lambda: workflow(name="a")(lambda: 1), "at most one input"),
+        (lambda: workflow(name="a")(lambda run, one, two: 1), "at most one input"),
+        (lambda: workflow(lambda run: 1), "needs a name"),
+        (lambda: workflow(name="a/b")(lambda run: 1), "without a slash"),
+        (lambda: workflow("order"), r"@workflow\(name=\.\.\.\)"),
+        (lambda: workflow(generator), "yield"),
+    ],
+)
+def test_a_wrong_declaration_says_what_to_write(declare, advice):
+    with pytest.raises(Misconfigured, match=advice):
+        declare()
+
+
+def test_calling_a_workflow_like_a_function_says_what_to_write():
+    with pytest.raises(Misconfigured, match="only a worker calls it"):
+        delay(5)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("checker", [["mypy", "--strict"], ["pyright"]], ids=["mypy", "pyright"])
+def test_type_checkers_refuse_exactly_the_wrong_lines(checker, tmp_path):
+    source = (Path(__file__).parent / "support" / "typed_program.txt").read_text()
+    (tmp_path / "program.py").write_text(source)
+    if checker == ["pyright"]:
+        checker = [*checker, "--pythonpath", sys.executable]
+    command = [sys.executable, "-m", *checker, "program.py"]
+    report = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True).stdout
+    errors = [line for line in report.splitlines() if "program.py:" in line and " error" in line]
+    refused = {int(line.partition("program.py:")[2].partition(":")[0]) for line in errors}
+    lines = enumerate(source.splitlines(), 1)
+    assert refused == {number for number, line in lines if line.endswith("# wrong")}, report
