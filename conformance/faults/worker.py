@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Final, cast
 import durable_core
 from conformance.faults.broken import BROKEN
 from conformance.faults.workload import Bodies, Move
-from durable_core import Durable
+from durable_core import Durable, WorkflowCache
 from durable_core.events import Event
 from durable_core.worker import Retry, Worker
 from examples.payments.bank import Bank
@@ -46,6 +46,9 @@ RETRY: Final = timedelta(seconds=0.2), timedelta(seconds=1)
 
 How often that may happen is left as it is.
 """
+
+CACHE: Final = WorkflowCache(min_records=0, defer_cleanup=True)
+"""Keeps every transfer, although its history is short and it waits inside a `finally`."""
 
 AT_ONCE: Final = 8
 SQL: Final = "INSERT INTO ledger (name, account, cents) VALUES ({0}, {0}, {0})"
@@ -140,7 +143,7 @@ async def work(order: Order) -> None:
         if order.broken in BROKEN:
             BROKEN[order.broken](durable)
         retry = Retry(*RETRY, attempts=1) if order.broken == "impatient" else Retry(*RETRY)
-        worker = Worker(durable, limit=AT_ONCE, retry=retry, observer=say)
+        worker = Worker(durable, limit=AT_ONCE, retry=retry, observer=say, cache=CACHE)
         bodies = Bodies(move_in(durable), Bank(order.gateway), order.release)
         await worker.run(bodies.named(), signals=(SIGTERM,))
 

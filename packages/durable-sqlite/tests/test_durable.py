@@ -174,7 +174,7 @@ async def test_begin_of_a_large_history_leaves_the_load_to_the_pass(durable: Sql
     the pass.
     """
     async with asyncio.TaskGroup() as group:
-        for number in range(1_000):
+        for number in range(64):
             group.create_task(durable.checkpointer.supply("w", f"k{number}", number))
             group.create_task(durable.checkpointer.supply("v", f"k{number}", number))
     await durable.checkpointer.supply("v", "one more", 1)
@@ -184,7 +184,7 @@ async def test_begin_of_a_large_history_leaves_the_load_to_the_pass(durable: Sql
     turns = {turn.delivery.workflow: turn for turn in await durable.begin(NOW, LONG, limit=3)}
     assert turns["u"].records is None
     assert turns["v"].records is None
-    assert len(turns["w"].records or ()) == 1_000
+    assert len(turns["w"].records or ()) == 64
 
 
 async def test_begin_records_decode_each_time_anew(durable: SqliteDurable) -> None:

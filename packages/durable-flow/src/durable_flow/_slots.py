@@ -73,11 +73,11 @@ class InOrder:
     """Waits in the store's wait list, which wakes the workflow when its turn has come."""
 
     def __init__(self, claim: Claim, store: WaitList) -> None:
-        self._holder = claim.holder
+        self._claim = claim  # whose holder changes with each turn of a cached workflow
         self._store = store
 
     async def acquire(self, call: Call, needs: Needs) -> timedelta | None:
-        standing = await self._store.acquire(self._holder, needs.slots, _PATIENCE)
+        standing = await self._store.acquire(self._claim.holder, needs.slots, _PATIENCE)
         if standing is None:
             call.poll = None
             return None
@@ -85,7 +85,7 @@ class InOrder:
         return standing.ask_in or _fallback(standing, needs)
 
     async def release(self, needs: Needs, took: float | None) -> None:
-        await self._store.vacate(self._holder, needs.slots, _PATIENCE)
+        await self._store.vacate(self._claim.holder, needs.slots, _PATIENCE)
 
 
 def _fallback(standing: Standing, needs: Needs) -> timedelta:

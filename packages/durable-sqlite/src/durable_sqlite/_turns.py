@@ -22,7 +22,8 @@ from durable_sqlite._wakeups import Due
 # continues
 _ROUNDS = 20
 _ROWS = 50  # wakeups that each round but the first looks at, at least
-_RECORDS = 1_000  # a turn brings so many records at most,
+# A worker may have a longer history in its cache, and then loads only what is new.
+_RECORDS = 64  # a turn brings so many records at most,
 _SIZE = 1_000_000  # and so many characters or bytes of values
 
 

@@ -12,7 +12,7 @@
 --@include claims
 --@include wakeups
 local limit, room = tonumber(ARGV[4]), 2000000 -- bytes that one call brings at most: the server does nothing else meanwhile
-local MOST_RECORDS = 500
+local MOST_RECORDS = 64 -- a worker may have a longer history in its cache, and then loads only what is new
 
 local function loaded(workflow, bytes)
   bytes = tonumber(bytes or '0')
