@@ -37,6 +37,7 @@ _TABLES = (
     "sent",
     "stream",
     "tag",
+    "waiter",
     "worker",
 )
 _OURS = frozenset(f"workflow_{name}" for name in _TABLES)

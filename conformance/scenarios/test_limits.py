@@ -1,0 +1,38 @@
+"""A burst of workflows under one limit, on every store."""
+
+import asyncio
+from datetime import timedelta
+
+import pytest
+
+from durable_core import Finished, Run, Worker, result, start
+from durable_flow.limit import Limit
+
+
+@pytest.mark.parametrize("count", [8, pytest.param(300, marks=pytest.mark.slow)])
+async def test_waiters_are_served_in_order_and_seldom_woken(durable, count):
+    """RUN-STEP-FIFO: all wait behind a step that has the only slot, and then follow it."""
+    served, passes = [], []
+    all_wait = asyncio.Event()
+
+    async def serve(number: int) -> None:
+        await all_wait.wait()
+        served.append(number)
+
+    async def call(run: Run) -> None:
+        passes.append(number := await run.input(int))
+        await run.step("serve", serve, number, limit=Limit("api", at_once=1))
+
+    async def in_line() -> int:
+        return sum(one.taken + one.waiting for one in await durable.limits())
+
+    async with asyncio.timeout(100), Worker(durable).running(call):
+        for number in range(count):
+            await start(durable, f"call/{number}", number)
+            while await in_line() <= number:  # noqa: ASYNC110
+                await asyncio.sleep(0.001)
+        all_wait.set()
+        last = await result(durable, f"call/{count - 1}", wait=timedelta(seconds=90))
+    assert last == Finished(None)
+    assert served == list(range(count))
+    assert len(passes) <= 3 * count
