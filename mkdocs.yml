@@ -10,6 +10,8 @@ nav:
   - First workflow: tutorial/first-workflow.md
   - Guide:
       - Steps and retries: how-to/steps.md
+      - Typed workflows: how-to/typed-workflows.md
+      - Synchronous code: how-to/synchronous.md
       - Long steps: how-to/long-steps.md
       - Start options: how-to/starting.md
       - Many at once: how-to/many-at-once.md
@@ -28,6 +30,7 @@ nav:
       - Agents: how-to/agents.md
       - Testing: how-to/test-a-body.md
       - Deploying: how-to/deploying.md
+      - The worker command: how-to/worker.md
       - Versioning workflows: how-to/versioning.md
       - Retention: how-to/retention.md
       - Encryption: how-to/encryption.md
@@ -59,6 +62,7 @@ nav:
       - Workers and events: reference/worker.md
       - Errors: reference/errors.md
       - Testing: reference/testing.md
+      - Typed workflows and synchronous code: reference/blocking.md
       - Schedules, limits, graphs and forks: reference/flow.md
       - The record format: reference/history.md
       - Stores: reference/stores.md

@@ -1,7 +1,7 @@
 """What is built on top of the engine.
 
 `workflow` declares a typed workflow. Import the rest by module: `blocking`, `schedule`, `debounce`,
-`limit`, `graph` and `fork`.
+`limit`, `graph`, `fork` and the others.
 """
 
 from durable_flow.workflows import Workflow, workflow

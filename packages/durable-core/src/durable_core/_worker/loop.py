@@ -9,7 +9,7 @@
     is raised afterwards; then only a step that is `at_most_once` is waited for, within the grace
     time: a third signal or second cancellation ends that too. Signal handlers are set, and put
     back, only for `signals`; outside the main thread there are none.
-[RUN-WORK-THREADS] A step with `in_thread` begins when it has a thread; a function that is cancelled
+[RUN-WORK-THREADS] A plain `def` step begins when it has a thread; a function that is cancelled
     before then never runs. When a step's `timeout` cannot stop it, the log says so while it still
     runs.
 """
