@@ -17,7 +17,18 @@ from durable_conformance.memory import (
 )
 from durable_core import Retry, Run, Worker
 from durable_core.codec import JsonCodec
-from durable_core.contract import Entry, Failed, Finished, Recorded, Turn
+from durable_core.contract import (
+    Catalog,
+    Entry,
+    Failed,
+    Finished,
+    Queues,
+    Recorded,
+    Starter,
+    Tags,
+    Turn,
+    WaitList,
+)
 from durable_core.errors import Fenced, NotEncodable, NotParsed, ReservedKey
 from durable_split import SplitDurable
 
@@ -422,3 +433,10 @@ async def test_an_unreadable_outcome_is_an_error_for_its_reader_only(split: Spli
     assert await split.durable.begin(ZERO, BUDGET) == []
     with pytest.raises(NotParsed, match="the result"):
         await split.durable.result("w")
+
+
+@pytest.mark.parametrize("protocol", [Catalog, Queues, Starter, Tags, WaitList])
+def test_it_claims_no_protocol_that_needs_one_store(protocol):
+    whole = MemoryDurable()
+    assert isinstance(whole, protocol)
+    assert not isinstance(SplitDurable(whole.checkpointer, whole.scheduler), protocol)

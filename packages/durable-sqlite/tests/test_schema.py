@@ -1,6 +1,7 @@
 """The schema: numbered files, applied once, printable, and safe to copy."""
 
 import asyncio
+import re
 import sqlite3
 import subprocess
 import sys
@@ -13,6 +14,7 @@ import pytest
 from durable_core.errors import SchemaMismatch
 from durable_core.keys import inbox_key
 from durable_sqlite import SqliteDurable, schema
+from durable_sqlite.effect import Guard
 
 NOW = timedelta(0)
 
@@ -222,3 +224,10 @@ async def test_order_survives_vacuum_and_copies(
             assert (await store.checkpointer.append("w", "new")).key == inbox_key(51)
             assert list(await store.checkpointer.load("w"))[-1] == inbox_key(51)
             assert await store.checkpointer.load("v") == {}
+
+
+@pytest.mark.parametrize("table", re.findall(r"CREATE TABLE (\w+)", "".join(schema.migrations())))
+def test_effects_may_not_write_to_any_table_of_the_schema(table):
+    guard = Guard()
+    guard.effect = True
+    assert guard(sqlite3.SQLITE_DELETE, table, None, "main", None) == sqlite3.SQLITE_DENY
