@@ -58,13 +58,12 @@ def held(text: str, params: Params, patience: float) -> LockNotAvailable:
     )
 
 
-def named(statement: str | bytes, params: Params) -> str:
+def named(called: str, params: Params) -> str:
     """Names a call by its function and its workflow."""
-    called = statement.decode() if isinstance(statement, bytes) else statement
     function = re.search(r"workflow_(\w+?)(_v\d+)?\b", called)
     name = called if function is None else function.group(1)
     # its parameter holds values, which no message may show
-    is_group = "jsonb_array_elements" in called
+    is_group = called in sql.GROUPED.values() or called == sql.CHANGED
     first = params[0] if isinstance(params, Sequence) and params and not is_group else ""
     return f"{name!r} of {first!r}" if isinstance(first, str) and first else repr(name)
 

@@ -325,6 +325,130 @@ BEGIN
     unused := @schema@.workflow_wake_v1(w, q, least(moment - ahead, @schema@.workflow_ranked_v1(w, q, moment)));
 END $durable$;
 
+-- As in 0002, with the workflow's priority. An input is mostly the first record, so that is tried first. [STA-AHEAD]
+CREATE OR REPLACE FUNCTION @schema@.workflow_add_v1(
+    w text, q text, k text, val text, sender text, asked boolean, ahead interval, alone boolean,
+    OUT key text, OUT stored text, OUT state text, OUT waits jsonb
+) @owner@ AS $durable$
+DECLARE
+    shared boolean;
+    last integer;
+    number bigint;
+    moment timestamptz;
+    has_priority boolean;
+    unused text;
+BEGIN
+    unused := @schema@.workflow_check_v1(alone);
+    IF q IS NOT NULL THEN
+        SELECT coalesce((SELECT c.queue FROM @schema@.workflow_claim c WHERE c.workflow = w),
+            (SELECT r.queue FROM @schema@.workflow_queue r WHERE r.workflow = w LIMIT 1), q),
+            EXISTS (SELECT FROM @schema@.workflow_priority x WHERE x.workflow = w)
+        INTO q, has_priority;
+    END IF;
+    IF asked THEN  -- these locks hold off whoever ends, gives up or deletes the workflow
+        PERFORM 1 FROM @schema@.workflow_queue r WHERE r.workflow = w AND r.queue = q FOR NO KEY UPDATE;
+        PERFORM pg_advisory_xact_lock(hashtextextended(w, @lock@));
+        IF NOT EXISTS (SELECT FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND (p.key = k OR p.once = sender))
+            AND NOT EXISTS (SELECT FROM @schema@.workflow_sent s WHERE s.workflow = w AND s.once = sender) THEN
+            SELECT o.state, o.waiting INTO state, waits FROM @schema@.workflow_overview o WHERE o.workflow = w;
+            IF NOT FOUND OR state = 'finished' OR (k = 'cancel:' OR k LIKE 'ended:%') IS NOT TRUE AND (  -- [DUR-ARRIVE-ENGINE]
+                state = 'failed' OR k IS NOT NULL AND NOT EXISTS (
+                    SELECT FROM jsonb_array_elements(waits) AS x WHERE x ->> 0 = 'value' AND x ->> 1 = k)
+            ) THEN
+                RETURN;
+            END IF;
+        END IF;
+    END IF;
+    IF q IS NOT NULL THEN
+        moment := clock_timestamp();
+        unused := @schema@.workflow_wake_v1(w, q, least(moment - ahead, CASE WHEN has_priority THEN @schema@.workflow_ranked_v1(w, q, moment) END));
+    END IF;
+    IF alone THEN
+        unused := pg_advisory_xact_lock(hashtextextended(w, @lock@));
+    END IF;
+    IF k = 'input' AND q IS NOT NULL THEN
+        INSERT INTO @schema@.workflow_checkpoint (workflow, key, value, position, at) VALUES (w, k, val, 1, clock_timestamp()) ON CONFLICT DO NOTHING;
+        IF FOUND THEN
+            key := k;
+            RETURN;
+        END IF;
+    END IF;
+    LOOP
+        PERFORM 1 FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.position = 1 FOR KEY SHARE;
+        shared := FOUND;  -- from now on nobody deletes the records
+        IF k IS NOT NULL THEN
+            SELECT p.key, p.value INTO key, stored FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.key = k;
+        ELSIF sender IS NOT NULL THEN
+            SELECT p.key, p.value INTO key, stored FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.once = sender;
+            IF NOT FOUND THEN
+                SELECT s.key INTO key FROM @schema@.workflow_sent s WHERE s.workflow = w AND s.once = sender;  -- [DUR-RESTART-ONCE]
+            END IF;
+        END IF;
+        IF key IS NOT NULL THEN
+            stored := nullif(stored, val);
+            RETURN;
+        END IF;
+        IF k IS NULL THEN
+            SELECT substr(p.key, 7)::bigint INTO number FROM @schema@.workflow_checkpoint p
+            WHERE p.workflow = w AND p.key >= 'inbox:' AND p.key < 'inbox;' ORDER BY p.key DESC LIMIT 1;
+            number := greatest(
+                number, (SELECT substr(s.key, 7)::bigint FROM @schema@.workflow_sent s WHERE s.workflow = w AND s.once = '')
+            );
+            IF number >= 9007199254740991 THEN
+                state := 'full';
+                RETURN;
+            END IF;
+        END IF;
+        SELECT p.position INTO last FROM @schema@.workflow_checkpoint p WHERE p.workflow = w ORDER BY p.position DESC LIMIT 1;
+        IF shared OR last IS NULL THEN
+            key := coalesce(k, 'inbox:' || lpad((coalesce(number, 0) + 1)::text, 20, '0'));
+            -- This waits for any transaction that is writing the same position. If that one commits, the loop starts again.
+            INSERT INTO @schema@.workflow_checkpoint AS p (workflow, key, value, position, at, once)
+            VALUES (w, key, val, coalesce(last, 0) + 1, clock_timestamp(), sender) ON CONFLICT DO NOTHING;
+            IF FOUND THEN
+                IF last IS NULL AND q IS NULL THEN
+                    PERFORM @schema@.workflow_waiting_v1(w);
+                END IF;
+                RETURN;
+            END IF;
+            key := NULL;
+        END IF;
+    END LOOP;
+END $durable$;
+
+-- What `workflow_record_v1` gives for each list of its first five arguments. The usual records are written by one INSERT: a new step, alone of
+-- its workflow here, of a pass whose last sign of life is recent. All others are left to that function. [CKP-RECORD-CONCURRENT]
+CREATE FUNCTION @schema@.workflow_record_all_v1(calls jsonb) RETURNS SETOF text @owner@ AS $durable$
+DECLARE
+    locked text[];
+    written text[];
+    moment timestamptz;
+    unused text;
+BEGIN
+    unused := @schema@.workflow_check_v1(true);
+    locked := ARRAY(
+        SELECT one ->> 0 FROM jsonb_array_elements(calls) AS one GROUP BY 1
+        HAVING count(*) = 1 AND pg_try_advisory_xact_lock(hashtextextended(one ->> 0, @lock@)));
+    moment := clock_timestamp();
+    WITH usual AS (
+        INSERT INTO @schema@.workflow_checkpoint (workflow, key, value, position, at, token, took, worker)
+        SELECT one ->> 0, one ->> 2, one ->> 3, last.position + 1, moment, claim.token, (one ->> 4)::interval, claim.worker
+        FROM jsonb_array_elements(calls) AS one, LATERAL (
+            SELECT c.token, c.worker FROM @schema@.workflow_claim c
+            WHERE c.workflow = one ->> 0 AND c.token = (one ->> 1)::bigint AND c.seen BETWEEN moment - c.alive / 3 AND moment LIMIT 1
+        ) AS claim, LATERAL (
+            SELECT p.position FROM @schema@.workflow_checkpoint p WHERE p.workflow = one ->> 0 ORDER BY p.position DESC LIMIT 1
+        ) AS last
+        WHERE one ->> 0 = ANY (locked) AND one ->> 2 <> 'outcome:'
+            AND (SELECT true FROM @schema@.workflow_checkpoint p WHERE p.workflow = one ->> 0 AND p.key = one ->> 2) IS NULL
+        RETURNING workflow
+    )
+    SELECT array_agg(usual.workflow) INTO written FROM usual;
+    RETURN QUERY SELECT CASE WHEN one ->> 0 = ANY (written) THEN NULL
+        ELSE @schema@.workflow_record_v1(one ->> 0, (one ->> 1)::bigint, one ->> 2, one ->> 3, (one ->> 4)::interval, false) END
+    FROM jsonb_array_elements(calls) AS one;
+END $durable$;
+
 -- As in 0002, and it forgets tags and priority. [TAG-KEPT]
 CREATE OR REPLACE FUNCTION @schema@.workflow_discard_v1(w text, q text, alone boolean) RETURNS bigint @owner@ AS $durable$
 DECLARE
@@ -373,11 +497,14 @@ DECLARE
     lapsed integer;
     size_ bigint;
     claim record;
+    is_first boolean;
+    last record;
     is_paused boolean;
     has_urgent boolean;
     was_set_back boolean;
+    unused text;
 BEGIN
-    PERFORM @schema@.workflow_check_v1(true);
+    unused := @schema@.workflow_check_v1(true);
     busy := NOT pg_try_advisory_xact_lock_shared(hashtextextended(q, @lock@ - 1));  -- somebody pauses or resumes the queue
     SELECT EXISTS (SELECT FROM @schema@.workflow_paused x WHERE x.queue = q),
         EXISTS (SELECT FROM @schema@.workflow_priority x WHERE x.queue = q AND x.due <= moment),
@@ -419,10 +546,18 @@ BEGIN
                 token := greatest(r.receipt + 1, (extract(epoch FROM clock_timestamp()) * 1000000)::bigint);
             END IF;
         ELSIF pg_try_advisory_xact_lock(hashtextextended(r.workflow, @lock@)) THEN
-            claim := @schema@.workflow_claim_v1(r.workflow, budget, lease_, worker_);
-            token := claim.token;
-            at := claim.at;
-            ends := claim.ends;
+            at := clock_timestamp();
+            token := (extract(epoch FROM at) * 1000000)::bigint;
+            -- the first claim of a workflow, as `workflow_claim_v1` would make it
+            INSERT INTO @schema@.workflow_claim (workflow, token, held, until, alive, seen, wanted, moved, worker)
+            VALUES (r.workflow, token, true, at + budget, lease_, at, false, at, worker_) ON CONFLICT DO NOTHING;
+            is_first := FOUND;
+            IF NOT is_first THEN
+                claim := @schema@.workflow_claim_v1(r.workflow, budget, lease_, worker_);
+                token := claim.token;
+                at := claim.at;
+                ends := claim.ends;
+            END IF;
             IF token IS NULL THEN
                 UPDATE @schema@.workflow_claim c SET wanted = true
                 WHERE c.workflow = r.workflow AND c.token IS DISTINCT FROM r.receipt AND NOT c.wanted;
@@ -443,14 +578,25 @@ BEGIN
             WHERE x.workflow = r.workflow AND x.queue = q;
             keys := NULL;
             vals := NULL;
-            -- The size comes first: the server knows it without reading large values.
-            SELECT coalesce(sum(100 + octet_length(c.value)), 0) INTO size_
-            FROM (SELECT p.value FROM @schema@.workflow_checkpoint p WHERE p.workflow = r.workflow LIMIT room / 100 + 1) c;
-            IF size_ <= room THEN
-                room := room - size_;
-                SELECT coalesce(array_agg(p.key), '{}'), array_agg(p.value) INTO keys, vals FROM (
-                    SELECT p.key, p.value FROM @schema@.workflow_checkpoint p WHERE p.workflow = r.workflow ORDER BY p.position
-                ) AS p;
+            IF is_first THEN  -- then it has mostly its input and nothing else
+                SELECT p.position, p.key, 100 + octet_length(p.value) AS size_, CASE WHEN p.position = 1 AND octet_length(p.value) <= room THEN p.value END AS value
+                INTO last FROM @schema@.workflow_checkpoint p WHERE p.workflow = r.workflow ORDER BY p.position DESC LIMIT 1;
+                IF last.position = 1 AND last.size_ <= room THEN
+                    room := room - last.size_;
+                    keys := ARRAY[last.key];
+                    vals := ARRAY[last.value];
+                END IF;
+            END IF;
+            IF keys IS NULL THEN
+                -- The size comes first: the server knows it without reading large values.
+                SELECT coalesce(sum(100 + octet_length(c.value)), 0) INTO size_
+                FROM (SELECT p.value FROM @schema@.workflow_checkpoint p WHERE p.workflow = r.workflow LIMIT room / 100 + 1) c;
+                IF size_ <= room THEN
+                    room := room - size_;
+                    SELECT coalesce(array_agg(p.key), '{}'), array_agg(p.value) INTO keys, vals FROM (
+                        SELECT p.key, p.value FROM @schema@.workflow_checkpoint p WHERE p.workflow = r.workflow ORDER BY p.position
+                    ) AS p;
+                END IF;
             END IF;
             RETURN NEXT;
         ELSE
@@ -605,5 +751,8 @@ BEGIN
     RETURN coalesce(met, false) OR (due_ IS NOT NULL AND given_up IS NULL);
 END $durable$;
 
+-- To plan the overview for each call takes several times as long as to read one workflow's row of it.
+ALTER FUNCTION @schema@.workflow_page_v1 SET plan_cache_mode = force_generic_plan;
+
 REVOKE ALL ON FUNCTION @schema@.workflow_tag_v1, @schema@.workflow_start_v1, @schema@.workflow_deliver_or_start_v1, @schema@.workflow_pause_v1,
-    @schema@.workflow_begin_v2 FROM PUBLIC;
+    @schema@.workflow_begin_v2, @schema@.workflow_record_all_v1 FROM PUBLIC;
