@@ -208,6 +208,7 @@ async def walked_turn(durable: PostgresDurable, plans: Plans, turn: Turn) -> Non
     await durable.result("w/7")
     await cp.connections.call(sql.RESULT, {"workflow": "w/7"})  # as for a large one
     await cp.connections.call(sql.CHANGED, ('[["w/7", null], ["w/8", 0]]',))
+    await durable.is_listed("w/none")
     await sch.given_up("w/7")
     await durable.failure("w/7")
     plans.check("result")
@@ -305,7 +306,7 @@ def unseen(plans: Plans) -> list[str]:
         "LACKING",
         "NOW",
     }
-    beside |= {"FORMAT1", "PARTITIONS", "LISTENERS"}
+    beside |= {"FORMAT1", "PARTITIONS", "LISTENERS", "DIAGNOSIS", "STANDBYS", "EXPOSED"}
     # these count everything: see the how-to for their times
     beside |= {"COUNTS", "RECENT", "DUE", "ENDED", "WORKERS", "QUEUES"}
     texts = {

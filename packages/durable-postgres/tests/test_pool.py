@@ -288,7 +288,7 @@ def test_pool_a_loop_that_the_driver_cannot_use(url: str) -> None:
     async def main() -> None:
         pool: Pool = AsyncConnectionPool(url, min_size=1, max_size=1, open=False)
         async with pool:
-            with pytest.raises(Misconfigured, match="SelectorEventLoop"):
+            with pytest.raises(Misconfigured, match=r"Runner\(loop_factory=asyncio.SelectorEvent"):
                 await PostgresDurable.on(pool).prepare()
 
     with asyncio.Runner(loop_factory=ProactorEventLoop) as runner:

@@ -247,6 +247,7 @@ async def test_rolling_deploy_over_a_change_that_breaks(
         await opened(PostgresDurable.on(pool))
 
 
+@pytest.mark.slow
 async def test_an_upgrade_keeps_owner_grants_and_partitions_and_waits_for_nobody(
     pool: Pool, operator: psycopg.Connection[TupleRow], url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -105,6 +105,7 @@ def test_every_function_that_writes_asks_for_the_isolation() -> None:
         "workflow_clear_v1",
         "workflow_result_v1",
         "workflow_changed_v1",
+        "workflow_exists_v1",
         "workflow_begin_v1",
     }  # called by the others only, or reading
     for name, body in functions().items():

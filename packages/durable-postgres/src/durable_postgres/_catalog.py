@@ -70,6 +70,12 @@ class PostgresCatalog:
         rows = await self._connections.call(statement, params, answer=READING)
         return [_listed(row, self._queue) for row in rows]
 
+    async def is_listed(self, workflow: str, /) -> bool:
+        """Returns whether `workflows` would list a workflow. Concurrent calls share a statement."""
+        check_workflow(workflow)
+        ((is_listed,),) = await self._connections.call(sql.EXISTS, (workflow,))
+        return bool(is_listed)
+
     async def tags_of(self, workflow: str, /) -> Mapping[str, str]:
         """Returns the tags of a workflow. [TAG-KEPT]"""
         check_workflow(workflow)

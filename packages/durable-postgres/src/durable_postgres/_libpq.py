@@ -11,7 +11,7 @@ import math
 from collections.abc import Callable
 from contextlib import suppress
 
-from psycopg.errors import OperationalError, error_from_result
+from psycopg import OperationalError, errors
 from psycopg.pq import ExecStatus
 from psycopg.pq.abc import PGconn, PGresult
 
@@ -56,7 +56,7 @@ class Answers:
             await self._done
             result, self._results = self._results[-1], []
             if result.status == ExecStatus.FATAL_ERROR:
-                raise error_from_result(result)
+                raise errors.error_from_result(result)
             self.deadline = math.inf
             return result
         except BaseException:
@@ -98,7 +98,7 @@ class Answers:
         except Exception as error:
             # why the server hung up
             said = [result for result in self._results if result.status == ExecStatus.FATAL_ERROR]
-            self._done.set_exception(error_from_result(said[0]) if said else error)
+            self._done.set_exception(errors.error_from_result(said[0]) if said else error)
             # at once: libpq has closed the socket, and the next one that is opened may get its
             # number
             self.stop()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from datetime import timedelta
@@ -14,6 +15,7 @@ from psycopg.rows import TupleRow
 from durable_core.contract import CheckpointCodec
 from durable_core.errors import Misconfigured
 from durable_core.keys import check_url
+from durable_core.urls import normalize
 from durable_postgres._notifications import is_pooled
 from durable_postgres._pool import WarmPool
 from durable_postgres.durable import PostgresDurable
@@ -38,6 +40,13 @@ class _Connection(AsyncConnection[TupleRow]):
             raise
 
 
+def _normalized(url: str) -> str:
+    """Returns a URL as libpq takes it. Its other form, `host=… dbname=…`, stays as it is."""
+    check_url(url)
+    is_url = re.match(r"[^=]*://", url) is not None
+    return normalize(url) if is_url else url
+
+
 @asynccontextmanager
 async def open(
     url: str,
@@ -59,7 +68,7 @@ async def open(
 
     An application that has a pool gives it to `PostgresDurable.on(pool)` instead.
     """
-    check_url(url)
+    url = _normalized(url)
     try:
         conninfo_to_dict(url)
     except ProgrammingError:  # its text repeats the address, and with it the password

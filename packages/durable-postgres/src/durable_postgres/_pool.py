@@ -14,6 +14,7 @@ from psycopg_pool import AsyncConnectionPool
 from durable_core.errors import Misconfigured
 from durable_core.home import Home
 from durable_postgres._driver import Connection, Pool, close, heard_from, idle
+from durable_postgres._driver_check import check_pool
 
 # connections that a `WarmPool` keeps at hand: a start, a take, an end and a read may overlap
 _SPARES = 4
@@ -33,6 +34,7 @@ class Borrower:
             raise Misconfigured(
                 f"the store takes a psycopg_pool.AsyncConnectionPool, and not {type(pool).__name__}"
             )
+        check_pool(pool)
         self.pool: Pool = pool
         self.home: Home = Home("this Postgres store")
         self._met_standby = False

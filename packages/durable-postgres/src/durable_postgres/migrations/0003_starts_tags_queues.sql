@@ -648,6 +648,15 @@ BEGIN
     END IF;
 END $durable$;
 
+-- Whether the overview has a row for a workflow, at a small part of the cost of that row. [RUN-TOLD]
+CREATE FUNCTION @schema@.workflow_exists_v1(w text) RETURNS boolean LANGUAGE plpgsql STABLE
+SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan AS $durable$
+BEGIN
+    RETURN EXISTS (SELECT FROM @schema@.workflow_checkpoint p WHERE p.workflow = w)
+        OR EXISTS (SELECT FROM @schema@.workflow_queue r WHERE r.workflow = w)
+        OR EXISTS (SELECT FROM @schema@.workflow_claim c WHERE c.workflow = w AND c.held AND now() < least(c.seen + c.alive, c.until));
+END $durable$;
+
 -- One poll for all who wait in a process. Each probe is a list of a workflow and a number. Gives the places, from zero, of those whose stream has
 -- a later entry or, without a number, whose workflow has a result. [DUR-RESULT] [STR-READ]
 CREATE FUNCTION @schema@.workflow_changed_v1(probes jsonb) RETURNS SETOF integer LANGUAGE plpgsql STABLE

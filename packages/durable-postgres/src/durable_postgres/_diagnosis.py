@@ -1,0 +1,95 @@
+"""Checks the server's settings for `durable doctor`."""
+
+from __future__ import annotations
+
+from typing import Literal, TypeAlias
+
+from durable_postgres import schema, sql
+from durable_postgres._connection import ANSWER, Connections
+from durable_postgres._driver import fetched
+from durable_postgres._notifications import POLL_WITHOUT_LISTEN, is_pooled
+
+Finding: TypeAlias = tuple[Literal["good", "warning", "bad", "unknown"], str]
+
+
+async def diagnose(connections: Connections) -> list[Finding]:
+    """Returns a verdict and a sentence for each check. It writes nothing."""
+    name = await connections.located()
+    async with (
+        connections.connection() as connection,
+        connections.answering(connection, ANSWER, "the diagnosis"),
+    ):
+        (settings,) = await fetched(connection, sql.DIAGNOSIS.encode(), ())
+        is_standby, is_read_only, vacuums, idle_timeout, awaits_standby = settings
+        findings = [
+            _check_writes(is_standby=bool(is_standby), is_read_only=bool(is_read_only)),
+            _check_functions(await schema.exposure(connection, name)),
+            _check_pooler(has_pooler=await is_pooled(connection)),
+            _check_vacuum(vacuums=bool(vacuums)),
+        ]
+        if awaits_standby and not is_standby:
+            rows = await fetched(connection, sql.STANDBYS.encode(), ())
+            findings.append(_check_standbys([state for (state,) in rows]))
+    if idle_timeout != "0":
+        findings.append(_warn_of_idle_timeout(str(idle_timeout)))
+    return findings
+
+
+def _check_writes(*, is_standby: bool, is_read_only: bool) -> Finding:
+    if is_standby:
+        return "bad", (
+            "the server is a read-only standby, so no workflow can start or go on: connect to the "
+            "primary, for example with target_session_attrs=read-write"
+        )
+    if is_read_only:
+        return "bad", (
+            "transactions are read-only, so no workflow can start or go on: set "
+            "default_transaction_read_only to off for this database and role"
+        )
+    return "good", "the server takes writes"
+
+
+def _check_functions(exposure: str | None) -> Finding:
+    if exposure is not None:
+        return "bad", exposure
+    return "good", "PUBLIC may not execute the functions that change workflows"
+
+
+def _check_pooler(*, has_pooler: bool) -> Finding:
+    if has_pooler:
+        return "warning", (
+            "the connection goes through a pooler, so workers poll every "
+            f"{POLL_WITHOUT_LISTEN} s: connect them to the server itself to have them woken at once"
+        )
+    return "good", "no pooler is visible between this client and the server"
+
+
+def _check_vacuum(*, vacuums: bool) -> Finding:
+    if vacuums:
+        return "good", "autovacuum is on"
+    return "warning", (
+        "autovacuum does not run, so taking a workflow gets slower with each one that ends: set "
+        "autovacuum and track_counts to on, or run VACUUM often"
+    )
+
+
+def _check_standbys(states: list[object]) -> Finding:
+    """Judges the `sync_state` of each standby, which is `None` where the role may not see it."""
+    if "sync" in states or "quorum" in states:
+        return "good", "a synchronous standby is connected"
+    if None in states:
+        return "unknown", (
+            "whether a synchronous standby is connected: run this with a role that has "
+            "pg_read_all_stats"
+        )
+    return "bad", (
+        "commits wait for a synchronous standby, and none is connected: start one, or empty "
+        "synchronous_standby_names"
+    )
+
+
+def _warn_of_idle_timeout(timeout: str) -> Finding:
+    return "warning", (
+        f"idle_in_transaction_session_timeout is {timeout}, so a transactional step that pauses "
+        "for longer between two statements fails every attempt: keep such pauses shorter"
+    )
