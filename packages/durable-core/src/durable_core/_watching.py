@@ -4,9 +4,12 @@
 `watching(workflow)`: a context manager that yields both methods for one caller. Its `watch` then
 knows what the last `result` has seen, and `result` may return any outcome that the workflow had at
 some moment inside the `with`.
+
+A stream's reader checks regularly whether its workflow was deleted. A store may offer
+`is_listed(workflow)` for that, if it costs less than a row of the catalog.
 """
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager, nullcontext
 from datetime import timedelta
 from typing import Protocol
@@ -33,3 +36,8 @@ def watching(store: Watcher, workflow: str, wait: timedelta) -> AbstractContextM
         type(store), "watching", None
     )
     return offered(store, workflow) if offered is not None and wait else nullcontext(store)
+
+
+def existence_check(store: object) -> Callable[[str], Awaitable[bool]] | None:
+    """Returns the store's `is_listed`, if it has one."""
+    return getattr(store, "is_listed", None)

@@ -41,7 +41,7 @@ from durable_core._send_message import delete_replies, deliver
 from durable_core._send_signal import keep_signal, waits_only_for
 from durable_core._starts import check_client, compare_input, write_starts
 from durable_core._store_calls import revive_failed, send_to_engine, streams_of
-from durable_core._watching import Watcher, watching
+from durable_core._watching import Watcher, existence_check, watching
 from durable_core.codec import first_by_value
 from durable_core.contract import (
     Catalog,
@@ -533,11 +533,15 @@ async def told(
 
 async def _wait_for_any(tasks: Iterable[asyncio.Task[object]]) -> bool:
     """Returns whether one of the tasks has ended before the next periodic check is due."""
-    done, _ = await asyncio.wait(tasks, timeout=_RECHECK, return_when=asyncio.FIRST_COMPLETED)
+    # All readers check at the same moments, so that a store can answer them together.
+    left = _RECHECK - asyncio.get_running_loop().time() % _RECHECK
+    done, _ = await asyncio.wait(tasks, timeout=left, return_when=asyncio.FIRST_COMPLETED)
     return bool(done)
 
 
 async def _exists(durable: Durable[E], workflow: str) -> bool:
+    if (exists := existence_check(durable)) is not None:
+        return await exists(workflow)
     if isinstance(durable, Catalog):
         return await status(durable, workflow) is not None
     return bool(await durable.checkpointer.load(workflow))
