@@ -78,11 +78,11 @@ jobs:
           python-version: "3.13"
       - run: |
           export DURABLE_TEST_${{ matrix.kind }}_IMAGE=${{ matrix.image }}
-          uv run --locked --no-default-groups --group test --with "testcontainers>=4.15" pytest packages/durable-conformance/tests conformance
+          uv run --locked --no-default-groups --group test --group docker pytest packages/durable-conformance/tests conformance
           if [ ${{ matrix.kind }} = VALKEY ]; then
-            uv run --locked --no-default-groups --group test --with "testcontainers>=4.15" pytest -m slow conformance/settings/test_redis.py::TestValkey
+            uv run --locked --no-default-groups --group test --group docker pytest -m slow conformance/settings/test_redis.py::TestValkey
           fi
-          uv run --locked --no-default-groups --group test --with "testcontainers>=4.15" pytest -m slow conformance/compatibility/test_stored.py
+          uv run --locked --no-default-groups --group test --group docker pytest -m slow conformance/compatibility/test_stored.py
 
   citus: # not known to hold: what fails here is what stands in the way of it, see docs/how-to/citus.md
     runs-on: ubuntu-latest
@@ -96,4 +96,4 @@ jobs:
       - uses: astral-sh/setup-uv@v8.2.0
         with:
           python-version: "3.13"
-      - run: uv run --locked --no-default-groups --group test --with "testcontainers>=4.15" pytest -m slow conformance/settings/test_postgres.py -k Citus
+      - run: uv run --locked --no-default-groups --group test --group docker pytest -m slow conformance/settings/test_postgres.py -k Citus

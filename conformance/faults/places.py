@@ -177,9 +177,7 @@ class RedisPlace(ServerPlace):
 
     def _made(self) -> RedisServer:
         config = {"repl-diskless-sync-delay": "0"}
-        return self._exits.enter_context(
-            redis("redis", config=config, folder=self._folder, env=self._env)
-        )
+        return self._exits.enter_context(redis(config=config, folder=self._folder, env=self._env))
 
     def _have_replica(self) -> None:
         """Wait for a replica that has everything on its disk: no other may take over."""

@@ -116,7 +116,7 @@ class RedisMeter:
 
 
 class RedisHarness(Harness[LuaEffect]):
-    """A `RedisDurable` in a namespace of the case's own, on a Redis 8 that keeps everything."""
+    """A `RedisDurable` in a namespace of the case's own, on a server that keeps everything."""
 
     name: ClassVar[str] = "Redis"
     offers: ClassVar[frozenset[Hook]] = frozenset(
@@ -150,7 +150,7 @@ class RedisHarness(Harness[LuaEffect]):
 
     def server(self) -> AbstractContextManager[RedisServer]:
         """Give the server of a run."""
-        return redis("redis")
+        return redis()
 
     def start(self) -> str:
         self._exits = ExitStack()
@@ -306,7 +306,7 @@ class RedisClusterHarness(RedisHarness):
 
     name = "Redis Cluster"
     cluster = True
-    flavour: ClassVar[Flavour] = "redis"
+    flavour: ClassVar[Flavour | None] = None  # a Redis, or a Valkey where there is none
     offers = RedisHarness.offers
 
     def start(self) -> str:
@@ -400,7 +400,7 @@ class SentinelRedisHarness(RedisHarness):
 
     def start(self) -> str:
         self._exits = ExitStack()
-        watched = self._exits.enter_context(sentinel("redis"))
+        watched = self._exits.enter_context(sentinel())
         self._server = watched.primary
         return f"{watched.name} {' '.join(str(port) for _, port in watched.addresses)}"
 

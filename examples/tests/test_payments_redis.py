@@ -47,7 +47,7 @@ def _run(store: str, trouble: Callable[[], object]) -> str:
 
 def test_its_books_balance_when_the_server_is_killed() -> None:
     """One server, AOF flushed every second: SIGKILL, and started again."""
-    with redis("redis", appendfsync="everysec") as server:
+    with redis(appendfsync="everysec") as server:
 
         def restart() -> None:
             server.kill()
@@ -61,7 +61,7 @@ def test_its_books_balance_when_a_master_fails_over() -> None:
     """A cluster of three masters and three replicas: the master that has the orders and the stock
     dies, its replica goes on.
     """
-    with redis_cluster("redis") as cluster:
+    with redis_cluster() as cluster:
         hosts = ",".join(f"127.0.0.1:{node.port}" for node in cluster.nodes)
         owner = cluster.owner("{durable}")
         _run(f"redis+cluster://{hosts}", owner.kill)

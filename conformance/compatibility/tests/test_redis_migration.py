@@ -101,7 +101,7 @@ def old(checkout):
 
 @pytest.fixture
 def server():
-    with servers.redis("redis", appendonly=False) as started:
+    with servers.redis(appendonly=False) as started:
         yield started
 
 

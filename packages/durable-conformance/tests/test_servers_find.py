@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from durable_conformance import servers
+from durable_conformance.servers import _find
 from durable_conformance.servers.__main__ import main
 from durable_conformance.servers._docker import version_of_testcontainers
 
@@ -77,6 +78,53 @@ def test_a_program_on_the_path_is_found(tmp_path: Path) -> None:
     assert servers.find("pgbouncer", {"PATH": str(tmp_path)}) == servers.Binary(
         "pgbouncer", "1.18.0", "PATH", path
     )
+
+
+def test_the_systems_program_comes_before_a_wheel(tmp_path: Path) -> None:
+    """A link is kept: Debian's redis-server acts by the name that it is called with."""
+    target = _program(tmp_path, "redis-check-rdb", "")
+    target.write_text('#!/bin/sh\ncase $0 in *-server) echo "Redis server v=7.0.15";; esac\n')
+    link = tmp_path / "redis-server"
+    link.symlink_to(target)
+
+    found = servers.find("redis", {"PATH": str(tmp_path)})
+
+    assert found == servers.Binary("redis", "7.0.15", "PATH", link)
+
+
+@pytest.fixture
+def wheel(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """A Redis 8.2 in the place of the wheel's, which not every Python has."""
+    path = _program(tmp_path / "wheel", "redis-server", "Redis server v=8.2.3")
+    monkeypatch.setattr(_find, "_in_wheel", lambda _: path)
+    monkeypatch.setattr(_find.importlib.metadata, "version", lambda _: "1")
+    return path
+
+
+@pytest.mark.parametrize(
+    ("system", "at_least", "taken"),
+    [("7.0.15", "7", "7.0.15"), ("7.0.15", "7.2", "8.2.3"), ("6.0.16", "0", "8.2.3")],
+)
+@pytest.mark.usefixtures("wheel")
+def test_a_program_that_is_too_old_is_passed_over(
+    tmp_path: Path, system: str, at_least: str, taken: str
+) -> None:
+    """Too old for the test, or for the store."""
+    _program(tmp_path, "redis-server", f"Redis server v={system}")
+    environ = {"PATH": str(tmp_path)}
+
+    assert servers.find("redis", environ, at_least=at_least, killable=True).version == taken
+    with pytest.raises(servers.NoServer, match=r"8\.2\.3 is older than 10"):
+        servers.find("redis", environ, at_least="10", killable=True)
+
+
+def test_an_image_comes_before_a_wheel_unless_tests_kill_the_server(
+    tmp_path: Path, wheel: Path, answering_engine: str
+) -> None:
+    environ = {"PATH": str(tmp_path), "DOCKER_HOST": answering_engine}
+
+    assert servers.find("redis", environ, killable=True).origin == "wheel falkordb-bin 1"
+    assert servers.find("redis", environ).origin.startswith("image redis:8")
 
 
 def test_dockers_client_is_no_engine(tmp_path: Path) -> None:

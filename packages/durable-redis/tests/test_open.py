@@ -87,7 +87,7 @@ async def test_describe_says_how_far_durable_goes(
     appendonly: bool, fsync: Fsync, kill: str, cut: str, namespace: str
 ) -> None:
     """As the server is configured now, and `unknown` where it may not be asked. [DUR-DESCRIBE]"""
-    with redis("redis", appendonly=appendonly, appendfsync=fsync) as server:
+    with redis(appendonly=appendonly, appendfsync=fsync) as server:
         async with durable_redis.open(server.url, namespace=namespace) as durable:
             said = await durable.describe()
             assert (
@@ -96,12 +96,12 @@ async def test_describe_says_how_far_durable_goes(
                 said.survives_power_cut,
                 said.survives_failover,
             ) == (
-                "Redis",
+                server.kind.capitalize(),
                 kill,
                 cut,
                 "no",
             )
-            assert said.version.startswith("8.")
+            assert said.version == server.version
         server.call(
             "ACL", "SETUSER", "poor", "on", ">secret", "~*", "&*", "+@all", "-config", "-info"
         )

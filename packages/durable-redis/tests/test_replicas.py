@@ -12,7 +12,7 @@ from redis.asyncio import Redis
 from redis.exceptions import ResponseError
 from redis.exceptions import TimeoutError as RedisTimeoutError
 
-from durable_conformance.servers import RedisServer, Replicated, redis
+from durable_conformance.servers import Replicated, redis
 from durable_redis import open
 
 HOUR = timedelta(hours=1)
@@ -60,27 +60,27 @@ async def test_passes_go_on_without_the_replica(
             await durable.hand_back(turn, NOW)
 
 
-async def test_a_wait_for_the_disk(own_redis: RedisServer, namespace: str) -> None:
+async def test_a_wait_for_the_disk(namespace: str) -> None:
     """With `flushed` a write returns when it is on the disk, and fails where nothing goes there.
 
     Clauses: [DUR-DESCRIBE]
     """
-    own_redis.call("CONFIG", "SET", "appendfsync", "everysec")
-    async with open(own_redis.url, namespace=namespace, flushed=True) as durable:
-        await durable.arrive("w", "input", 1)
-        assert own_redis.info("commandstats")["cmdstat_waitaof"].startswith("calls=")
-        said = await durable.describe()
-        assert (said.survives_kill, said.survives_power_cut) == ("yes", "yes")
-        own_redis.call("CONFIG", "SET", "appendonly", "no")
-        with pytest.raises(ResponseError, match="WAITAOF"):
-            await durable.checkpointer.supply("w", "k", 1)
+    with redis(appendfsync="everysec", at_least="7.2") as server:
+        async with open(server.url, namespace=namespace, flushed=True) as durable:
+            await durable.arrive("w", "input", 1)
+            assert server.info("commandstats")["cmdstat_waitaof"].startswith("calls=")
+            said = await durable.describe()
+            assert (said.survives_kill, said.survives_power_cut) == ("yes", "yes")
+            server.call("CONFIG", "SET", "appendonly", "no")
+            with pytest.raises(ResponseError, match="WAITAOF"):
+                await durable.checkpointer.supply("w", "k", 1)
 
 
 @pytest.mark.slow
 async def test_what_another_wrote_has_to_be_on_the_disk_too(namespace: str) -> None:
     """A repeat writes nothing, and is not acknowledged before the first write is on the disk."""
     with redis(
-        "redis", appendfsync="everysec", config={"no-appendfsync-on-rewrite": "yes"}
+        at_least="7.2", appendfsync="everysec", config={"no-appendfsync-on-rewrite": "yes"}
     ) as server:
         async with (
             open(server.url, namespace=namespace) as plain,

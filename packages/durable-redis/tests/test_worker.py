@@ -31,7 +31,7 @@ async def test_the_books_balance_under_kills_of_workers_and_of_the_server(namesp
     (AOF, everysec).
     """
     orders = [f"order/{number}" for number in range(30)]
-    with redis("redis", appendfsync="everysec") as server:
+    with redis(appendfsync="everysec") as server:
 
         def worker() -> subprocess.Popen[bytes]:
             return subprocess.Popen(
@@ -92,7 +92,7 @@ async def test_a_server_that_is_away_doubles_no_effect(namespace: str) -> None:
         return await run.step("charge", charge, run.workflow)
 
     payments = [f"payment/{number}" for number in range(20)]
-    with redis("redis") as server:
+    with redis() as server:
         async with durable_redis.open(server.url, namespace=namespace) as durable:
             for workflow in payments:
                 await start(durable, workflow)

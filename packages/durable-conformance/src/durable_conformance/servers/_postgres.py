@@ -107,6 +107,7 @@ def postgres(
     settings: Mapping[str, str] | None = None,
     folder: Path | None = None,
     env: Mapping[str, str] | None = None,
+    at_least: str = "0",
 ) -> Generator[PostgresServer]:
     """Gives a Postgres of one's own, and ends it.
 
@@ -115,13 +116,15 @@ def postgres(
             safe ones, hold otherwise.
         folder: where its data shall be, on a disk of your choice. A temporary folder otherwise.
         env: variables for its processes, such as `LD_PRELOAD`.
+        at_least: the oldest version that will do, such as `17`.
 
     Raises:
         NoServer: there is nothing to start it from.
         DidNotStart: it was found and does not start.
     """
+    program = find("postgres", at_least=at_least, killable=True)
     with start_postgres(
-        own_keeper(), settings=settings or {}, folder=folder, env=env or {}
+        own_keeper(), program, settings=settings or {}, folder=folder, env=env or {}
     ) as server:
         yield server
 
@@ -141,12 +144,12 @@ def postgres_standby(
         NoServer: there is nothing to start it from; a container will not do.
         DidNotStart: it does not start.
     """
-    program = find("postgres")
+    program = find("postgres", at_least=primary.version.partition(".")[0], killable=True)
     if not isinstance(program, Binary):
         raise NoServer(
             "postgres", (f"{program.origin}: a standby is made by the program pg_basebackup",)
         )
-    with postgres(folder=folder, env=env) as standby:
+    with postgres(folder=folder, env=env, at_least=program.version) as standby:
         data, account = Path(str(standby.query("SHOW data_directory")[0][0])), servers_account()
         standby.stop()
         shutil.rmtree(data)
@@ -173,13 +176,13 @@ def postgres_standby(
 
 def start_postgres(
     keeper: Keeper,
+    program: Program,
     *,
     settings: Mapping[str, str],
     folder: Path | None = None,
     env: Mapping[str, str] | None = None,
 ) -> PostgresServer:
     """Starts a server that lives until it is removed, or its keeper goes."""
-    program = find("postgres")
     return start_on_free_port(
         lambda port: make_postgres(port, keeper, program, settings, folder, env or {})
     )

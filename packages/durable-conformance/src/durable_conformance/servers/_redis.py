@@ -64,19 +64,19 @@ def version_of(url: str) -> str:
     return said.get("valkey_version") or said["redis_version"]
 
 
-def find_redis(flavour: Flavour | None) -> Program:
+def find_redis(flavour: Flavour | None, at_least: str = "0", *, killable: bool = True) -> Program:
     """What to start one from: of this flavour, or a Redis before a Valkey.
 
     Raises:
         NoServer: there is none.
     """
     if flavour is not None:
-        return find(flavour)
+        return find(flavour, at_least=at_least, killable=killable)
     try:
-        return find("redis")
+        return find("redis", at_least=at_least, killable=killable)
     except NoServer as error:
         try:
-            return find("valkey")
+            return find("valkey", at_least=at_least, killable=killable)
         except NoServer:
             raise error from None
 
@@ -97,6 +97,7 @@ def redis(
     config: Mapping[str, str] | None = None,
     folder: Path | None = None,
     env: Mapping[str, str] | None = None,
+    at_least: str = "0",
 ) -> Generator[RedisServer]:
     """Gives a Redis or a Valkey of one's own, and ends it.
 
@@ -110,6 +111,7 @@ def redis(
         config: more of redis.conf. It wins over the arguments.
         folder: where its data shall be, on a disk of your choice. A temporary folder otherwise.
         env: variables for its process, such as `LD_PRELOAD`.
+        at_least: the oldest version that will do, such as `7.2`.
 
     Raises:
         NoServer: there is nothing to start it from.
@@ -122,7 +124,7 @@ def redis(
         **(config or {}),
     }
     with start_redis(
-        own_keeper(), find_redis(flavour), config=asked, folder=folder, env=env
+        own_keeper(), find_redis(flavour, at_least), config=asked, folder=folder, env=env
     ) as server:
         yield server
 

@@ -15,10 +15,10 @@ from pathlib import Path
 from typing import Literal
 
 from durable_conformance.servers._cluster import Cluster, start_cluster
-from durable_conformance.servers._find import Image, Kind, find
+from durable_conformance.servers._find import Image, Program, find
 from durable_conformance.servers._pgwire import QueryError, query
 from durable_conformance.servers._postgres import start_postgres
-from durable_conformance.servers._redis import persistence, start_redis, version_of
+from durable_conformance.servers._redis import find_redis, persistence, start_redis, version_of
 from durable_conformance.servers._resp import ReplyError
 from durable_conformance.servers._server import Address, Server
 from durable_conformance.servers._units import DidNotStart, Keeper, own_keeper
@@ -31,14 +31,6 @@ SHAREABLE: tuple[Shareable, ...] = (
     "redis-cluster",
     "valkey-cluster",
 )
-
-_PROGRAMS: Mapping[Shareable, Kind] = {
-    "postgres": "postgres",
-    "redis": "redis",
-    "valkey": "valkey",
-    "redis-cluster": "redis",
-    "valkey-cluster": "valkey",
-}
 
 
 @dataclass(slots=True)
@@ -111,7 +103,7 @@ def _begin(kind: Shareable) -> _Use:
     address = given(kind)
     if address is not None:
         return _Use(address, lambda: None)
-    if isinstance(find(_PROGRAMS[kind]), Image):
+    if isinstance(_program(kind), Image):
         # a container lives as long as the process that started it: it is not to be shared
         server = _start(kind, own_keeper())
         return _Use(server.address, server.remove)
@@ -167,10 +159,17 @@ def _read(kind: Shareable, state: Path) -> Address | None:
     return address
 
 
-def _start(kind: Shareable, keeper: Keeper) -> Server | Cluster:
+def _program(kind: Shareable) -> Program:
+    """What to start it from. A Valkey stands in where there is no Redis."""
     if kind == "postgres":
-        return start_postgres(keeper, settings={})
-    program = find(_PROGRAMS[kind])
+        return find("postgres")
+    return find_redis("valkey" if kind.startswith("valkey") else None, killable=False)
+
+
+def _start(kind: Shareable, keeper: Keeper) -> Server | Cluster:
+    program = _program(kind)
+    if kind == "postgres":
+        return start_postgres(keeper, program, settings={})
     if kind in ("redis", "valkey"):
         return start_redis(
             keeper, program, config=persistence(appendonly=True, appendfsync="always")

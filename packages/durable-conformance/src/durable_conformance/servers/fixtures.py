@@ -72,7 +72,7 @@ def postgres_database(shared_postgres: servers.Address) -> Iterator[str]:
 
 @pytest.fixture(scope="session")
 def shared_redis() -> Iterator[servers.Address]:
-    """A Redis that all tests of the run share."""
+    """A Redis, or a Valkey where there is none, that all tests of the run share."""
     with or_say_so(servers.shared("redis")) as address:
         yield address
 
@@ -107,8 +107,8 @@ def own_postgres() -> Iterator[servers.PostgresServer]:
 
 @pytest.fixture
 def own_redis() -> Iterator[servers.RedisServer]:
-    """A Redis for one test, to be killed at will."""
-    with or_say_so(servers.redis("redis")) as server:
+    """A Redis, or a Valkey where there is none, for one test, to be killed at will."""
+    with or_say_so(servers.redis()) as server:
         yield server
 
 
