@@ -3,6 +3,7 @@
 """Opening by URL, and what a store says of itself."""
 
 import asyncio
+import re
 from datetime import timedelta
 from pathlib import Path
 
@@ -142,8 +143,10 @@ async def test_the_rights_that_the_docs_name_are_enough(
 ) -> None:
     """Every operation works for the user of `docs/how-to/redis.md`. [ANY-VALID]"""
     page = Path(__file__).parents[3].joinpath("docs/how-to/redis.md").read_text()
-    command = page[page.index("ACL SETUSER") :].partition("```")[0].split()
-    own_redis.call(*command)
+    for_all, for_newer = re.findall(r"ACL SETUSER[^`]*", page)
+    own_redis.call(*for_all.split())
+    if tuple(map(int, own_redis.version.split("."))) >= (7, 2):
+        own_redis.call(*for_newer.split())
     async with durable_redis.open(
         own_redis.url.replace("//", "//workflows:password@"), stream=stream
     ) as durable:

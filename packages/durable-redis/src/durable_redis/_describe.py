@@ -8,13 +8,22 @@ from __future__ import annotations
 from collections.abc import Mapping
 from datetime import timedelta
 
-from redis.exceptions import NoPermissionError, ResponseError
+from redis.exceptions import NoPermissionError, ReadOnlyError, ResponseError
 
 from durable_core.contract import Description, Word
 from durable_core.errors import Misconfigured
 from durable_redis._coding import parts, text
 from durable_redis._server import Server
 from durable_redis.schema import VERSION, Layout
+
+READ_ONLY = (
+    "the server is a read-only replica: no workflow can start or run on it. Use the address of the "
+    "primary, or redis+sentinel://"
+)
+
+
+class ReadOnlyReplica(Misconfigured, ReadOnlyError):
+    """The server stayed a replica for longer than a failover takes."""
 
 
 async def prepare(
@@ -24,10 +33,8 @@ async def prepare(
 
     Raises: `Misconfigured`, `SchemaMismatch`.
     """
-    said = await _settings(server, "maxmemory-policy") or await _info(server, "memory")
-    policy = said.get("maxmemory-policy", said.get("maxmemory_policy", "noeviction"))
-    harmless = policy == "noeviction" or (policy.startswith("volatile-") and not retention)
-    if not harmless and not evictions:
+    policy = await eviction_policy(server)
+    if policy is not None and may_evict(policy, retention=retention) and not evictions:
         raise Misconfigured(
             f"the server's maxmemory-policy is {policy}: under pressure it would drop records, "
             "claims and wakeups. Set it to noeviction, or open the store with evictions=True if "
@@ -36,9 +43,13 @@ async def prepare(
     written = f"partitions {layout.partitions}, version {VERSION}"
     kind = "stream" if layout.stream else "set"
     for keys in layout.written:
-        stored, found_kind = parts(
-            await server.run("prepare", keys, written, layout.queue, kind, keys[0] + b":probe")
-        )
+        try:
+            reply = await server.run(
+                "prepare", keys, written, layout.queue, kind, keys[0] + b":probe"
+            )
+        except ReadOnlyError as refused:
+            raise ReadOnlyReplica(READ_ONLY) from refused
+        stored, found_kind = parts(reply)
         layout.check_version(text(stored))
         layout.check_partitions(text(stored))
         if text(found_kind) != kind:
@@ -49,11 +60,24 @@ async def prepare(
             )
 
 
+async def eviction_policy(server: Server, key: bytes = b"") -> str | None:
+    """Returns the `maxmemory-policy` of a key's server, or `None` if it does not say."""
+    configured = await _settings(server, "maxmemory-policy", key)
+    if configured:
+        return configured["maxmemory-policy"]
+    return (await info(server, "memory", key=key)).get("maxmemory_policy")
+
+
+def may_evict(policy: str, *, retention: bool) -> bool:
+    """Whether a policy drops workflows. A volatile one drops only keys that expire."""
+    return policy != "noeviction" and (retention or not policy.startswith("volatile-"))
+
+
 async def describe(
     server: Server, *, lists: bool = False, co_commits: bool = False, poll: timedelta = timedelta(0)
 ) -> Description:
     """Asks the server, and says what that means."""
-    said, settings = await _info(server), await _settings(server, "*append*")
+    said, settings = await info(server), await _settings(server, "*append*")
     # What is acknowledged with `flushed` is on the disk: without an append-only file nothing is
     # acknowledged.
     kept: Word = "yes" if server.flushed else _is_kept(said, settings)
@@ -98,17 +122,18 @@ def _is_kept(said: Mapping[str, str], settings: Mapping[str, str]) -> Word:
     return "unknown" if enabled is None else "yes" if enabled == "1" else "no"
 
 
-async def _info(server: Server, *section: str) -> dict[str, str]:
+async def info(server: Server, *section: str, key: bytes = b"") -> dict[str, str]:
+    """Returns what INFO says on a key's server; nothing if it is not allowed."""
     try:
-        reply = text(await server.ask("INFO", *section))
+        reply = text(await server.ask("INFO", *section, key=key))
     except (NoPermissionError, ResponseError):
         return {}
     return dict(line.split(":", 1) for line in reply.splitlines() if ":" in line)
 
 
-async def _settings(server: Server, pattern: str) -> dict[str, str]:
+async def _settings(server: Server, pattern: str, key: bytes = b"") -> dict[str, str]:
     try:
-        reply = await server.ask("CONFIG", "GET", pattern)
+        reply = await server.ask("CONFIG", "GET", pattern, key=key)
     except (NoPermissionError, ResponseError):
         return {}
     flat = [text(part) for part in parts(reply)]

@@ -9,12 +9,13 @@ from urllib.parse import unquote, urlsplit
 from redis.asyncio import Redis
 from redis.asyncio.cluster import ClusterNode, RedisCluster
 from redis.asyncio.connection import parse_url
-from redis.asyncio.sentinel import Sentinel
 
 from durable_core.errors import Misconfigured
 from durable_core.keys import check_url
+from durable_core.urls import normalize
 from durable_redis._coding import RedisCodec
 from durable_redis._deprecated import accepts_declared
+from durable_redis._sentinels import Sentinels, options_of_primary, options_of_sentinels
 from durable_redis._server import Client
 from durable_redis.durable import Closable, RedisDurable
 from durable_redis.scheduler import LEASE, RedisScheduler, RedisStreamScheduler
@@ -42,8 +43,9 @@ def open(
     `redis://` and `rediss://` (with TLS) are one node, `redis+cluster://host,host` and
     `rediss+cluster://` some nodes of a cluster (which takes `partitions`),
     `redis+sentinel://host,host/primary/0` the primary that these sentinels name, database 0;
-    `rediss+sentinel://` speaks TLS with it. What follows a `?` goes to redis-py. `stream` takes
-    `RedisStreamScheduler`. See `RedisDurable` for the others.
+    `rediss+sentinel://` speaks TLS with it. `unix:///path` is a socket. What follows a `?` goes to
+    redis-py, but for `sentinel_username`, `sentinel_password` and `sentinel_ssl`, which are for the
+    sentinels. `stream` takes `RedisStreamScheduler`. See `RedisDurable` for the others.
 
     Raises: `Misconfigured` for another URL.
     """
@@ -71,6 +73,7 @@ def client_of(url: str) -> tuple[Client, Sequence[Closable]]:
 
     Raises: `Misconfigured`.
     """
+    url = normalize(url)
     try:
         scheme = urlsplit(url).scheme
     except ValueError:  # its text may repeat the password
@@ -117,8 +120,13 @@ def _sentinel(url: str) -> tuple[Client, Sequence[Closable]]:
     )
     for ours in ("host", "port", "connection_class"):
         options.pop(ours, None)
-    sentinel = Sentinel([_address(host, 26_379) for host in hosts.split(",")], **options)  # type: ignore[no-untyped-call] # pyright: ignore[reportArgumentType]
-    client = sentinel.master_for(unquote(name), ssl=scheme == "rediss")  # pyright: ignore[reportUnknownMemberType]
+    has_tls = scheme == "rediss"
+    sentinel = Sentinels(  # type: ignore[no-untyped-call]
+        [_address(host, 26_379) for host in hosts.split(",")],
+        sentinel_kwargs=options_of_sentinels(options),
+        **options_of_primary(options, has_tls=has_tls),  # pyright: ignore[reportArgumentType]
+    )
+    client = sentinel.master_for(unquote(name), ssl=has_tls)  # pyright: ignore[reportUnknownMemberType]
     return client, sentinel.sentinels
 
 

@@ -63,6 +63,7 @@ from durable_redis._coding import (
 from durable_redis._connection import Argument, Reply
 from durable_redis._deprecated import accepts_declared
 from durable_redis._describe import describe, prepare
+from durable_redis._diagnosis import Finding, diagnose
 from durable_redis._listed import check_asked, listed, what_to_leave
 from durable_redis._queues import RedisQueues
 from durable_redis._server import Client, Server, nonce, together
@@ -489,6 +490,15 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisWaitLists):
             co_commits=True,
             poll=timedelta(seconds=self._scheduler.bell.block),
         )
+
+    async def diagnose(self) -> Sequence[Finding]:
+        """Checks the servers for eviction, their role, their memory and their disk.
+
+        Returns:
+            For each finding a verdict ("good", "warning", "bad" or "unknown"), and a sentence with
+            the remedy. `durable doctor` prints them.
+        """
+        return await diagnose(self._server, retention=self._retention is not None)
 
     def _forget_expired(self) -> None:
         """Applies the retention period in the background, if it is time to. [DUR-RETENTION]"""

@@ -1,0 +1,65 @@
+"""What an operator has to know about the servers of a store, each with its remedy."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Literal, TypeAlias
+
+from redis.asyncio.cluster import RedisCluster
+
+from durable_redis._describe import READ_ONLY, eviction_policy, info, may_evict
+from durable_redis._server import Server
+
+Finding: TypeAlias = tuple[Literal["good", "warning", "bad", "unknown"], str]
+
+_NEARLY_FULL = 0.9  # of maxmemory
+
+
+async def diagnose(server: Server, *, retention: bool) -> list[Finding]:
+    """Returns the findings of every primary; one that several have comes once."""
+    found = list[Finding]()
+    for key in await server.key_of_each_node():
+        said = await info(server, key=key)
+        found.append(_eviction(await eviction_policy(server, key), retention=retention))
+        found.append(_role(said))
+        found += _memory(said)
+        found += _persistence(said)
+        if said.get("cluster_enabled") == "1" and not isinstance(server.client, RedisCluster):
+            advice = "the store fails when its slot moves. Use redis+cluster:// and partitions="
+            found.append(("warning", f"the server is a node of a cluster, so {advice}"))
+    return list(dict.fromkeys(found))
+
+
+def _eviction(policy: str | None, *, retention: bool) -> Finding:
+    if policy is None:
+        remedy = "see that maxmemory-policy is noeviction, or allow this user INFO or CONFIG GET"
+        return "unknown", f"whether the server evicts keys when its memory is full: {remedy}"
+    if may_evict(policy, retention=retention):
+        harm = "the server evicts workflows when its memory is full"
+        return "bad", f"maxmemory-policy is {policy}, so {harm}: set it to noeviction"
+    return "good", f"maxmemory-policy is {policy}: the server evicts no workflow"
+
+
+def _role(said: Mapping[str, str]) -> Finding:
+    role = said.get("role")
+    if role is None:
+        return "unknown", "whether the server is a primary, and has memory left: allow it INFO"
+    if role == "master":
+        return "good", "the server is a primary"
+    if said.get("slave_read_only") == "0":
+        return "bad", "the server is a replica, which loses what is written to it: use the primary"
+    return "bad", READ_ONLY
+
+
+def _memory(said: Mapping[str, str]) -> Iterator[Finding]:
+    most = int(said.get("maxmemory", 0))
+    used = int(said.get("used_memory", 0))
+    if most and used > most * _NEARLY_FULL:
+        found = f"the server uses {used / most:.0%} of maxmemory, and refuses writes at 100%"
+        remedy = "raise it, or delete finished workflows with retention= or `durable sweep`"
+        yield "bad" if used >= most else "warning", f"{found}: {remedy}"
+
+
+def _persistence(said: Mapping[str, str]) -> Iterator[Finding]:
+    if "err" in (said.get("aof_last_write_status"), said.get("rdb_last_bgsave_status")):
+        yield "bad", "the server's last write to its disk failed: see its log, and the free space"
