@@ -52,6 +52,13 @@ def test_no_script_is_put_together_out_of_values(name: str) -> None:
     assert b"--@include" not in made.text
 
 
+def test_a_script_has_only_the_functions_that_it_uses() -> None:
+    """Also those that it uses through others."""
+    defined = set(re.findall(r"local function (\w+)", script("ring").text.decode()))
+    assert defined == {"read_clock", "ring"}
+    assert b"local function let_others_look" in script("release").text
+
+
 @pytest.mark.parametrize("scheduler", [RedisScheduler, RedisStreamScheduler])
 async def test_keys_come_through_keys(
     own_redis: RedisServer, scheduler: type[RedisScheduler]

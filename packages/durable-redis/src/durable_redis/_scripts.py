@@ -1,16 +1,20 @@
 """The Lua scripts, one file for each operation, read on first use.
 
-A line `--@include NAME` stands for `lua/include/NAME.lua`.
+A line `--@include NAME` stands for `lua/include/NAME.lua`. A function that the script never uses
+is left out, because the server would make a closure for it at every call.
 """
 
 from __future__ import annotations
 
 import hashlib
+import re
 from functools import cache
 from importlib.resources import files
 from typing import NamedTuple
 
 _INCLUDE = "--@include "
+_FUNCTION = re.compile(r"^local function (\w+)\(.*?^end\n", re.DOTALL | re.MULTILINE)
+_COMMENT = re.compile(r"(^| )-- .*", re.MULTILINE)
 
 
 class Script(NamedTuple):
@@ -35,9 +39,27 @@ def script(name: str, *, old: bool = False) -> Script:
             if line.startswith(_INCLUDE)
             else [line]
         )
-    text = "\n".join(lines).encode()
+    text = _without_unused_functions("\n".join(lines)).encode()
     sha = hashlib.sha1(text, usedforsecurity=False).hexdigest().encode()
     return Script(text, sha)
+
+
+def _without_unused_functions(source: str) -> str:
+    """Goes backwards, as a local function can only be used after its definition."""
+    kept, used, end = list[str](), set[str](), len(source)
+    for function in reversed(list(_FUNCTION.finditer(source))):
+        following = source[function.end() : end]
+        kept.append(following)
+        used |= _names_in(following)
+        if function[1] in used:
+            kept.append(function[0])
+            used |= _names_in(function[0])
+        end = function.start()
+    return source[:end] + "".join(reversed(kept))
+
+
+def _names_in(code: str) -> set[str]:
+    return set(re.findall(r"\w+", _COMMENT.sub("", code)))
 
 
 def _read(folder: str, name: str) -> list[str]:

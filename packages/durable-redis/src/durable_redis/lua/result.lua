@@ -5,7 +5,6 @@
 -- returns: the outcome with its mark or nil, and the reason why it has failed or nil
 -- [DUR-RESULT]
 --@include keys
---@include clock
 --@include records
 --@include wakeups
 local outcome = stored(OUTCOME)
