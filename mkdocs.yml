@@ -29,6 +29,7 @@ nav:
       - Graphs: how-to/run-a-graph.md
       - Agents: how-to/agents.md
       - Testing: how-to/test-a-body.md
+      - Size limits and long histories: how-to/sizes.md
       - Deploying: how-to/deploying.md
       - The worker command: how-to/worker.md
       - Versioning workflows: how-to/versioning.md

@@ -170,7 +170,7 @@ async def test_begin_contended_comes_back_when_the_claim_goes(
 
 
 async def test_begin_of_a_large_history_leaves_the_load_to_the_pass(durable: SqliteDurable) -> None:
-    """A thousand records come with the turn; more of them, or more than a megabyte, are loaded by
+    """Sixty-four records come with the turn; more of them, or more than a megabyte, are loaded by
     the pass.
     """
     async with asyncio.TaskGroup() as group:

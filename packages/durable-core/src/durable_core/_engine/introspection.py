@@ -23,6 +23,7 @@ from typing import TypeAlias, TypeVar
 
 T = TypeVar("T")
 Task: TypeAlias = "asyncio.Task[object]"
+_Iterating: TypeAlias = "GeneratorType[object, object, object]"
 _Running: TypeAlias = "CoroutineType[object, object, object] | AsyncGeneratorType[object, object]"
 
 # These wrap a coroutine or an async generator: in `async for`, `async with` and a call of the run.
@@ -284,15 +285,11 @@ def suspended_frames(task: Task) -> list[tuple[FrameType, int]] | None:
     ):
         return None
     frames: list[tuple[FrameType, int]] = []
-    unvisited = list(stack)
+    unvisited: list[_Running | _Iterating] = list(stack)
     seen = set(map(id, stack))
     while unvisited:
         running = unvisited.pop()
-        frame = (
-            getattr(running, "gi_frame", None)
-            if type(running) is GeneratorType
-            else _frame_of(running)
-        )
+        frame = _frame_of(running)
         if frame is None or str(frame.f_globals.get("__name__")).startswith(_TRANSPARENT):
             continue
         groups = sum(type(manager) is asyncio.TaskGroup for manager in _managers_of(running))
@@ -314,7 +311,7 @@ def _is_running(one: object) -> bool:
     return type(one) in (CoroutineType, AsyncGeneratorType)
 
 
-def _managers_of(running: _Running) -> Iterator[object]:
+def _managers_of(running: _Running | _Iterating) -> Iterator[object]:
     """Returns the context managers that a coroutine is in, also inside an `asynccontextmanager`."""
     for held in gc.get_referents(running):  # it refers to the `__aexit__` of each
         if isinstance(held, MethodType) and getattr(held, "__name__", "") == "__aexit__":
@@ -332,7 +329,9 @@ def _frames(task: Task) -> Iterator[FrameType]:
     return filter(None, map(_frame_of, coroutines_of(task)))
 
 
-def _frame_of(running: _Running) -> FrameType | None:
+def _frame_of(running: _Running | _Iterating) -> FrameType | None:
+    if isinstance(running, GeneratorType):
+        return running.gi_frame
     return running.cr_frame if isinstance(running, CoroutineType) else running.ag_frame
 
 

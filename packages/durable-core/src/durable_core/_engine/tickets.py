@@ -106,7 +106,10 @@ class Ranking(Generic[E_contra]):
         failed: set[str] = set()
         if self._records.has_failures:
             failed = {keys.call_of(key) for key in self._records if key.startswith(_FAILURES)}
-        last = Rank(Source.LOADED, max(map(positions.get, parts, repeat(0))))
+        places = list(map(positions.get, parts, repeat(-1)))
+        last = Rank(Source.LOADED, max(places))
+        if min(places) >= 0 and not failed:
+            return last
         for part in parts:
             if part not in positions or part in failed:
                 last = max(last, self.of(part))

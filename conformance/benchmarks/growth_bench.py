@@ -1,0 +1,105 @@
+"""A store whose calls are counted, for the shapes of the growth benchmark."""
+
+import asyncio
+import inspect
+from collections import Counter, defaultdict
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager
+from datetime import timedelta
+from itertools import islice
+from typing import TypeAlias, cast
+
+from durable_core import Finished, Run, Store, Worker, result, start
+from durable_core.contract import Pass, Turn
+
+Body: TypeAlias = Callable[[Run], Awaitable[object]]
+Method: TypeAlias = Callable[..., Awaitable[object]]
+
+_CONCURRENT_CALLS = 20
+
+
+async def call_for_each(call: Callable[[int], Awaitable[object]], count: int) -> None:
+    """Calls a function with each number below `count`, some at a time."""
+    for first in range(0, count, _CONCURRENT_CALLS):
+        await asyncio.gather(*map(call, range(first, min(first + _CONCURRENT_CALLS, count))))
+
+
+class Bench:
+    """One run of a shape. `tag` makes its ids unique, and `note` is printed with its cost."""
+
+    def __init__(self, store: Store, tag: str) -> None:
+        self.store = store
+        self.tag = tag
+        self.note = ""
+        self.cost: defaultdict[str, float] = defaultdict(float)
+        self._answered = Counter[str]()  # calls of the store that have returned, by method
+        self._has_answer = asyncio.Event()
+        # running totals for each workflow, so that each record is measured only once
+        self._sizes: defaultdict[str, list[int]] = defaultdict(lambda: [0])
+        for part in store, store.checkpointer, store.scheduler:
+            for name, _ in inspect.getmembers(type(part), inspect.iscoroutinefunction):
+                if not name.startswith("_"):
+                    setattr(part, name, self._counted(name, getattr(part, name)))
+
+    def _counted(self, name: str, method: Method) -> Method:
+        async def counted(*args: object, **options: object) -> object:
+            self.cost["store"] += 1
+            answer = await method(*args, **options)
+            self._answered[name] += 1
+            if name == "begin":
+                for turn in cast("Sequence[Turn]", answer):
+                    self.cost["passes"] += 1
+                    self._count_records(turn.holder.workflow, turn.records or {}, 0)
+            elif name == "load":
+                skip = cast("int", options.get("skip", 0))
+                self._count_records(str(args[0]), cast("Mapping[str, object]", answer), skip)
+            elif name == "restart":
+                holder = cast("Pass", getattr(args[0], "holder", args[0]))
+                self._sizes.pop(holder.workflow, None)
+            elif name in ("finish", "pause"):
+                self._has_answer.set()
+            return answer
+
+        return counted
+
+    def _count_records(self, workflow: str, records: Mapping[str, object], skip: int) -> None:
+        sizes = self._sizes[workflow]
+        sizes.extend([sizes[-1]] * (skip + 1 - len(sizes)))
+        for key in islice(records, len(sizes) - 1 - skip, None):
+            sizes.append(sizes[-1] + len(key) + len(str(records[key])))
+        self.cost["records"] += len(records)
+        self.cost["kB"] += (sizes[skip + len(records)] - sizes[skip]) / 1000
+
+    def count_calls(self, calls: int = 1) -> None:
+        """Counts calls of the run that a workflow makes."""
+        self.cost["calls"] += calls
+
+    def id(self, body: Body, number: int = 0) -> str:
+        """Returns the id of a workflow."""
+        return f"{body.__name__}/{self.tag}/{number}"
+
+    def working(self, *bodies: Body) -> AbstractAsyncContextManager[None]:
+        """Runs a worker with the default settings while the block runs."""
+        return Worker(self.store).running({body.__name__: body for body in bodies})
+
+    async def start(self, body: Body, count: int = 1) -> None:
+        """Starts workflows whose inputs are their numbers."""
+        await call_for_each(lambda number: start(self.store, self.id(body, number), number), count)
+
+    async def until(self, method: str, count: int) -> None:
+        """Waits until the store has taken so many of `finish` or `pause`, without asking it."""
+        while self._answered[method] < count:
+            self._has_answer.clear()
+            await self._has_answer.wait()
+
+    async def expect(self, body: Body, value: object, number: int = 0) -> None:
+        """Waits for the end of a workflow, and checks its result."""
+        ended = await result(self.store, self.id(body, number), wait=timedelta(hours=1))
+        if ended != Finished(value):
+            raise AssertionError(f"expected {value!r}, got {ended!r}"[:300])
+
+    async def run_alone(self, body: Body, value: object, *children: Body) -> None:
+        """Runs one workflow to its end, and checks its result."""
+        async with self.working(body, *children):
+            await self.start(body)
+            await self.expect(body, value)
