@@ -17,6 +17,7 @@ import sys
 import threading
 import time
 import traceback
+from collections import deque
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from contextvars import Context, ContextVar, Token, copy_context
@@ -90,11 +91,14 @@ class BodyThread:
         self._workflow = run.workflow
         self._loop = asyncio.get_running_loop()
         self._thread: threading.Thread | None = None
-        self._posted: asyncio.Queue[_Call | _Outcome] = asyncio.Queue()
+        self._posted: deque[_Call | _Outcome] = deque()
+        # Not a queue or an event of asyncio: the engine takes a task that waits at one for idle.
+        self._wakeup: asyncio.Future[None] | None = None
         self._replies: SimpleQueue[_Outcome] = SimpleQueue()
         self._variables = _Variables()
         self._cancellation: asyncio.CancelledError | None = None  # for the thread's next call
-        self._deadline: float | None = None  # for the thread's end, once the pass is over
+        self._timer: asyncio.TimerHandle | None = None  # for the thread's end, after the pass
+        self._is_overdue = False
         self._is_abandoned = False
         self._late_calls = 0
 
@@ -127,7 +131,7 @@ class BodyThread:
 
     def _post(self, message: _Call | _Outcome) -> None:
         with suppress(RuntimeError):  # the event loop is closed, so the thread was left behind
-            self._loop.call_soon_threadsafe(self._posted.put_nowait, message)
+            self._loop.call_soon_threadsafe(self._deliver, message)
 
     # In the body's task
 
@@ -149,6 +153,8 @@ class BodyThread:
                 self._replies.put(outcome)
             self.ahead.catch_up()
         finally:
+            if self._timer is not None:
+                self._timer.cancel()
             self._is_abandoned = True
             self._replies.put(_Outcome(error=self._ended()))  # for a call that it has just posted
         if self._cancellation is not None:
@@ -157,19 +163,25 @@ class BodyThread:
 
     async def _receive(self) -> _Call | _Outcome:
         """Waits for the thread's next call or its end. Raises `Ended` if that takes too long."""
-        while self._deadline is None or self._loop.time() < self._deadline:
+        while not self._is_overdue:
+            if self._posted:
+                return self._posted.popleft()
+            self._wakeup = self._loop.create_future()
             try:
-                if self._deadline is None:
-                    return await self._posted.get()
-                async with asyncio.timeout_at(self._deadline):
-                    return await self._posted.get()
+                await self._wakeup
             except asyncio.CancelledError as cancellation:
                 self._cancellation = cancellation
                 self._begin_unwinding()
-            except TimeoutError:
-                break
         self._log_stuck()
         raise self._ended()
+
+    def _deliver(self, message: _Call | _Outcome) -> None:
+        self._posted.append(message)
+        self._wake()
+
+    def _wake(self) -> None:
+        if self._wakeup is not None and not self._wakeup.done():
+            self._wakeup.set_result(None)
 
     async def _make(self, call: _Call) -> _Outcome:
         if self._cancellation is not None:
@@ -187,8 +199,12 @@ class BodyThread:
             return _Outcome(error=error)
 
     def _begin_unwinding(self) -> None:
-        if self._deadline is None:
-            self._deadline = self._loop.time() + _UNWINDING
+        if self._timer is None:
+            self._timer = self._loop.call_later(_UNWINDING, self._expire)
+
+    def _expire(self) -> None:
+        self._is_overdue = True
+        self._wake()
 
     def _ended(self) -> Ended:
         return Ended(f"the pass of workflow {self._workflow!r} is over")

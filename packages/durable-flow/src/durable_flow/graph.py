@@ -42,25 +42,25 @@ class Node(Generic[T_co]):
 
     __slots__ = ("after", "arguments", "effect", "name")
     name: str
-    effect: Effect[..., T_co]
+    effect: Callable[..., object]
     arguments: tuple[object, ...]
     after: After
 
     @overload
-    def __init__(self, name: str, effect: Effect[[], T_co], /, *, after: After = ()) -> None: ...
+    def __init__(self, name: str, effect: Async[[], T_co], /, *, after: After = ()) -> None: ...
     @overload
     def __init__(
-        self, name: str, effect: Effect[[A], T_co], a: Of[A], /, *, after: After = ()
+        self, name: str, effect: Async[[A], T_co], a: Of[A], /, *, after: After = ()
     ) -> None: ...
     @overload
     def __init__(
-        self, name: str, effect: Effect[[A, B], T_co], a: Of[A], b: Of[B], /, *, after: After = ()
+        self, name: str, effect: Async[[A, B], T_co], a: Of[A], b: Of[B], /, *, after: After = ()
     ) -> None: ...
     @overload
     def __init__(
         self,
         name: str,
-        effect: Effect[[A, B, C], T_co],
+        effect: Async[[A, B, C], T_co],
         a: Of[A],
         b: Of[B],
         c: Of[C],
@@ -72,7 +72,7 @@ class Node(Generic[T_co]):
     def __init__(
         self,
         name: str,
-        effect: Effect[[A, B, C, D], T_co],
+        effect: Async[[A, B, C, D], T_co],
         a: Of[A],
         b: Of[B],
         c: Of[C],
@@ -85,13 +85,58 @@ class Node(Generic[T_co]):
     def __init__(
         self,
         name: str,
-        effect: Callable[[*tuple[A, ...]], Awaitable[T_co] | T_co],
+        effect: Callable[[*tuple[A, ...]], Awaitable[T_co]],
+        /,
+        *arguments: Of[A],
+        after: After = (),
+    ) -> None: ...
+    # The same for a plain function. mypy infers no result from a union of the two.
+    @overload
+    def __init__(self, name: str, effect: Callable[[], T_co], /, *, after: After = ()) -> None: ...
+    @overload
+    def __init__(
+        self, name: str, effect: Callable[[A], T_co], a: Of[A], /, *, after: After = ()
+    ) -> None: ...
+    @overload
+    def __init__(
+        self, name: str, effect: Callable[[A, B], T_co], a: Of[A], b: Of[B], /, *, after: After = ()
+    ) -> None: ...
+    @overload
+    def __init__(
+        self,
+        name: str,
+        effect: Callable[[A, B, C], T_co],
+        a: Of[A],
+        b: Of[B],
+        c: Of[C],
+        /,
+        *,
+        after: After = (),
+    ) -> None: ...
+    @overload
+    def __init__(
+        self,
+        name: str,
+        effect: Callable[[A, B, C, D], T_co],
+        a: Of[A],
+        b: Of[B],
+        c: Of[C],
+        d: Of[D],
+        /,
+        *,
+        after: After = (),
+    ) -> None: ...
+    @overload
+    def __init__(
+        self,
+        name: str,
+        effect: Callable[[*tuple[A, ...]], T_co],
         /,
         *arguments: Of[A],
         after: After = (),
     ) -> None: ...
     def __init__(
-        self, name: str, effect: Effect[..., T_co], /, *arguments: object, after: After = ()
+        self, name: str, effect: Callable[..., object], /, *arguments: object, after: After = ()
     ) -> None:
         self.name = name
         self.effect = effect
@@ -107,7 +152,7 @@ class Node(Generic[T_co]):
         return (*(argument for argument in self.arguments if _is_node(argument)), *self.after)
 
 
-Effect: TypeAlias = Callable[P, Awaitable[T] | T]
+Async: TypeAlias = Callable[P, Awaitable[T]]
 Of: TypeAlias = Node[A] | A
 After: TypeAlias = tuple[Node[object], ...]
 

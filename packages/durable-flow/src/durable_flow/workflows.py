@@ -136,10 +136,13 @@ class Workflow(Generic[Input_contra, Result_co]):
         return _as_parser(self._annotation(self._parameter.name))
 
     @cached_property
+    def _result_type(self) -> Callable[[object], object]:
+        return _as_parser(_without_again(self._annotation("return")))
+
+    @property
     def returns(self) -> Callable[[object], Result_co]:
         """The parser of its result: the return annotation without `Again`."""
-        parser = _as_parser(_without_again(self._annotation("return")))
-        return cast("Callable[[object], Result_co]", parser)  # by the overloads of `workflow`
+        return cast("Callable[[object], Result_co]", self._result_type)  # as `workflow` is typed
 
     def _annotation(self, parameter: str) -> object:
         try:
