@@ -49,3 +49,22 @@ def test_the_benchmark_of_postgres_prints_its_ratios() -> None:
         ).count("ratio")
         == 3
     )
+
+
+@pytest.mark.slow
+def test_the_comparison_prints_a_row_for_each_store_and_draws_a_chart(tmp_path) -> None:
+    chart = tmp_path / "chart.svg"
+    options = ["--rounds=1", "--scale=0.05", f"--chart={chart}"]
+    command = [sys.executable, "-m", "conformance.benchmarks.comparison", *options]
+    found = subprocess.check_output(command, text=True)
+    assert (found.count("| durable, "), found.count("| bare ")) == (3, 3)
+    assert chart.read_text().count("durable, Postgres") == 2
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("store", ["sqlite", "postgres", "redis"])
+def test_the_benchmark_of_waiting_workflows_prints_its_figures(store) -> None:
+    command = [sys.executable, "-m", "conformance.benchmarks.waiting", store, "--workflows=30"]
+    found = subprocess.check_output(command, text=True)
+    assert found.startswith("waiting: 30\n")
+    assert (found.count(" MB"), found.count(" ms")) == (2, 2)

@@ -1,0 +1,1 @@
+"""durable beside DBOS, Temporal and bare writes, each through its public API."""

@@ -1,0 +1,84 @@
+"""DBOS Transact on Postgres, with plain functions in threads.
+
+`run` calls the workflow directly, without a queue. Its queues poll every 50 ms instead of every
+second. Both favour it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import AsyncGenerator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import asynccontextmanager
+from queue import SimpleQueue
+
+from dbos import DBOS, DBOSClient
+
+from conformance.benchmarks.comparison.workloads import AT_ONCE, VALUE, System
+
+_began = SimpleQueue[float]()
+
+
+@DBOS.step()
+def step() -> dict[str, int]:
+    return VALUE
+
+
+@DBOS.step()
+def note_time() -> None:
+    _began.put(time.perf_counter())
+
+
+@DBOS.workflow()
+def steps(count: int) -> None:
+    for _ in range(count):
+        step()
+
+
+@DBOS.workflow(name="first")
+def first() -> None:
+    note_time()
+
+
+def _register(queue: str) -> None:
+    DBOS.register_queue(queue, worker_concurrency=AT_ONCE, polling_interval_sec=0.05)
+
+
+class Dbos:
+    def __init__(self, client: DBOSClient, threads: ThreadPoolExecutor) -> None:
+        self._client = client
+        self._threads = threads
+
+    async def run(self, count: int) -> None:
+        await asyncio.get_running_loop().run_in_executor(self._threads, steps, count)
+
+    async def first_step(self) -> float:
+        began = time.perf_counter()
+        self._enqueue("first")
+        return await asyncio.to_thread(_began.get, timeout=60) - began
+
+    async def backlog(self, count: int) -> float:
+        """Counts from the first step on, since it takes up to a second to notice a new queue."""
+        for _ in range(count):
+            self._enqueue("backlog")
+        await asyncio.to_thread(_register, "backlog")
+        times = await asyncio.to_thread(lambda: [_began.get(timeout=60) for _ in range(count)])
+        return times[-1] - times[0]
+
+    def _enqueue(self, queue: str) -> None:
+        self._client.enqueue({"workflow_name": "first", "queue_name": queue})
+
+
+@asynccontextmanager
+async def opened(url: str) -> AsyncGenerator[System]:
+    DBOS(config={"name": "comparison", "system_database_url": url, "log_level": "ERROR"})
+    await asyncio.to_thread(DBOS.launch)
+    await asyncio.to_thread(_register, "first")
+    client = DBOSClient(system_database_url=url)
+    try:
+        with ThreadPoolExecutor(AT_ONCE) as threads:
+            yield Dbos(client, threads)
+    finally:
+        client.destroy()
+        await asyncio.to_thread(DBOS.destroy)

@@ -1,0 +1,76 @@
+"""Temporal's development server on an SQLite file, which says nothing about a production cluster.
+
+Steps are ordinary activities. The workflow sandbox and the server's throttle on task polling are
+off, which favours it.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import AsyncGenerator
+from contextlib import asynccontextmanager
+from datetime import timedelta
+from shutil import which
+
+from temporalio import activity, workflow
+from temporalio.client import Client
+from temporalio.testing import WorkflowEnvironment
+from temporalio.worker import UnsandboxedWorkflowRunner, Worker
+
+from conformance.benchmarks.comparison.workloads import VALUE, System, new_id
+
+_SERVER_OPTIONS = [
+    *("--sqlite-pragma", "journal_mode=WAL", "--sqlite-pragma", "synchronous=FULL"),
+    *("--dynamic-config-value", "history.transferProcessorMaxPollRPS=10000"),
+]
+_began = list[float]()
+
+
+@activity.defn
+async def step() -> dict[str, int]:
+    _began.append(time.perf_counter())
+    return VALUE
+
+
+@workflow.defn
+class Steps:
+    @workflow.run
+    async def run(self, count: int) -> None:
+        for _ in range(count):
+            await workflow.execute_activity(step, start_to_close_timeout=timedelta(minutes=1))
+
+
+class Temporal:
+    def __init__(self, client: Client) -> None:
+        self._client = client
+
+    async def run(self, steps: int) -> None:
+        await self._client.execute_workflow(Steps.run, steps, id=new_id(), task_queue="steps")
+
+    async def first_step(self) -> float:
+        _began.clear()
+        began = time.perf_counter()
+        await self.run(1)
+        return _began[0] - began
+
+    async def backlog(self, count: int) -> None:
+        """It is not measured: the development server takes too long to queue it."""
+
+
+@asynccontextmanager
+async def opened(url: str) -> AsyncGenerator[System]:
+    environment = await WorkflowEnvironment.start_local(
+        dev_server_existing_path=which("temporal"),
+        dev_server_database_filename=url.removeprefix("sqlite:///"),
+        dev_server_log_level="error",
+        dev_server_extra_args=_SERVER_OPTIONS,
+    )
+    async with environment:
+        async with Worker(
+            environment.client,
+            task_queue="steps",
+            workflows=[Steps],
+            activities=[step],
+            workflow_runner=UnsandboxedWorkflowRunner(),
+        ):
+            yield Temporal(environment.client)

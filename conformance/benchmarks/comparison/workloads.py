@@ -1,0 +1,112 @@
+"""What every system is asked to do, and how that is measured."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import random
+import statistics
+import time
+import uuid
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import Protocol
+
+VALUE = {"ok": 1}  # what every step returns
+AT_ONCE = 50
+
+
+def new_id() -> str:
+    return uuid.uuid4().hex
+
+
+class System(Protocol):
+    """A system under test, with its client and its worker in this process."""
+
+    async def run(self, steps: int) -> None:
+        """Runs one workflow of so many steps, and waits for its result."""
+
+    async def first_step(self) -> float:
+        """Queues a workflow for an idle worker. Returns the seconds until its step runs."""
+        ...
+
+    async def backlog(self, count: int) -> float | None:
+        """Queues workflows of one step. Returns the seconds that a worker takes for them all."""
+
+
+@dataclass(frozen=True)
+class Workload:
+    """One figure: a rate, where more is better, or else milliseconds."""
+
+    title: str
+    is_rate: bool
+    measure: Callable[[System, float], Awaitable[float | None]]
+
+
+async def _median_ms(call: Callable[[], Awaitable[float]], repeats: float) -> float:
+    return 1e3 * statistics.median([await call() for _ in range(max(round(repeats), 1))])
+
+
+async def _timed(work: Awaitable[None]) -> float:
+    began = time.perf_counter()
+    await work
+    return time.perf_counter() - began
+
+
+async def _ten_steps(system: System, scale: float) -> float:
+    return await _median_ms(lambda: _timed(system.run(10)), 20 * scale)
+
+
+async def _hundred_steps(system: System, scale: float) -> float:
+    return await _median_ms(lambda: _timed(system.run(100)), 3 * scale)
+
+
+async def _throughput(system: System, scale: float) -> float:
+    """Counts the workflows that callers complete, each of which starts them for two seconds."""
+    completed = 0
+
+    async def caller(until: float) -> None:
+        nonlocal completed
+        while time.perf_counter() < until:
+            await system.run(5)
+            completed += 1
+
+    began = time.perf_counter()
+    async with asyncio.TaskGroup() as group:
+        for _ in range(AT_ONCE):
+            group.create_task(caller(began + 2 * scale))
+    return completed / (time.perf_counter() - began)
+
+
+async def _first_step(system: System, scale: float) -> float:
+    async def after_a_pause() -> float:
+        await asyncio.sleep(random.uniform(0.02, 0.08))  # out of step with any poll
+        return await system.first_step()
+
+    return await _median_ms(after_a_pause, 15 * scale)
+
+
+async def _backlog(system: System, scale: float) -> float | None:
+    count = round(1_000 * scale)
+    seconds = await system.backlog(count)
+    return None if seconds is None else count / seconds
+
+
+WORKLOADS = [
+    Workload("a workflow of 10 steps", False, _ten_steps),
+    Workload("a workflow of 100 steps", False, _hundred_steps),
+    Workload(f"workflows of 5 steps, {AT_ONCE} at once", True, _throughput),
+    Workload("from start to first step", False, _first_step),
+    Workload("a backlog of one-step workflows", True, _backlog),
+]
+
+
+async def measure(system: System, scale: float) -> dict[str, float | None]:
+    """Warms a system up, and returns the figure of each workload."""
+    await _throughput(system, 0.1 * scale)
+    await system.first_step()
+    figures = dict[str, float | None]()
+    for workload in WORKLOADS:
+        gc.collect()
+        figures[workload.title] = await workload.measure(system, scale)
+    return figures
