@@ -16,7 +16,7 @@ import pytest
 from redis.asyncio import Redis
 
 from durable_conformance.servers import RedisServer, ReplyError
-from durable_core.contract import Finished, Start
+from durable_core.contract import Finished, Slot, Start
 from durable_core.errors import EffectTorn
 from durable_redis import LuaEffect, RedisDurable, RedisScheduler, RedisStreamScheduler
 from durable_redis._scripts import script
@@ -77,7 +77,7 @@ async def test_keys_come_through_keys(
         *("prepare", "begin", "workflows", "recent", "counts", "workers", "sweep"),
         # the keys of tags, of priorities, and the names of queues
         *("tag", "tags_of", "start", "deliver_or_start", "find", "delete", "discard", "cancel"),
-        *("queues", "pause_queue", "give_up", "next_delivery"),
+        *("queues", "pause_queue", "give_up", "next_delivery", "exist"),
     }
     assert {name for name, _, keys in touched if keys} >= set(NAMES) - {
         "now",
@@ -206,6 +206,15 @@ async def _through_the_options(durable: RedisDurable) -> None:
     await durable.tag(holder, {"b": "2"})
     assert await durable.tags_of("tagged") == {"a": "1", "b": "2"}
     assert len(await durable.workflows(tags={"a": "1", "b": "2"}, contains="gg")) == 1
+    assert await durable.is_listed("tagged")
+    await durable.checkpointer.enter(holder, "limit", "s", most=1)
+    await durable.arrive("waiter", "input", 1)
+    waiter = await durable.checkpointer.claim("waiter", HOUR, HOUR)
+    assert waiter is not None
+    slots = [Slot("limit", "s", 1)]
+    assert await durable.acquire(waiter, slots, HOUR) is not None
+    await durable.vacate(holder, slots, HOUR)
+    await durable.limits()
     await durable.pause_queue("other")
     assert [one.queue for one in await durable.queues() if one.paused] == ["other"]
 

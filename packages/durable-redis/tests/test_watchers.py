@@ -116,6 +116,18 @@ async def test_readers_without_a_connection_share_a_read(
             assert not any(reader.done() for reader in readers[1:])
 
 
+async def test_readers_check_for_a_delete_in_one_script(durable, answered):
+    await start(durable, "started", 1)
+    await durable.scheduler.make_due("woken")
+    await durable.checkpointer.claim("held", HOUR, HOUR)
+    await start(durable, "deleted", 1)
+    await durable.delete("deleted")
+    names = ["started", "unknown", "woken", "held", "deleted"]
+    found = await asyncio.gather(*map(durable.is_listed, names))
+    assert found == [True, False, True, True, False]
+    assert answered["exist"] == 1
+
+
 async def test_concurrent_starts_and_reads_share_round_trips(own_redis, durable):
     """The server reads many of them at once, and so flushes its log once for them."""
 

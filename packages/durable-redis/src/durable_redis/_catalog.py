@@ -13,6 +13,7 @@ from durable_core.errors import Fenced
 from durable_core.keys import check_limit, check_moment, check_search, check_tags, check_workflow
 from durable_redis._coding import micros, micros_at, moment, number, parts, text
 from durable_redis._connection import Reply
+from durable_redis._existence import Existence
 from durable_redis._listed import listed, what_was_left
 from durable_redis._server import Server, nonce
 from durable_redis._tags import tag_changes, tag_prefixes, tags_in
@@ -41,6 +42,10 @@ class RedisCatalog:
 
     def __init__(self, server: Server, layout: Layout, retention: timedelta | None) -> None:
         self._server, self._layout, self._retention = server, layout, retention
+        self._existence = [
+            Existence(server, layout.of_partition(partition))
+            for partition in range(layout.partitions)
+        ]
 
     async def workflows(
         self,
@@ -109,6 +114,11 @@ class RedisCatalog:
                 break
             start, count = b"(" + reached, min(count * 4, _MOST)
         return page
+
+    async def is_listed(self, workflow: str, /) -> bool:
+        """Returns whether `workflows` shows a workflow. Concurrent calls share a script."""
+        check_workflow(workflow)
+        return await self._existence[self._layout.partition_of(workflow)].exists(workflow)
 
     async def tag(self, holder: Pass, tags: Mapping[str, str | None], /) -> None:
         """Sets tags of a workflow, and removes those whose value is `None`.

@@ -58,7 +58,7 @@ _LOOKING = frozenset({"begin", "next_delivery", "ended_since"})
 # Calls whose replies may be long. They use another connection, so that short calls do not wait for
 # them.
 _LONG = frozenset(
-    {"begin", "workflows", "find", "recent", "due", "counts", "ended", "workers", "queues"}
+    {"begin", "workflows", "find", "recent", "due", "counts", "ended", "workers", "queues", "exist"}
 )
 # What has to last when `replicas` or `flushed` is asked for. The others may be lost with a server:
 # a claim and a wakeup then come back by themselves.

@@ -23,8 +23,9 @@ if not found then
   add(ARGV[1], OUTCOME, ARGV[4], ' ' .. ARGV[2] .. ' ' .. claim[3])
 end
 release(C, ARGV[1], ARGV[2], '', '')
-if state_of(ARGV[1]) == ARGV[3] then
-  forget(ARGV[1], ARGV[3]) -- also when something has arrived since: a finished workflow does not run again
+local receipt, _, _, _, _, priority = state_of(ARGV[1])
+if receipt == ARGV[3] then
+  forget(ARGV[1], receipt, priority ~= '') -- also when something has arrived since: a finished workflow does not run again
 else
   set_apart(ARGV[1]) -- its wakeup is perhaps still there
 end

@@ -230,7 +230,10 @@ local function keep_delivery(workflow, receipt, lease)
   end
 end
 
-local function forget(workflow, receipt)
+local function forget(workflow, receipt, may_have_priority)
+  if may_have_priority then
+    redis.call('ZREM', priorities(), workflow)
+  end
   redis.call('HDEL', D, workflow)
   redis.call('HDEL', X, receipt)
   redis.call('ZREM', Z, workflow)
@@ -260,19 +263,19 @@ end
 
 -- Answers. [SCH-DONE-ANSWERS] [SCH-DONE-NEWER] [SCH-DONE-STALE] [SCH-DONE-CANCELLED]
 local function done(workflow, receipt)
-  local current, _, _, newer = state_of(workflow)
+  local current, _, _, newer, _, priority = state_of(workflow)
   if current == receipt and newer == '1' then
     wake_at(workflow, receipt, now, '1', '0')
   elseif current == receipt then
-    forget(workflow, receipt)
+    forget(workflow, receipt, priority ~= '')
   end
 end
 
 -- Answers, and gives the workflow up. [SCH-BURY-KEEPS] [SCH-BURY-CANCELLED] [SCH-BURY-STALE]
 local function give_up(workflow, receipt, reason)
-  local current, attempt, lapses, newer = state_of(workflow)
+  local current, attempt, lapses, newer, _, priority = state_of(workflow)
   if current == receipt then
-    forget(workflow, receipt)
+    forget(workflow, receipt, priority ~= '')
     set_state(workflow, '!', attempt, lapses, newer, clock, reason)
     redis.call('ZADD', B, clock, workflow)
     note_queue()
@@ -282,9 +285,8 @@ end
 -- Forgets the wakeup, whatever it is doing. [SCH-CANCEL-ALL]
 local function cancel(workflow)
   local receipt = state_of(workflow)
-  forget(workflow, receipt)
+  forget(workflow, receipt, true)
   redis.call('ZREM', Y, workflow)
-  redis.call('ZREM', priorities(), workflow)
   if receipt == '!' then
     redis.call('ZREM', B, workflow)
   end
