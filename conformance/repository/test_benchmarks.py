@@ -37,7 +37,7 @@ def test_the_questions_of_a_night_shift_are_asked_among_copies() -> None:
     ]
     found = subprocess.run(command, check=True, capture_output=True, text=True).stdout
     assert found.count("in the command") == 10
-    assert "13 workflows run again" in found
+    assert "retried 13 workflows" in found
 
 
 @pytest.mark.slow

@@ -1,17 +1,19 @@
 """The console in a real browser."""
 
 import asyncio
+import os
 import signal
 import socket
 import subprocess
 import sys
 import threading
 from collections.abc import Coroutine, Generator
-from contextlib import contextmanager
+from contextlib import AsyncExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
 
+import busy_shop
 import pytest
 import uvicorn
 
@@ -96,7 +98,7 @@ def test_a_page_follows_the_store_and_an_answer_is_typed_into_it(browser: Browse
     """
     with served() as shop:
         browser.open(f"{shop.url}/overview")
-        assert browser.text("h1") == "3 workflows need you"
+        assert browser.text("h1") == "3 workflows need attention"
         assert browser.text(FINISHED) == "11"
         shop.settle()
         browser.wait_for(FINISHED, "12")
@@ -146,16 +148,16 @@ def test_an_open_page_shows_that_a_worker_died_and_another_one_went_on(
         browser.open(f"{address}workflow?id=report/1")
         assert "due" in browser.text(".lead")
         with process(little_shop.__file__, url, "first") as first:
-            browser.wait_for(".lead", "running on first")
-            browser.wait_for(".chart", "at work")
+            browser.wait_for(".lead", "running in step joined for")
+            browser.wait_for(".chart", "joined")
             browser.click("#row-step-books%20closed summary".replace("%", "\\%"))
             first.send_signal(signal.SIGKILL)
             first.wait()
         with process(little_shop.__file__, url, "second"):
-            browser.wait_for(".lead", "running on second")
+            browser.wait_for(".lead", "on second")
             flag.unlink()
             browser.wait_for(".lead", "finished")
-        browser.wait_for(".lead", "1 pass was cut short")
+        browser.wait_for(".lead", "1 pass was interrupted")
         assert "second" in browser.text(".ruler")
         assert browser.text("details[open] .value") == "all", "what a person has opened stays open"
         assert browser.complaints() == []
@@ -197,4 +199,86 @@ def test_five_thousand_steps_a_keyboard_and_a_phone(browser: Browser) -> None:
                 break
         browser.press(ENTER)
         browser.wait_for("details[open] .value", "invoices/1.pdf")
+        assert browser.complaints() == []
+
+
+@pytest.mark.slow
+def test_the_management_views_fit_every_window(browser: Browser) -> None:
+    """With DURABLE_SCREENSHOTS set to a folder, it leaves a picture of each there."""
+    views = {
+        "overview": ("overview", "The queue gpu has no worker"),
+        "search": ("list?contains=video", "in step render for"),
+        "start": ("start", "Start a workflow"),
+        "bulk": ("bulk?action=delete&state=failed", "Delete 6 workflows"),
+        "jobs": ("jobs", "Done: retried 1 workflow"),
+        "parent": ("workflow?id=order/1", "2 waiting, 1 finished"),
+        "tree": ("tree?id=order/1", "3 descendants"),
+        "running": ("workflow?id=video/1", "in step render for"),
+        "limited": ("workflow?id=video/2", "rate limit in step render"),
+        "schedules": ("schedules", "Europe/Berlin"),
+        "queues": ("queues", "1 queue has no worker"),
+        "limits": ("limits", "1 slot taken"),
+    }
+    folder = os.environ.get("DURABLE_SCREENSHOTS")
+    with served() as shop:
+        shop.settle()
+        shop.do(busy_shop.fill(shop.store))
+        rendering = AsyncExitStack()
+        shop.do(rendering.enter_async_context(busy_shop.rendering(shop.store)))
+        try:
+            browser.open(f"{shop.url}/bulk?action=retry&prefix=sync/")
+            browser.click("form button")
+            browser.wait_for("main", "Done")
+            for scheme in ("light", "dark"):
+                for width in (390, 1_200):
+                    browser.look(width, 700, scheme)
+                    for name, (path, text) in views.items():
+                        browser.open(f"{shop.url}/{path}")
+                        assert text in browser.text("main")
+                        fits = "return document.documentElement.scrollWidth <= innerWidth"
+                        assert browser.run(fits), (name, width)
+                        if folder:
+                            browser.picture(Path(folder, f"{name}-{scheme}-{width}.png"))
+        finally:
+            shop.do(rendering.aclose())
+        assert browser.complaints() == []
+
+
+@pytest.mark.slow
+def test_an_operator_starts_finds_and_deletes_and_pauses(browser: Browser) -> None:
+    with served() as shop:
+        shop.settle()
+        shop.do(busy_shop.fill(shop.store))
+        browser.look(1_200, 900, "light")
+        browser.open(f"{shop.url}/list")
+        browser.click(".titled a")
+        browser.wait_for("h1", "Start a workflow")
+        browser.type("[name=workflow]", "note/new")
+        browser.type("[name=value]", "{'seats': 2}")
+        browser.type("[name=tag]", f"batch=7{ENTER}")
+        browser.wait_for(".halves", '{"seats": 2}')
+        browser.click(".tags a")
+        browser.wait_for(".workflows", "note/new")
+        browser.click(".bulk a[href*=delete]")
+        browser.wait_for("h1", "Delete 1 workflow (1 due)?")
+        browser.click("form button")
+        browser.wait_for("main", "Done: deleted 1 workflow")
+
+        browser.open(f"{shop.url}/queues")
+        browser.click("#queue-gpu button")
+        browser.wait_for("#queue-gpu", "paused")
+        browser.click("#queue-gpu button")
+        browser.wait_for("#queue-gpu", "no worker")
+
+        browser.open(f"{shop.url}/schedules")
+        browser.click("[action=pause-schedule] button")
+        browser.wait_for(".entry h2", "paused")
+        browser.click("[action=trigger-schedule] button")
+        browser.wait_for(".lead", "The run is requested")
+        browser.click(".entry summary")
+        browser.type("[name=since]", "2020-01-01")
+        browser.type("[name=until]", f"2020-06-01{ENTER}")
+        browser.wait_for(".lead", "The backfill is requested")
+        shop.do(Worker(shop.store).settle(busy_shop.BODIES))
+        assert len(shop.do(shop.store.workflows(prefix="report/"))) == 3
         assert browser.complaints() == []

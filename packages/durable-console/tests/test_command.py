@@ -35,10 +35,10 @@ def test_the_questions_of_a_night_shift_each_have_one_command(shop: str) -> None
     assert "3      invoice  new  " in durable(shop, "list", "--group", "--since", "1h").output
     assert "3  failed" in durable(shop, "stats").output
     examined = durable(shop, "doctor").output
-    assert "what it acknowledged survives a power cut" in examined
+    assert "acknowledged writes survive a power cut" in examined
     assert "failover" not in examined, "no other server can take over a file"
     assert re.search(
-        r"^ +note  2 workflows wait for an answer: `durable list --asking` shows which$",
+        r"^ +note  2 workflows wait for a signal: `durable list --asking` shows which$",
         examined,
         re.M,
     )
@@ -79,7 +79,7 @@ def test_a_workflow_of_another_queue_is_not_said_to_run_again(tmp_path: Path) ->
         assert refused.exit_code == 1
         assert "gpu/0 is in the queue gpu: start the command with --queue gpu" in refused.output
     assert "101  due" in durable(url, "stats").output
-    assert "1 workflow runs again" in durable(url, "revive", "gpu/0", "--queue", "gpu").output
+    assert "retried 1 workflow" in durable(url, "revive", "gpu/0", "--queue", "gpu").output
     assert "102  due" in durable(url, "stats").output
 
 
@@ -101,16 +101,16 @@ def test_a_step_that_waits_for_its_next_attempt_runs_now(tmp_path: Path) -> None
     asyncio.run(work())  # which finds that it is too early
     assert "last failure" not in durable(url, "show", "quote/1").output
     prices.append(900)
-    assert "1 workflow runs again" in durable(url, "revive", "quote/1").output
+    assert "retried 1 workflow" in durable(url, "revive", "quote/1").output
     asyncio.run(work())
     assert "result  900" in durable(url, "show", "quote/1").output
 
 
 def test_what_failed_for_one_reason_runs_again(shop: str) -> None:
     refused = durable(shop, "revive", "--reason", "mailbox", "--since", "1h", answer="n\n")
-    assert (refused.exit_code, "Run 3 workflows again?" in refused.output) == (1, True)
+    assert (refused.exit_code, "Retry 3 workflows (3 failed)?" in refused.output) == (1, True)
     revived = durable(shop, "revive", "--reason", "customer-3@", "--yes")
-    assert "1 workflow runs again" in revived.output
+    assert "retried 1 workflow" in revived.output
     assert "has not failed" in durable(shop, "revive", "invoice/3").output
     assert durable(shop, "revive").exit_code == 2
 
@@ -142,7 +142,7 @@ def test_what_failed_says_in_which_step_and_need_not_wait_for_its_next_attempt(
     assert re.search(r"^price .* failed$", shown, re.M)
     assert re.search(r"^failed .* in step 'price': KeyError: 'piano'$", shown, re.M)
     prices["piano"] = 900
-    assert "1 workflow runs again" in durable(url, "revive", "--reason", "KeyError", "--yes").output
+    assert "retried 1 workflow" in durable(url, "revive", "--reason", "KeyError", "--yes").output
     asyncio.run(work())
     assert "result  900" in durable(url, "show", "quote/1").output
 
@@ -199,7 +199,7 @@ def test_who_follows_a_workflow_reads_words_and_not_the_keys_of_records(tmp_path
         "input",
         "asked: attempt 1 failed",
         "asked",
-        "agreed has time until",
+        "agreed waits until",
         "agreed",
         "result",
     ]
@@ -224,7 +224,7 @@ def test_programs_get_json(shop: str) -> None:
     assert {
         json.loads(line)["verdict"]
         for line in durable(shop, "doctor", "--json").output.splitlines()
-    } <= {"good", "note"}
+    } <= {"good", "note", "unknown"}
     assert json.loads(durable(shop, "stats", "--json").output)["counts"]["waiting"] == 1
 
 
@@ -244,7 +244,10 @@ def test_no_escape_sequence_gets_through_to_the_terminal(shop: str) -> None:
     [
         (["show", "invoice/33"], "there is no workflow invoice/33\n"),
         (["show", "refund/88"], "there is no workflow refund/88, but there is refund/8841\n"),
-        (["list", "--since", "soon"], "'soon' is no time: write 14:00, 30d, 2h or 2026-12-01\n"),
+        (
+            ["list", "--since", "soon"],
+            "'soon' is not a time: write 14:00, 30d, 2h, yesterday or 2026-12-01\n",
+        ),
         (
             ["answer", "contract/lena", "signed", "yes"],
             "'yes' is not JSON: write true, or put text into quotation marks\n",
@@ -256,7 +259,7 @@ def test_no_escape_sequence_gets_through_to_the_terminal(shop: str) -> None:
         (["answer", "contract/lena", "paid", "true"], "waits for"),
         (
             ["delete", "contract/lena"],
-            "nobody answered, and nothing was changed: --yes does it without the question\n",
+            "not confirmed, and nothing was changed: pass --yes to skip the question\n",
         ),
         (["stats", "--store", "sqlite:///no-such.db"], "no-such.db' does not exist\n"),
         (["stats", "--store", "mysql://shop"], "no store for mysql:// is installed"),
@@ -306,7 +309,7 @@ def test_what_is_at_work_says_for_how_long(tmp_path: Path) -> None:
             assert await store.begin(timedelta(0), timedelta(hours=1))
 
     asyncio.run(take())
-    assert re.search(r"^at work +[\d.]+ m?s so far", durable(url, "show", "order/1").output, re.M)
+    assert re.search(r"^running +[\d.]+ m?s so far", durable(url, "show", "order/1").output, re.M)
 
 
 def test_what_waits_for_an_answer_says_how_to_give_one(shop: str) -> None:
@@ -370,8 +373,8 @@ def test_one_answers_cancels_and_deletes(shop: str) -> None:
     assert durable(shop, "cancel", "subscription/ada", answer="n\n").exit_code == 1
     assert '"cancel:"' not in durable(shop, "show", "subscription/ada", "--json").output
     assert durable(shop, "cancel", "subscription/ada", "--reason", "moved", "--yes").exit_code == 0
-    assert durable(shop, "delete", "invoice/2", answer="y\n").output.endswith("forgot 4 records\n")
-    assert "forgot 0 workflows" in durable(shop, "sweep", "--older", "30d", "--yes").output
+    assert durable(shop, "delete", "invoice/2", answer="y\n").output.endswith("deleted 4 records\n")
+    assert "deleted 0 workflows" in durable(shop, "sweep", "--older", "30d", "--yes").output
 
 
 def test_the_store_may_be_named_before_the_command_as_well(shop: str) -> None:
@@ -388,7 +391,7 @@ def test_a_redis_that_keeps_nothing_or_throws_away_is_told_with_what_to_set() ->
         said = durable(forgetful.url, "doctor")
         assert (said.exit_code, said.output.count("may be lost in ")) == (1, 3)
         assert (
-            "bad  what it acknowledged may be lost in a power cut: set appendonly to yes"
+            "bad  acknowledged writes may be lost in a power cut: set appendonly to yes"
             in said.output
         )
     with or_say_so(servers.redis(maxmemory="50mb", maxmemory_policy="allkeys-lru")) as evicting:
@@ -409,6 +412,6 @@ def test_the_other_stores_answer_the_same(server: str, request: pytest.FixtureRe
     )
     assert "3  failed" in durable(url, "stats").output
     assert "opened" in durable(url, "doctor").output
-    assert "3 workflows run again" in durable(url, "revive", "--reason", "mailbox", "--yes").output
+    assert "retried 3 workflows" in durable(url, "revive", "--reason", "mailbox", "--yes").output
     assert durable(url, "answer", "contract/lena", "signed", "true").output == "answered\n"
     assert durable(url, "cancel", "subscription/ada", "--yes").exit_code == 0

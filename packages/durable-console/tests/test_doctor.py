@@ -18,12 +18,12 @@ async def test_it_tells_which_versions_of_a_program_work() -> None:
     clock.advance(timedelta(minutes=2))
     for name in ("web-1@2.4", "web-2@2.4", "nameless"):
         await store.begin(NOW, LONG, worker=name)
-    assert Finding(
-        "good", "2 workers of version 2.4, heard of in the last minutes"
-    ) in await examined(store)
+    assert Finding("good", "2 workers of version 2.4, seen in the last minutes") in await examined(
+        store
+    )
     await store.begin(NOW, LONG, worker="web-3@2.3")
     assert Finding(
-        "note", "1 worker of version 2.3, 2 workers of version 2.4, heard of in the last minutes"
+        "note", "1 worker of version 2.3, 2 workers of version 2.4, seen in the last minutes"
     ) in await examined(store)
 
 
@@ -34,7 +34,7 @@ async def test_what_nobody_takes_is_bad() -> None:
         await store.arrive(workflow, "input", 1)
         clock.advance(timedelta(minutes=3))
     said = (
-        "order/2 should have run 6 min ago, and 2 workflows are due; 0 workers heard of in the "
+        "order/2 should have run 6 min ago, and 2 workflows are due; 0 workers seen in the "
         "last five minutes"
     )
     assert Finding("bad", said) in await examined(store)
@@ -43,7 +43,7 @@ async def test_what_nobody_takes_is_bad() -> None:
 async def test_work_without_a_worker_is_bad_from_the_beginning() -> None:
     store = MemoryDurable(clock=ManualClock())
     await start(store, "order/1")
-    said = "1 workflow is due, and no worker runs; 0 workers heard of in the last five minutes"
+    said = "1 workflow is due, and no worker runs; 0 workers seen in the last five minutes"
     assert Finding("bad", said) in await examined(store)
 
 
@@ -53,8 +53,8 @@ async def test_a_name_that_no_worker_has_is_not_all_well() -> None:
     await start(store, "order/1")
     await Worker(store).settle({"ordr": order})
     said = (
-        "nothing is late; 1 workflow is tried again: `durable list --stuck` says why; 1 worker "
-        "heard of in the last five minutes"
+        "nothing is late; 1 workflow is retrying: `durable list --stuck` shows why; 1 worker "
+        "seen in the last five minutes"
     )
     assert Finding("note", said) in await examined(store)
 

@@ -2,7 +2,8 @@ from datetime import UTC, datetime, timedelta, timezone
 
 import pytest
 
-from durable_console._service import formatting
+from durable_console._service import causes, formatting
+from durable_flow.inputs import parse_time
 
 NOW = datetime(2026, 12, 17, 13, 30, tzinfo=UTC)
 
@@ -41,10 +42,10 @@ def test_what_cannot_be_seen_is_spelled_out(text: str) -> None:
 
 
 def test_a_moment_in_the_past_can_be_written_in_many_ways() -> None:
-    assert formatting.moment_of("30d", NOW) == NOW - timedelta(days=30)
-    assert formatting.moment_of("1.5 h", NOW) == NOW - timedelta(minutes=90)
-    assert formatting.moment_of("2026-12-01T00:00+00:00", NOW) == datetime(2026, 12, 1, tzinfo=UTC)
-    at = formatting.moment_of("14:00", NOW)
+    assert parse_time("30d", NOW) == NOW - timedelta(days=30)
+    assert parse_time("1.5 h", NOW) == NOW - timedelta(minutes=90)
+    assert parse_time("2026-12-01T00:00+00:00", NOW) == datetime(2026, 12, 1, tzinfo=UTC)
+    at = parse_time("14:00", NOW)
     assert at.astimezone().hour == 14
     assert timedelta(0) <= NOW - at < timedelta(days=1)
 
@@ -52,7 +53,7 @@ def test_a_moment_in_the_past_can_be_written_in_many_ways() -> None:
 @pytest.mark.parametrize("text", ["", "25:00", "soon", "-3d", "2026-13-01"])
 def test_what_is_no_time_is_refused_with_examples(text: str) -> None:
     with pytest.raises(ValueError, match="write 14:00, 30d, 2h"):
-        formatting.moment_of(text, NOW)
+        parse_time(text, NOW)
 
 
 @pytest.mark.parametrize(
@@ -70,7 +71,7 @@ def test_what_is_no_time_is_refused_with_examples(text: str) -> None:
 def test_failures_that_differ_in_numbers_and_ids_have_one_pattern(
     reason: str, pattern: str
 ) -> None:
-    assert formatting.pattern(reason) == pattern
+    assert causes.pattern(reason) == pattern
 
 
 def test_a_moment_is_shown_in_the_zone_of_whoever_reads_it() -> None:
@@ -81,3 +82,26 @@ def test_a_moment_is_shown_in_the_zone_of_whoever_reads_it() -> None:
         "23:30",
         "Tue 00:30",
     ]
+
+
+@pytest.mark.parametrize(
+    ("reasons", "groups"),
+    [
+        ([f"HTTPError: HTTP {status} for order 7" for status in (401, 429, 503)], 3),
+        (
+            [
+                f"Error: Client error '{one}' for url"
+                for one in ("401 Unauthorized", "404 Not Found")
+            ],
+            2,
+        ),
+        ([f"HTTPError: {status} Client Error: for url" for status in (401, 429)], 2),
+        ([f"Late: order {number} is late" for number in (401, 429)], 1),
+        ([f"no customer {name} in the book" for name in ("Ann Lee", "Bob", "'cleo'")], 1),
+        ([f"no customer {name}" for name in ("ann", "bob", "cleo", "dan")], 1),
+        (["smtp is down", "dns is down"], 2),
+        ([f"AttributeError: 'Order' has no attribute '{name}'" for name in ("iban", "bic")], 2),
+    ],
+)
+def test_a_cause_keeps_a_status_and_drops_a_name(reasons, groups) -> None:
+    assert len(set(causes.causes(reasons).values())) == groups

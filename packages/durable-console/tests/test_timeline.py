@@ -6,6 +6,7 @@ from datetime import timedelta
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_console._service import queries
+from durable_console._service.search import WorkflowFilter
 from durable_console._service.timeline import Timeline, build_timeline
 from durable_console.cli import tables
 from durable_console.web.axis import Axis
@@ -176,7 +177,9 @@ async def test_children_and_a_cancellation_are_told_on_both_sides() -> None:
         ("child", "page/1", None)
     ]
     assert (await told(store, "page/1")).parent == "book/1"
-    assert [one.workflow for one in await queries.stuck(store, limit=1)] == ["page/1"]
+    assert [one.workflow for one in (await WorkflowFilter().stuck(store, 1)).workflows] == [
+        "page/1"
+    ]
     now, waiting = await store.scheduler.now(), await store.workflows(state="waiting")
     assert [tables.doing(one, now) for one in waiting] == ["for the end of page", "for read"]
     shown = tables.workflow(waiting[0], await told(store, "book/1"), None, now, values=False)

@@ -105,18 +105,18 @@ async def test_every_answer_tells_the_browser_to_allow_little(
 async def test_the_first_line_says_whether_anybody_has_to_get_up(
     site: ASGIApp, store: MemoryDurable
 ) -> None:
-    assert "3 workflows need you" in (await ask(site, "/overview")).text
+    assert "3 workflows need attention" in (await ask(site, "/overview")).text
     for workflow in ("invoice/3", "invoice/6", "invoice/9"):
         await store.delete(workflow)
     page = (await ask(site, "/overview")).text
-    assert re.search(r"<h1>2 workflows wait for an answer</h1>", page), (
+    assert re.search(r"<h1>2 workflows wait for a signal</h1>", page), (
         "no fault, so there is no sign of alarm"
     )
-    assert "1 is tried again</a>" in page
+    assert "1 is retrying</a>" in page
     for workflow in ("contract/lena", "refund/8841"):
         assert workflow in page.partition("The last hour")[0]
         await store.delete(workflow)
-    assert "<h1>Nothing needs you</h1>" in (await ask(site, "/overview")).text
+    assert "<h1>Nothing needs attention</h1>" in (await ask(site, "/overview")).text
 
 
 async def test_an_answer_that_is_waited_for_is_seen_behind_hundreds_that_sleep(
@@ -131,7 +131,7 @@ async def test_an_answer_that_is_waited_for_is_seen_behind_hundreds_that_sleep(
     await Worker(store).settle({"nap": nap})
     asking = await queries.asking(store, await store.counts())
     assert [one.workflow for one in asking.workflows] == ["contract/lena", "refund/8841"]
-    assert str(asking) == "at least 2 workflows wait for an answer"
+    assert str(asking) == "at least 2 workflows wait for a signal"
 
 
 async def test_nobody_is_told_that_none_waits_where_not_all_were_looked_at(
@@ -149,11 +149,11 @@ async def test_nobody_is_told_that_none_waits_where_not_all_were_looked_at(
 
     await Worker(store).settle({"nap": nap})
     page = re.sub("<[^>]*>", "", (await ask(site, "/overview")).text)
-    assert "Nothing needs you" not in page
-    assert "some workflows may wait for an answer: durable list --asking says which" in page
+    assert "Nothing needs attention" not in page
+    assert "some workflows may wait for a signal: durable list --asking shows which" in page
     every = await queries.asking(store, await store.counts(), "nap/", all_of_them=True)
     assert (str(every), every.workflows[0].workflow) == (
-        "1 workflow waits for an answer",
+        "1 workflow waits for a signal",
         "nap/249",
     )
 
@@ -204,7 +204,7 @@ async def test_what_was_cancelled_is_not_called_finished(
     store: MemoryDurable, site: ASGIApp
 ) -> None:
     await cancel(store, "contract/lena", "Lena moved")
-    assert "asked to end" in (await ask(site, "/workflow?id=contract/lena")).text
+    assert "cancellation requested" in (await ask(site, "/workflow?id=contract/lena")).text
     await Worker(store).settle(BODIES)
     page = re.sub("<[^>]*>", "", (await ask(site, "/workflow?id=contract/lena")).text)
     assert re.search(r"cancelled \w+: Lena moved", page)
@@ -271,7 +271,7 @@ async def test_an_answer_form_asks_for_the_type_that_the_workflow_waits_for(
         "false",
     ]
     assert "as JSON" not in asked
-    assert "Others were answered" not in asked
+    assert "Earlier answers" not in asked
     await ask(site, "/answer", {"workflow": "review/1", "key": "good", "value": "true"})
     await Worker(store).settle({"review": review})
     await ask(site, "/answer", {"workflow": "review/1", "key": "why", "value": "12 of 12"})
@@ -296,13 +296,13 @@ async def test_what_nobody_answered_in_time_is_no_answer_of_others() -> None:
     await Worker(store).settle({"hire": hire})
     clock.advance(timedelta(days=1))
     assert (
-        "Its time is over"
+        "The wait has timed out"
         in (await ask(console(store, may_write=True), "/workflow?id=hire/3")).text
     )
     await store.arrive("hire/2", "input", None)
     await Worker(store).settle({"hire": lambda run: run.awaiting("agreed", bool)})
     assert (
-        "Others were answered"
+        "Earlier answers"
         not in (await ask(console(store, may_write=True), "/workflow?id=hire/2")).text
     )
 
@@ -456,7 +456,7 @@ async def test_what_broke_since_a_time_is_one_link_and_only_that_runs_again() ->
         "invoice/30",
         "invoice/33",
     }
-    assert "is no time" in (await ask(site, "/failed?since=soon")).text
+    assert "is not a time" in (await ask(site, "/failed?since=soon")).text
 
 
 async def test_what_waits_too_long_for_a_worker_is_seen_among_many() -> None:
@@ -468,9 +468,9 @@ async def test_what_waits_too_long_for_a_worker_is_seen_among_many() -> None:
         await store.arrive(f"a/{number}", "input", 1)
     await store.begin(timedelta(0), timedelta(minutes=1), worker="busy")  # takes the late one
     await store.arrive("z/later", "input", 1)
-    assert "Nothing needs you" in (await ask(console(store), "/overview")).text
+    assert "Nothing needs attention" in (await ask(console(store), "/overview")).text
     clock.advance(timedelta(seconds=61))
-    assert "62 workflows need you" in (await ask(console(store), "/overview")).text
+    assert "62 workflows need attention" in (await ask(console(store), "/overview")).text
 
 
 async def test_a_page_shows_what_steps_tell_and_reads_it_once(
@@ -494,8 +494,9 @@ async def test_a_page_shows_what_steps_tell_and_reads_it_once(
 
 async def test_the_list_can_begin_at_a_time(store: MemoryDurable, site: ASGIApp) -> None:
     assert "invoice/1" in (await ask(site, "/list?before=0s")).text
-    assert "None" in (await ask(site, "/list?before=1h")).text
-    assert (await ask(site, "/list?before=1h&prefix=invoice")).status == 400
+    assert "No workflow matches" in (await ask(site, "/list?before=1h")).text
+    assert "invoice/1" not in (await ask(site, "/list?before=1h&prefix=invoice")).text
+    assert "invoice/1" in (await ask(site, "/list?before=0s&prefix=invoice")).text
 
 
 async def test_a_fork_goes_on_from_before_a_step(site: ASGIApp, store: MemoryDurable) -> None:
@@ -510,7 +511,7 @@ async def test_without_write_nothing_can_be_changed(store: MemoryDurable) -> Non
     assert (refused.status, "--write" in refused.text) == (403, True)
     page = (await ask(site, "/workflow?id=refund/8841")).text
     assert "<form method=" not in page
-    assert "To answer here, start the console with <code>--write</code>" in page
+    assert "To send it here, start the console with <code>--write</code>" in page
 
 
 @pytest.mark.parametrize(
@@ -539,9 +540,9 @@ async def test_beyond_this_machine_a_token_is_needed(store: MemoryDurable) -> No
     assert (await ask(site, "/overview?token=wrong", host="shop.example")).status == 401
     let_in = await ask(site, "/overview?token=secret", host="shop.example")
     assert let_in.headers["location"] == "./overview"
-    assert {"HttpOnly", "SameSite=strict"} <= set(let_in.headers["set-cookie"].split("; "))
+    assert {"HttpOnly", "SameSite=lax"} <= set(let_in.headers["set-cookie"].split("; "))
     elsewhere = await ask(site, "/https:evil.example?token=secret", host="shop.example")
-    assert elsewhere.headers["location"] == "./https:evil.example", (
+    assert elsewhere.headers["location"] == "./https%3Aevil.example", (
         "a page of this console, and not another site"
     )
     cookie = let_in.headers["set-cookie"].partition(";")[0]

@@ -1,18 +1,19 @@
-"""Whether a store keeps what it acknowledges, and whether it answers quickly enough."""
+"""The checks of `durable doctor`: durability, settings, latency and backlog."""
 
 from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from statistics import median
-from typing import Literal, TypeAlias
+from typing import Literal, Protocol, TypeAlias, runtime_checkable
 
-from durable_console._service import formatting, queries
+from durable_console._service import formatting, queries, queues
+from durable_console._service.search import WorkflowFilter
 from durable_core import Store
-from durable_core.contract import State, Word, WorkerSeen
+from durable_core.contract import Queues, State, Word, WorkerSeen
 
 Verdict: TypeAlias = Literal["good", "note", "bad", "unknown"]
 
@@ -30,32 +31,49 @@ _REMEDIES = {
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """One thing that was looked at, and what to do where it is bad."""
+    """The result of one check, and what to do if it is bad."""
 
     verdict: Verdict
     said: str
 
 
-async def examined(store: Store) -> list[Finding]:
+@runtime_checkable
+class Diagnosable(Protocol):
+    """A store that checks its own server's settings for `durable doctor`. Optional."""
+
+    async def diagnose(
+        self,
+    ) -> Sequence[tuple[Literal["good", "warning", "bad", "unknown"], str]]:
+        """Returns a verdict and a sentence for each check, and writes nothing.
+
+        What the store may not see is "unknown". The doctor prints a "warning" as a "note".
+        """
+        ...
+
+
+async def examined(store: Store, *, queue: str = "") -> list[Finding]:
     """Checks a store as it is configured now.
 
-    The store is open, so its schema fits and its isolation and eviction settings are safe.
-    Otherwise it would have refused to open.
+    Args:
+        store: An open store with a catalog.
+        queue: The queue that the store was opened for, to check only that queue's backlog.
+
+    Returns:
+        The findings, in no particular order.
     """
     described = await store.describe()
     workers = await store.workers()
-    counts = await store.counts()
+    counts = await queues.counts(store, queue)
     remedy = _REMEDIES.get(described.product, "see the settings in the store's documentation")
+    reports = [one for one in await queues.reports_if_any(store) if queue in ("", one.queue)]
     found = [
-        Finding(
-            "good",
-            f"{described.product} {described.version} opened: schema, isolation and eviction are "
-            "as they have to be",
-        ),
+        Finding("good", f"{described.product} {described.version} opened, and its schema fits"),
+        *await _diagnose(store),
         _check_durability(described.survives_kill, "the crash of its process", remedy),
         _check_durability(described.survives_power_cut, "a power cut", remedy),
         *await _check_latency_and_clock(store),
-        await _check_backlog(store, workers, counts),
+        *_check_queues(store, reports),
+        await _check_backlog(store, queue, reports, workers, counts),
         *_check_versions(workers, await store.scheduler.now()),
     ]
     if described.product != "SQLite":  # no other server can take over a file
@@ -63,9 +81,36 @@ async def examined(store: Store) -> list[Finding]:
         found.append(
             _check_durability(described.survives_failover, "a failover", elsewhere, lost="note")
         )
-    if (asking := await queries.asking(store, counts)).workflows or not asking.are_all:
+    if queue:
+        in_queue = await WorkflowFilter(queue=queue, asking=True).all(store)
+        asking = queries.Asking(in_queue, are_all=True)
+    else:
+        asking = await queries.asking(store, counts)
+    if asking.workflows or not asking.are_all:
         found.append(Finding("note", f"{asking}: `durable list --asking` shows which"))
     return found
+
+
+async def _diagnose(store: Store) -> list[Finding]:
+    if not isinstance(store, Diagnosable):
+        return [Finding("unknown", "the server's settings: this store has no diagnose() method")]
+    try:
+        checks = await store.diagnose()
+    except Exception as error:  # the other checks still count
+        return [Finding("unknown", f"the server's settings: {type(error).__name__}: {error}")]
+    return [Finding("note" if verdict == "warning" else verdict, text) for verdict, text in checks]
+
+
+def _check_queues(store: Store, reports: Sequence[queues.QueueReport]) -> Iterator[Finding]:
+    if not isinstance(store, Queues):
+        yield Finding("unknown", "whether each queue has a worker: this store cannot list queues")
+    for report in reports:
+        due = formatting.count(report.due, "workflow is", "workflows are")
+        if report.paused:
+            resume = f"`durable queue resume {report.queue}` resumes it"
+            yield Finding("note", f"the queue {report.queue} is paused, and {due} due: {resume}")
+        elif report.is_stalled:
+            yield Finding("bad", f"the queue {report.queue} has no worker, and {due} due")
 
 
 async def _check_latency_and_clock(store: Store) -> list[Finding]:
@@ -81,7 +126,7 @@ async def _check_latency_and_clock(store: Store) -> list[Finding]:
 
 
 def _rate_latency(seconds: float) -> Finding:
-    measured = f"it answers in {seconds * 1000:.1f} ms"
+    measured = f"it responds in {seconds * 1000:.1f} ms"
     if seconds > _SLOW:
         return Finding("bad", f"{measured}: every step waits for that")
     return Finding("good", measured)
@@ -90,30 +135,54 @@ def _rate_latency(seconds: float) -> Finding:
 def _rate_skew(skew: timedelta) -> Finding:
     measured = f"its clock is {formatting.length(skew)} from this machine's"
     if skew > _SKEW:
-        return Finding("bad", f"{measured}: sleeps end by the store's clock, so set it right")
+        return Finding("bad", f"{measured}: sleeps end by the store's clock, so correct it")
     return Finding("good", measured)
 
 
 async def _check_backlog(
-    store: Store, workers: Sequence[WorkerSeen], counts: Mapping[State, int]
+    store: Store,
+    queue: str,
+    reports: Sequence[queues.QueueReport],
+    workers: Sequence[WorkerSeen],
+    counts: Mapping[State, int],
 ) -> Finding:
-    """Checks whether anybody takes what is due."""
+    """Checks whether workers take what is due. What waits in a paused queue is not late."""
     now = await store.scheduler.now()
-    late = await queries.late(store, limit=1)
-    heard = f"{formatting.count(len(workers), 'worker')} heard of in the last five minutes"
-    due = formatting.count(counts["due"], "workflow is", "workflows are")
-    if late:
-        waits = f"{late[0].workflow} should have run {formatting.relative(late[0].due or now, now)}"
-        return Finding("bad", f"{waits}, and {due} due; {heard}")
-    if counts["due"] and not workers:
-        return Finding("bad", f"{due} due, and no worker runs; {heard}")
+    seen = f"{formatting.count(len(workers), 'worker')} seen in the last five minutes"
+    due_count = counts["due"] - sum(report.due for report in reports if report.paused)
+    due = formatting.count(due_count, "workflow is", "workflows are")
+    if (late := await _find_overdue(store, queue, reports, now)) is not None:
+        return Finding("bad", f"{late}, and {due} due; {seen}")
+    if due_count > 0 and not workers:
+        return Finding("bad", f"{due} due, and no worker runs; {seen}")
     if retrying := counts["retrying"]:
         again = formatting.count(retrying, "workflow is", "workflows are")
         return Finding(
-            "note",
-            f"nothing is late; {again} tried again: `durable list --stuck` says why; {heard}",
+            "note", f"nothing is late; {again} retrying: `durable list --stuck` shows why; {seen}"
         )
-    return Finding("good", f"nothing is late; {heard}")
+    return Finding("good", f"nothing is late; {seen}")
+
+
+async def _find_overdue(
+    store: Store, queue: str, reports: Sequence[queues.QueueReport], now: datetime
+) -> str | None:
+    """Describes what has waited longest for a worker, if that is too long."""
+    if reports and (queue or any(report.paused for report in reports)):
+        waiting = [
+            (one.oldest, f"a workflow of the queue {one.queue}")
+            for one in reports
+            if not one.paused
+        ]
+    elif queue:
+        due = await WorkflowFilter(queue=queue, state="due").all(store)
+        waiting = [(one.due, one.workflow) for one in due]
+    else:
+        waiting = [(one.due, one.workflow) for one in await queries.late(store, limit=1)]
+    late = [(at, what) for at, what in waiting if at is not None and at <= now - queries.LATE]
+    if not late:
+        return None
+    since, what = min(late)
+    return f"{what} should have run {formatting.relative(since, now)}"
 
 
 def _check_versions(workers: Sequence[WorkerSeen], now: datetime) -> list[Finding]:
@@ -126,16 +195,16 @@ def _check_versions(workers: Sequence[WorkerSeen], now: datetime) -> list[Findin
     )
     if not found:
         return []
-    return [Finding("note" if len(found) > 1 else "good", f"{said}, heard of in the last minutes")]
+    return [Finding("note" if len(found) > 1 else "good", f"{said}, seen in the last minutes")]
 
 
 def _check_durability(word: Word, what: str, remedy: str, *, lost: Verdict = "bad") -> Finding:
     match word:
         case "yes":
-            return Finding("good", f"what it acknowledged survives {what}")
+            return Finding("good", f"acknowledged writes survive {what}")
         case "no":
-            return Finding(lost, f"what it acknowledged may be lost in {what}: {remedy}")
+            return Finding(lost, f"acknowledged writes may be lost in {what}: {remedy}")
         case "unknown":
             return Finding(
-                "unknown", f"whether what it acknowledged survives {what}: the store may not say"
+                "unknown", f"whether acknowledged writes survive {what}: the store cannot see that"
             )

@@ -23,8 +23,10 @@ from opentelemetry.sdk.trace import Tracer
 from opentelemetry.sdk.trace.id_generator import RandomIdGenerator
 from opentelemetry.sdk.trace.sampling import Decision
 
-from durable_console._service import queries
+from durable_console._metrics import Instruments, Reading
+from durable_console._service import queries, queues
 from durable_core import Store, status
+from durable_core.contract import Queues
 from durable_core.events import (
     ClaimLost,
     Event,
@@ -43,6 +45,8 @@ from durable_core.keys import FAILED, is_reserved
 
 _NAME: Final = "durable"
 _LONG: Final = 60.0  # seconds after which a problem makes the worker unhealthy
+_PROBES_PER_COUNT: Final = 6  # to count all workflows costs more than to read the backlog
+_MOST_DUE: Final = 200  # workflows among which the own queue is looked for, without `Queues`
 
 
 def link_to(workflow: str) -> trace.SpanContext:
@@ -118,23 +122,8 @@ class Telemetry:
         self._ids = _Ids()
         if isinstance(self._tracer, Tracer):  # else there is no SDK, and nothing is traced
             self._tracer.id_generator = self._ids
-        meter = metrics.get_meter(_NAME, meter_provider=meter_provider)
-        self._ended = meter.create_counter(
-            "durable.passes", description="Passes that ended, by body and ending"
-        )
-        self._durations = meter.create_histogram(
-            "durable.step.duration", "s", "How long steps took that were recorded"
-        )
-        self._failures = meter.create_counter(
-            "durable.failures", description="Attempts that failed, by body and what follows"
-        )
-        self._lost = meter.create_counter(
-            "durable.lost_claims", description="Passes that lost their workflow"
-        )
-        self._oldest = meter.create_gauge(
-            "durable.oldest_due", "s", "For how long a workflow has waited for a worker"
-        )
-        self._lag = meter.create_gauge("durable.loop_lag", "s", "How late the event loop is")
+        self._metrics = Instruments.of(metrics.get_meter(_NAME, meter_provider=meter_provider))
+        self._queue = queues.own_queue(store)
         self._passes: dict[tuple[str, int], _Pass] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self._store_lost: float | None = None
@@ -164,12 +153,12 @@ class Telemetry:
                 self._last_progress = time.monotonic()
                 self._step_ended(workflow, token, key.removeprefix(FAILED))
             case Retried(workflow):
-                self._failures.add(1, _attributes(workflow, then="retry"))
+                self._metrics.failures.add(1, self._labels(workflow, then="retry"))
             case GaveUp(workflow, reason):
-                self._failures.add(1, _attributes(workflow, then="failed"))
+                self._metrics.failures.add(1, self._labels(workflow, then="failed"))
                 self._add_span_later(workflow, self._add_workflow_span(workflow, reason))
             case ClaimLost(workflow):
-                self._lost.add(1, _attributes(workflow))
+                self._metrics.lost_claims.add(1, self._labels(workflow))
             case StoreLost():
                 self._store_lost = time.monotonic()
             case StoreBack():
@@ -193,14 +182,14 @@ class Telemetry:
         token = context.attach(trace.set_span_in_context(span))
         self._passes[event.workflow, event.token] = _Pass(span, token)
         if event.lapses:
-            self._ended.add(1, _attributes(event.workflow, ending="lapsed"))
+            self._metrics.passes.add(1, self._labels(event.workflow, ending="lapsed"))
             self._add_span_later(
                 event.workflow, self._add_lapsed_span(event, inside, time.time_ns())
             )
 
     def _pass_ended(self, event: PassEnded) -> None:
         self._last_progress = time.monotonic()
-        self._ended.add(1, _attributes(event.workflow, ending=event.ending))
+        self._metrics.passes.add(1, self._labels(event.workflow, ending=event.ending))
         if (under_way := self._passes.pop((event.workflow, event.token), None)) is None:
             return
         for span, _ in under_way.steps.values():
@@ -211,7 +200,7 @@ class Telemetry:
             under_way.span.set_status(trace.StatusCode.ERROR, event.ending)
         under_way.span.end()
         context.detach(under_way.token)
-        if event.ending == "completed":
+        if event.ending in ("completed", "cancelled"):
             self._add_span_later(event.workflow, self._add_workflow_span(event.workflow))
 
     def _step_ended(self, workflow: str, token: int, key: str, error: str = "") -> None:
@@ -222,11 +211,16 @@ class Telemetry:
                 under_way.span.add_event(f"{key} recorded")
             return
         span, began = begun
+        labels = self._metrics.labels(workflow, self._queue, key)
         if error:
             span.set_status(trace.StatusCode.ERROR, error)
+            self._metrics.step_errors.add(1, labels)
         else:
-            self._durations.record(time.monotonic() - began, _attributes(workflow))
+            self._metrics.step_duration.record(time.monotonic() - began, labels)
         span.end()
+
+    def _labels(self, workflow: str, **more: str) -> Mapping[str, str]:
+        return self._metrics.labels(workflow, self._queue) | more
 
     # A whole life
 
@@ -302,52 +296,81 @@ class Telemetry:
 
     @asynccontextmanager
     async def watching(self, every: timedelta = timedelta(seconds=5)) -> AsyncGenerator[None]:
-        """Measures the event loop and what is due, beside a worker that runs in the block."""
+        """Updates the gauges and `health` while the block runs, with one probe `every` so often."""
         task = asyncio.create_task(self._watch(every.total_seconds()))
         try:
             yield
         finally:
             task.cancel()
             await asyncio.wait((task, *self._tasks))
+            self._metrics.readings.pop(self, None)
 
     async def _watch(self, every: float) -> None:
+        lag = 0.0
+        counts: list[Reading] = []
+        next_count = time.monotonic()
         while True:
+            readings = [Reading("durable.loop_lag", lag, {"durable.queue": self._queue})]
             try:
-                now = await self._store.scheduler.now()
-                first = [
-                    one.due for one in await self._store.due(now, limit=1) if one.due is not None
-                ]
-                self._oldest_wait = (now - first[0]).total_seconds() if first else 0.0
-                self._oldest.set(self._oldest_wait)
+                readings += await self._read_backlog()
+                if time.monotonic() >= next_count:
+                    counts = [
+                        Reading("durable.workflows", number, {"durable.state": state})
+                        for state, number in (await self._store.counts()).items()
+                    ]
+                    next_count = time.monotonic() + _PROBES_PER_COUNT * every
+                readings += counts
             except Exception as error:  # the worker notices by itself, and `health` says it
-                log.debug("nobody knows what is due: %s", type(error).__name__)
+                log.debug("the store's gauges cannot be read: %s", type(error).__name__)
+            self._metrics.readings[self] = readings
             self._last_probe = time.monotonic()
             await asyncio.sleep(every)
-            self._lag.set(max(0.0, time.monotonic() - self._last_probe - every))
+            lag = max(0.0, time.monotonic() - self._last_probe - every)
+
+    async def _read_backlog(self) -> list[Reading]:
+        """Reads the gauges of all queues, and notes how long the worker's own queue has waited."""
+        store = self._store
+        now = await store.scheduler.now()
+        readings: list[Reading] = []
+        if isinstance(store, Queues) and self._queue:
+            oldest = None
+            for seen in await store.queues():
+                labels = {"durable.queue": seen.queue}
+                readings += [
+                    Reading("durable.queue.due", seen.due, labels),
+                    Reading("durable.queue.oldest_due", _seconds_since(seen.oldest, now), labels),
+                    Reading("durable.queue.paused", int(seen.paused), labels),
+                ]
+                if seen.queue == self._queue and not seen.paused:
+                    oldest = seen.oldest
+        else:
+            due = await store.due(now, limit=_MOST_DUE)
+            oldest = next((one.due for one in due if not one.other_queue), None)
+        self._oldest_wait = _seconds_since(oldest, now)
+        own = Reading("durable.oldest_due", self._oldest_wait, {"durable.queue": self._queue})
+        return [*readings, own]
 
     def health(self) -> Health:
-        """Says whether the worker makes progress, which is more than being connected.
+        """Returns whether the worker makes progress, which is more than being connected.
 
-        It may be asked from any thread.
-
-        It needs `watching`. A worker that is busy with long steps is well, and so is one that has
-        nothing to do.
+        It needs `watching`, and may be called from any thread. A worker that is busy with long
+        steps is healthy, and so is one whose own queue is empty or paused.
         """
         now = time.monotonic()
         blocked = now - self._last_probe
         if blocked > _LONG:
             return Health(False, f"the event loop has been blocked for {blocked:.0f} s")
         if self._store_lost is not None and now - self._store_lost > _LONG:
-            return Health(False, f"the store has not answered for {now - self._store_lost:.0f} s")
+            return Health(False, f"the store has been unavailable for {now - self._store_lost:.0f} s")
         is_idle = not self._passes and now - self._last_progress > _LONG
         if self._oldest_wait > _LONG and is_idle:
             overdue = f"a workflow has been due for {self._oldest_wait:.0f} s"
             return Health(False, f"{overdue}, and this worker takes none")
-        return Health(True, f"{len(self._passes)} passes under way")
+        return Health(True, f"{len(self._passes)} passes in flight")
 
 
-def _attributes(workflow: str, **more: str) -> Mapping[str, str]:
-    return {"durable.body": queries.body_of(workflow), **more}
+def _seconds_since(moment: datetime | None, now: datetime) -> float:
+    return 0.0 if moment is None else max(0.0, (now - moment).total_seconds())
 
 
 def _nanoseconds(moment: datetime) -> int:

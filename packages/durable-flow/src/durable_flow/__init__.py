@@ -4,6 +4,21 @@
 `limit`, `graph`, `fork` and the others.
 """
 
-from durable_flow.workflows import Workflow, workflow
+from importlib import import_module
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from durable_flow.workflows import Workflow, workflow
 
 __all__ = ["Workflow", "workflow"]
+
+
+def _load(name: str) -> object:
+    """Loads the engine on demand: the CLI starts faster without it."""
+    if name not in __all__:
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    return getattr(import_module("durable_flow.workflows"), name)
+
+
+if not TYPE_CHECKING:  # or type checkers would accept any name
+    __getattr__ = _load

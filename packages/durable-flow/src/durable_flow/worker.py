@@ -31,6 +31,7 @@ from durable_flow._targets import (
     load_workflows,
     make_working_directory_importable,
 )
+from durable_flow.inputs import parse_duration
 
 __all__ = ["add_arguments", "main", "run"]
 
@@ -69,7 +70,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         action="append",
         default=[],
         metavar="NAME=VALUE",
-        help="an option of the store, such as schema=workflows, or lease=30 in seconds",
+        help="an option of the store, such as schema=workflows, or lease=30s",
     )
     add(
         "-c",
@@ -81,9 +82,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     add(
         "--grace",
-        type=float,
+        type=_seconds,
         default=_GRACE,
-        metavar="SECONDS",
+        metavar="DURATION",
         help="how long running steps may take after SIGTERM or Ctrl+C (default: %(default)s)",
     )
     add("--name", help="the name that operators see; by default host and process id")
@@ -221,7 +222,7 @@ class _Django:
 
 
 def _parse_option(option: str) -> tuple[str, object]:
-    """Reads `name=value`. The value is JSON or else text, and a duration is in seconds."""
+    """Reads `name=value`. The value is JSON or else text, or a duration."""
     name, separator, text = option.partition("=")
     if not name or not separator:
         raise Misconfigured(f"--option takes NAME=VALUE, such as lease=30, and not {option!r}")
@@ -231,9 +232,19 @@ def _parse_option(option: str) -> tuple[str, object]:
     if name not in ("lease", "retention"):
         return name, value
     try:
-        return name, timedelta(seconds=float(text))
-    except (ValueError, OverflowError):
-        raise Misconfigured(f"--option {name} takes seconds, and not {text!r}") from None
+        return name, timedelta(seconds=_seconds(text))
+    except (argparse.ArgumentTypeError, ValueError, OverflowError) as refused:
+        raise Misconfigured(f"--option {name} takes seconds or a duration: {refused}") from None
+
+
+def _seconds(text: str) -> float:
+    """Reads a number of seconds, or a duration such as `2min`."""
+    with suppress(ValueError):
+        return float(text)
+    try:
+        return parse_duration(text).total_seconds()
+    except ValueError as refused:
+        raise argparse.ArgumentTypeError(str(refused)) from None
 
 
 def _is_codec(found: object) -> bool:

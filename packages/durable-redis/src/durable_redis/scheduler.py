@@ -70,6 +70,7 @@ class RedisScheduler(FormerSchedulerMethods):
     def _set_up(self, server: Server, layout: Layout, lease: timedelta) -> None:
         check_duration(lease, "lease")
         self._server, self._layout, self._lease = server, layout, lease
+        self.queue: str = layout.queue
         self.bell: Listener = Listener(server, layout, lease)
         self.partitions: Partitions = Partitions(self.bell, layout.partitions)
 

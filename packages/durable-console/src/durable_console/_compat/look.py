@@ -1,5 +1,6 @@
 """`durable_console.look` of version 0.1."""
 
+from collections.abc import Sequence
 from datetime import datetime
 
 from durable_console._service.queries import (
@@ -10,7 +11,6 @@ from durable_console._service.queries import (
     Asking,
     Group,
     Result,
-    WorkflowFilter,
     all_in,
     answer_of,
     asked,
@@ -18,15 +18,15 @@ from durable_console._service.queries import (
     awaited,
     body_of,
     check_queue,
-    failed,
     groups,
     late,
     latest,
     moment,
     results,
-    stuck,
 )
+from durable_console._service.search import WorkflowFilter
 from durable_core import Store
+from durable_core.contract import Listed, State
 
 __all__ = [
     "FAILING",
@@ -58,3 +58,20 @@ __all__ = [
 async def broken(store: Store, since: datetime | None, reason: str) -> list[Group]:
     """Returns what failed, by reason; with `since`, also what is retrying."""
     return await WorkflowFilter(since=since, reason=reason).groups(store)
+
+
+async def failed(
+    store: Store,
+    *,
+    prefix: str = "",
+    since: datetime | None = None,
+    reason: str = "",
+    states: Sequence[State] = ("failed",),
+) -> list[Listed]:
+    """Returns what failed since a time and with a text in its reason, the latest first."""
+    return await WorkflowFilter(prefix=prefix, since=since, reason=reason).failures(store, states)
+
+
+async def stuck(store: Store, *, prefix: str = "", limit: int) -> list[Listed]:
+    """Returns what may need an operator."""
+    return list((await WorkflowFilter(prefix=prefix).stuck(store, limit)).workflows)

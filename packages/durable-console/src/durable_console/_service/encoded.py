@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from datetime import datetime
 from typing import cast
@@ -43,18 +43,11 @@ class Revealing:
         """The store's class: `isinstance` does not ask `__getattr__` for optional protocols."""
         return type(self._store)
 
-    async def workflows(
-        self,
-        /,
-        *,
-        prefix: str = "",
-        state: State | None = None,
-        after: str | None = None,
-        limit: int = 100,
-    ) -> Sequence[Listed]:
-        """See `Catalog`."""
-        page = await self._store.workflows(prefix=prefix, state=state, after=after, limit=limit)
-        return self._reveal_page(page)
+    async def workflows(self, /, **filters: object) -> Sequence[Listed]:
+        """See `Catalog` and `Tags`."""
+        # which filters it takes depends on the store
+        read = cast("Callable[..., Awaitable[Sequence[Listed]]]", self._store.workflows)
+        return self._reveal_page(await read(**filters))
 
     async def recent(
         self, /, *, before: tuple[datetime, str] | None = None, limit: int = 100

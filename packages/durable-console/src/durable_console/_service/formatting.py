@@ -21,17 +21,25 @@ STATES: tuple[State, ...] = (
 
 # Characters that cannot be seen, or that turn the direction of the text around them.
 INVISIBLE = re.compile(
-    "[\x00-\x08\x0b-\x1f\x7f-\x9f\xad\u061c\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff\ufff9-\uffff\U000e0000-\U000e0fff]"
+    "[\x00-\x08\x0b-\x1f\x7f-\x9f\xad\u061c\u200b-\u200f\u2028-\u202e\u2060-\u206f\ud800-\udfff\ufeff\ufff9-\uffff\U000e0000-\U000e0fff]"
 )
 
 _MINUTE, _HOUR, _DAY = 60, 3_600, 86_400
-_UNITS = {"s": 1, "m": _MINUTE, "min": _MINUTE, "h": _HOUR, "d": _DAY, "w": 7 * _DAY}
-_AGO = re.compile(rf"(\d+(?:\.\d+)?)\s*({'|'.join(_UNITS)})")
 
 
 def spelled(text: str) -> str:
     """Returns text for a terminal with invisible characters spelled out, escapes included."""
     return INVISIBLE.sub(lambda found: f"<{ord(found[0]):04X}>", text)
+
+
+def one_line(text: str) -> str:
+    """Returns text for a terminal that cannot begin a line of its own."""
+    return spelled(text).replace("\n", "\\n")
+
+
+def indented(text: str) -> str:
+    """Returns text for a terminal whose lines after the first are marked as a continuation."""
+    return spelled(text).replace("\n", "\n  | ")
 
 
 def shortened(text: str, most: int) -> str:
@@ -138,26 +146,6 @@ def as_text(value: object, *, lines: bool = False) -> str:
 
 _MOST_CHOICES = 8
 _UNLISTABLE = frozenset({"", "bool", "str", "int", "float", "list", "dict"})
-_MEANT = {"true": "true", "yes": "true", "false": "false", "no": "false", "none": "null"}
-
-
-def value_of(text: str, wanted: str = "") -> object:
-    """Reads a typed value as JSON. Where only text is wanted it needs no quotation marks.
-
-    Nothing else is guessed: an answer cannot be taken back. Raises: `ValueError`.
-    """
-    is_text = all(one == "str" or one.startswith('"') for one in wanted.split("|"))
-    try:
-        value: object = json.loads(text)
-        return text if is_text and not isinstance(value, str) else value
-    except json.JSONDecodeError:
-        if is_text:
-            return text
-        meant = _MEANT.get(text.lower())
-        hint = f": write {meant}, or" if meant else ":"
-        raise ValueError(
-            f"{shortened(text, 80)!r} is not JSON{hint} put text into quotation marks"
-        ) from None
 
 
 def choices(wanted: str) -> list[str]:
@@ -176,36 +164,3 @@ def error_line(kind: str, message: str) -> str:
 def headline(reason: str) -> str:
     """Returns the line of a reason that names the error."""
     return reason.strip().partition("\n")[0]
-
-
-def pattern(reason: str) -> str:
-    """Returns what is alike in reasons that differ in numbers and ids only.
-
-    The name of the error stays as it is.
-    """
-    line = headline(reason)
-    error, colon, _ = line.partition(": ")
-    kept = error + colon if error.isidentifier() else ""
-    return kept + re.sub(r"\w*\d\w*", "…", line.removeprefix(kept))
-
-
-def moment_of(text: str, now: datetime, zone: tzinfo | None = None) -> datetime:
-    """Reads a moment in the past: `30d` ago, the last `14:00` or `noon`, or an ISO date.
-
-    Times that name no zone are in `zone`, or else in that of this machine. Raises: `ValueError`.
-    """
-    text = "12:00" if text.strip() == "noon" else text.strip()
-    if found := _AGO.fullmatch(text):
-        return now - timedelta(seconds=float(found[1]) * _UNITS[found[2]])
-    try:
-        if re.fullmatch(r"\d{1,2}:\d{2}", text):
-            here = now.astimezone(zone)
-            hour, minute = map(int, text.split(":"))
-            at = here.replace(hour=hour, minute=minute, second=0, microsecond=0)
-            return at if at <= here else at - timedelta(days=1)
-        read = datetime.fromisoformat(text)
-    except ValueError:
-        raise ValueError(f"{text!r} is no time: write 14:00, 30d, 2h or 2026-12-01") from None
-    if read.tzinfo:
-        return read
-    return read.replace(tzinfo=zone) if zone else read.astimezone()

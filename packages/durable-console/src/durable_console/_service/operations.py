@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass
+from datetime import datetime, timedelta
 
 import durable_core
 from durable_console._service import queries
 from durable_console._service.encoded import check_codec
-from durable_core import NotParsed, Store, history
+from durable_core import NotParsed, Store, history, keys
 from durable_core.contract import Listed, Recorded
 from durable_flow.fork import fork
 
@@ -84,26 +85,26 @@ async def retry(store: Store, one: Listed) -> None:
     await store.scheduler.make_due(one.workflow, revive=True)
 
 
-def in_own_queue(workflows: Sequence[Listed]) -> list[Listed]:
-    """Returns the workflows of the store's queue; raises `ValueError` if all are in others."""
-    own = [one for one in workflows if not one.other_queue]
-    if not own:
-        queries.check_queue(*workflows)
-    return own
+async def start(
+    store: Store,
+    workflow: str,
+    value: object,
+    *,
+    delay: timedelta | None = None,
+    deadline: datetime | timedelta | None = None,
+    queue: str | None = None,
+    tags: Mapping[str, str] | None = None,
+) -> bool:
+    """Starts a workflow, and returns whether it is new.
 
-
-async def retry_all(
-    store: Store, workflows: Sequence[Listed], *, at_once: int, on_progress: Callable[[int], object]
-) -> None:
-    """Retries workflows in batches of `at_once`, and stops after a batch with an error.
-
-    `on_progress` gets the number that each batch has retried, also for the batch with the error.
+    Raises: `ValueError` if it exists with another input, or the codec is not the application's.
     """
-    for first in range(0, len(workflows), at_once):
-        batch = [retry(store, one) for one in workflows[first : first + at_once]]
-        # not a task group: an error must not cancel the others, which could not be counted then
-        outcomes = await asyncio.gather(*batch, return_exceptions=True)  # noqa: TID251
-        errors = [outcome for outcome in outcomes if outcome is not None]
-        on_progress(len(outcomes) - len(errors))
-        if errors:
-            raise errors[0]
+    keys.check_workflow(workflow)
+    await check_codec(store, workflow)
+    is_new = keys.INPUT not in await store.checkpointer.load(workflow)
+    recorded = await durable_core.start(
+        store, workflow, value, delay=delay, deadline=deadline, queue=queue, tags=tags or None
+    )
+    if not recorded.first:
+        raise ValueError(f"{workflow} was started before with another input: choose another id")
+    return is_new

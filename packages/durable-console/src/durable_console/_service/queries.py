@@ -11,8 +11,11 @@ from datetime import datetime, timedelta, tzinfo
 from typing import NamedTuple
 
 from durable_console._service import encoded, formatting
+from durable_console._service.causes import causes
 from durable_core import NotParsed, Retry, Store, result, status
 from durable_core.contract import Failed, Listed, State, Wait, WorkerSeen, Written
+from durable_core.errors import Misconfigured
+from durable_flow.inputs import parse_answer, parse_time
 
 LATE = timedelta(minutes=1)
 """A workflow that is due for longer than this needs attention: no worker takes it."""
@@ -24,7 +27,7 @@ STUCK: tuple[State, ...] = ("failed", "retrying", "due", "waiting")
 FAILING: tuple[State, ...] = ("failed", "retrying")
 
 # one branch may ask while another works
-_WAITING: tuple[State, ...] = ("waiting", "sleeping", "retrying", "running")
+MAY_ASK: tuple[State, ...] = ("waiting", "sleeping", "retrying", "running")
 _PAGE = 1_000
 _SAMPLE = 100
 _MOST_SHOWN = 200
@@ -32,7 +35,7 @@ _MOST_SHOWN = 200
 
 @dataclass(frozen=True, slots=True)
 class Group:
-    """Workflows of one body that failed for one reason, the last one first.
+    """Workflows of one name that failed for one reason, the last one first.
 
     `is_new` when none had failed like that before.
     """
@@ -60,8 +63,8 @@ class Asking:
 
     def __str__(self) -> str:
         if not self.workflows and not self.are_all:
-            return "some workflows may wait for an answer"
-        return f"{self.number('workflow waits', 'workflows wait')} for an answer"
+            return "some workflows may wait for a signal"
+        return f"{self.number('workflow waits', 'workflows wait')} for a signal"
 
     def number(self, one: str = "waits", many: str = "wait") -> str:
         """Returns how many they are, with a noun or a verb."""
@@ -77,60 +80,12 @@ class Question(NamedTuple):
     arguments: object
 
 
-@dataclass(frozen=True, slots=True)
-class WorkflowFilter:
-    """Which workflows `durable list` and the list pages show.
-
-    Attributes:
-        prefix: The beginning of their ids.
-        state: Their state, for `page`.
-        before: The latest time of their last change, for a `page` that `is_by_time`.
-        after: The id that the previous `page` ended with.
-        since: The earliest time of their last failure, for `failures` and `groups`.
-        reason: A part of the reason of that failure, for `failures` and `groups`.
-    """
-
-    prefix: str = ""
-    state: State | None = None
-    before: datetime | None = None
-    after: str | None = None
-    since: datetime | None = None
-    reason: str = ""
-
-    @property
-    def is_by_time(self) -> bool:
-        """Whether a page is ordered by the last change. Otherwise it is ordered by id."""
-        return self.state is None and not self.prefix
-
-    async def page(self, store: Store, limit: int) -> Sequence[Listed]:
-        """Returns the next workflows. Raises `ValueError` for a filter that no store supports."""
-        if self.is_by_time:
-            cursor = None if self.before is None else (self.before, self.after or "")
-            return await latest(store, before=cursor, limit=limit)
-        if self.before is not None:
-            raise ValueError(
-                "Look for a time, or for a state and an id: the store cannot look for both at once"
-            )
-        return await store.workflows(
-            prefix=self.prefix, state=self.state, after=self.after, limit=limit
-        )
-
-    async def failures(self, store: Store, states: Sequence[State] = ("failed",)) -> list[Listed]:
-        """Returns all failed workflows, the latest failure first."""
-        return await failed(
-            store, prefix=self.prefix, since=self.since, reason=self.reason, states=states
-        )
-
-    async def groups(self, store: Store, *, with_retrying: bool = False) -> list[Group]:
-        """Returns the failures by reason.
-
-        With `since` they always include retrying workflows: what broke a moment ago has not used
-        up its attempts.
-        """
-        states: Sequence[State] = FAILING if with_retrying or self.since else ("failed",)
-        # also those before `since`, which show whether a reason is new
-        failures = await failed(store, prefix=self.prefix, reason=self.reason, states=states)
-        return groups(failures, self.since)
+def unsupported(store: Store, ability: str, protocol: type) -> Misconfigured:
+    """Returns the error for a store that lacks an optional protocol."""
+    return Misconfigured(
+        f"{store.__class__.__name__} cannot {ability}, because it does not implement "
+        f"durable_core.contract.{protocol.__name__}: upgrade the store's package"
+    )
 
 
 def body_of(workflow: str) -> str:
@@ -140,12 +95,12 @@ def body_of(workflow: str) -> str:
 
 async def moment(store: Store, text: str | None, zone: tzinfo | None = None) -> datetime | None:
     """Returns the time that somebody typed, by the store's clock; `None` for no text."""
-    return formatting.moment_of(text, await store.scheduler.now(), zone) if text else None
+    return parse_time(text, await store.scheduler.now(), zone=zone) if text else None
 
 
 async def answer_of(store: Store, workflow: str, key: str, text: str) -> object:
     """Reads a typed answer: as text where the workflow asks for text, and otherwise as JSON."""
-    return formatting.value_of(text, await wait_type(store, workflow, key))
+    return parse_answer(text, await wait_type(store, workflow, key))
 
 
 async def wait_type(store: Store, workflow: str, key: str) -> str:
@@ -181,24 +136,6 @@ async def all_in(store: Store, state: State, prefix: str = "") -> AsyncIterator[
         last = page[-1].workflow
 
 
-async def failed(
-    store: Store,
-    *,
-    prefix: str = "",
-    since: datetime | None = None,
-    reason: str = "",
-    states: Sequence[State] = ("failed",),
-) -> list[Listed]:
-    """Returns what failed since a time and with a text in its reason, the latest first."""
-    chosen = [
-        one
-        for state in states
-        async for one in all_in(store, state, prefix)
-        if reason in (one.reason or "") and _has_failed_since(one, since)
-    ]
-    return sorted(chosen, key=_when_failed, reverse=True)
-
-
 def groups(failures: Sequence[Listed], since: datetime | None = None) -> list[Group]:
     """Puts together what failed for one reason, at `since` or later, the largest group first.
 
@@ -206,8 +143,9 @@ def groups(failures: Sequence[Listed], since: datetime | None = None) -> list[Gr
     """
     by_cause: defaultdict[tuple[str, str], list[Listed]] = defaultdict(list)
     old_causes = set[tuple[str, str]]()
+    cause_of = causes(one.reason or "" for one in failures)
     for one in failures:
-        cause = body_of(one.workflow), formatting.pattern(one.reason or "")
+        cause = body_of(one.workflow), cause_of[one.reason or ""]
         if _has_failed_since(one, since):
             by_cause[cause].append(one)
         if since is None or one.failed_at is None or _first_failed(one, one.failed_at) < since:
@@ -234,57 +172,22 @@ def _first_failed(one: Listed, last: datetime) -> datetime:
     return first
 
 
-async def stuck(store: Store, *, prefix: str = "", limit: int) -> list[Listed]:
-    """Returns what may need an operator: failed, retrying, late, or waiting without a deadline.
-
-    If there are more than `limit`, each of the four kinds gets an equal share. A workflow that
-    waits for a child is left out: only the child may need attention.
-    """
-    async with asyncio.TaskGroup() as group:
-        tasks = [group.create_task(_stuck_in(store, state, prefix, limit)) for state in STUCK]
-    pages = [task.result() for task in tasks]
-    if sum(map(len, pages)) > limit:
-        share = max(1, limit // len(STUCK))
-        pages = [page[:share] for page in pages]
-    return [one for page in pages for one in page]
-
-
-async def _stuck_in(store: Store, state: State, prefix: str, limit: int) -> Sequence[Listed]:
-    if state == "waiting":
-        found: list[Listed] = []
-        async for one in all_in(store, state, prefix):
-            wait = awaited(one)
-            if wait is None or wait.kind != "child":
-                found.append(one)
-            if len(found) == limit:
-                break
-        return found
-    if state != "due":
-        return await store.workflows(prefix=prefix, state=state, limit=limit)
-    if not prefix:
-        return await late(store, limit=limit)
-    before = await store.scheduler.now() - LATE
-    due = all_in(store, state, prefix)
-    overdue = [one async for one in due if one.due is not None and one.due <= before]
-    return overdue[:limit]
-
-
 async def asking(
     store: Store, counts: Mapping[State, int], prefix: str = "", *, all_of_them: bool = False
 ) -> Asking:
-    """Returns the workflows that wait for an answer, those without a time limit first.
+    """Returns the workflows that wait for a signal, those without a time limit first.
 
-    A store cannot filter for them. So if very many workflows of one body sleep or wait, only the
+    A store cannot filter for them. So if very many workflows of one name sleep or wait, only the
     first ones are checked, unless `all_of_them` is true.
     """
     found: list[Listed] = []
     are_all = True
     size = _PAGE if all_of_them else _SAMPLE
-    for state in _WAITING:
+    for state in MAY_ASK:
         after: str | None = None
         while counts[state]:
             page = await store.workflows(prefix=prefix, state=state, after=after, limit=size)
-            found += [one for one in page if await _has_open_question(store, one)]
+            found += [one for one in page if await has_open_question(store, one)]
             if len(page) < size:
                 break
             after = page[-1].workflow
@@ -295,7 +198,7 @@ async def asking(
     return Asking(found, are_all)
 
 
-async def _has_open_question(store: Store, one: Listed) -> bool:
+async def has_open_question(store: Store, one: Listed) -> bool:
     """Whether a workflow waits for an answer.
 
     While a branch runs, the store may still list questions that were answered.
@@ -371,5 +274,16 @@ def busy_first(workers: Sequence[WorkerSeen]) -> list[WorkerSeen]:
     return sorted(workers, key=lambda one: (one.holds > 0, one.at), reverse=True)
 
 
-def _when_failed(one: Listed) -> tuple[bool, datetime | None]:
+def when_failed(one: Listed) -> tuple[bool, datetime | None]:
+    """Returns a key that sorts workflows by their last failure."""
     return one.failed_at is not None, one.failed_at
+
+
+async def cutoff(store: Store, text: str | None, zone: tzinfo | None = None) -> datetime | None:
+    """Returns the time before which workflows count as old. Raises: `ValueError` for the future."""
+    before = await moment(store, text, zone)
+    if before is not None and before > await store.scheduler.now():
+        raise ValueError(
+            f"{formatting.exact(before)} is in the future, so every workflow is older than that"
+        )
+    return before

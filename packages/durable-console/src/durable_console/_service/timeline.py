@@ -10,6 +10,7 @@ from datetime import datetime, timedelta
 from itertools import pairwise
 from typing import Literal, TypeAlias
 
+from durable_console._service import activity
 from durable_console._service.formatting import error_line
 from durable_console._service.signals import signals_as_answers
 from durable_core import keys
@@ -21,6 +22,7 @@ from durable_core.history import (
     checkpoint_key,
     child_end_key,
     child_failure_kind,
+    exhausted_key,
     format_1_keys,
     parent_of,
     read_attempt,
@@ -28,7 +30,7 @@ from durable_core.history import (
 )
 from durable_core.starting import start_note
 
-Kind: TypeAlias = Literal["step", "answer", "message", "sleep", "child", "work", "failure"]
+Kind: TypeAlias = Literal["step", "answer", "message", "sleep", "limit", "child", "work", "failure"]
 
 _KIND_OF_WAIT: Mapping[str, Kind] = {
     "time": "sleep",
@@ -137,14 +139,14 @@ def build_timeline(
     wakeups += [row.ended for row in rows if row.kind != "step"]
     # a pass ends when it has recorded which call raises `Cancelled`
     wakeups += [reader.written_at(keys.CANCEL), reader.written_at(keys.CANCELLED)]
+    wakeups += [reader.written_at(keys.LIFE)]  # continue-as-new ends a pass
     wakeups += [written.at for written in messages]
 
     recorded = {row.name for row in rows}
     rows += [reader.wait_row(wait) for wait in _open_waits(one) if wait.key not in recorded]
     failed_step = _failed_step(failure)
     if one.state == "running":
-        activity = [moment for moment in (one.last, one.moved) if moment is not None]
-        rows.append(Row("at work", "work", max(activity, default=now)))
+        rows += _running_rows(one, rows, now)
     elif failure is not None and one.state in ("retrying", "failed"):
         is_shown = any(row.name == failed_step and row.attempts for row in rows)
         if not is_shown:
@@ -165,11 +167,22 @@ def build_timeline(
     )
 
 
+def _running_rows(one: Listed, rows: Sequence[Row], now: datetime) -> list[Row]:
+    """Returns a row for each step in flight or, while none is known, one for the pass."""
+    ended = {row.name for row in rows if row.written is not None}
+    steps = [step for step in activity.running_steps(one) if step.name not in ended]
+    if steps:
+        return [Row(step.name, "work", step.began) for step in steps]
+    changes = [moment for moment in (one.last, one.moved) if moment is not None]
+    return [Row("running", "work", max(changes, default=now))]
+
+
 def _open_waits(one: Listed) -> list[Wait]:
     """Returns what a workflow is known to wait for, apart from its input."""
     if one.state in ("finished", "failed"):
         return []
     waits = [wait for wait in one.waiting if wait.key != keys.INPUT]
+    waits = [wait for wait in waits if not activity.is_running_step(wait)]
     if one.state == "running":  # one branch may ask while another works; other waits may be over
         return [wait for wait in waits if wait.kind == "value"]
     return waits
@@ -232,7 +245,8 @@ class _RowReader:
     def wait_row(self, wait: Wait) -> Row:
         """Returns the row of something that the workflow waits for now."""
         began = self.written_at(keys.UNTIL + wait.key)
-        return Row(wait.key, _KIND_OF_WAIT[wait.kind], began, due=wait.due)
+        kind: Kind = "limit" if activity.is_for_limit(wait) else _KIND_OF_WAIT[wait.kind]
+        return Row(wait.key, kind, began, due=wait.due)
 
     def _row(self, key: str, written: Written) -> Row | None:
         """Returns the row that a record stands for, or `None` if it belongs to another row."""
@@ -248,10 +262,10 @@ class _RowReader:
             return Row(call, "message", began, written.at, written=written)
         if key.startswith(keys.CHILD):
             return self._child_row(call, written)
-        if key == attempt_key(call, 1):
+        if key == attempt_key(call, 1) and keys.CHILD + call not in self._history:
             return self._attempts_row(call)
         name = key.removeprefix(keys.FAILED)
-        if keys.is_reserved(name) or name == keys.INPUT:
+        if keys.is_reserved(name) or name == keys.INPUT or keys.CHILD + name in self._history:
             return None
         return self._result_row(key, written)
 
@@ -274,7 +288,14 @@ class _RowReader:
         return replace(row, has_failed=name != key, attempts=self._attempts(name))
 
     def _child_row(self, call: str, started: Written) -> Row:
-        row = Row(call, "child", started.at, child=str(started.value))
+        attempts = self._attempts(call)
+        row = Row(call, "child", started.at, child=str(started.value), attempts=attempts)
+        if attempts:  # it was retried, and the `ended:` record is that of its first failure
+            if (result := self._history.get(call)) is not None:
+                return replace(row, ended=result.at, written=result)
+            if exhausted_key(self.values, call) is not None:
+                return replace(row, ended=attempts[-1].ended, has_failed=True)
+            return row
         end_key = child_end_key(self.values, call)
         if end_key is None or end_key not in self._history:
             return row

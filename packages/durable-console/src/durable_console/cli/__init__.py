@@ -6,28 +6,36 @@ import os
 
 import click
 
-from durable_console.cli import read, replay, write
+from durable_console.cli import bulk, limits, listing, queues, read, replay, schedules, write
 from durable_console.cli.options import Trouble
 from durable_console.cli.serve import console_
 from durable_console.cli.worker import worker
 
 _COMMANDS: list[click.Command] = [
-    read.list_,
+    listing.list_,
     read.show,
+    read.tree,
     read.watch,
     read.stats,
     read.doctor,
     read.schema,
     replay.replay,
+    write.start,
     write.answer,
     write.send,
     write.wake,
-    write.cancel_,
-    write.delete,
-    write.revive,
+    bulk.cancel_,
+    bulk.delete,
+    bulk.revive,
+    bulk.retry,
     write.supply,
     write.fork_,
-    write.sweep,
+    bulk.sweep,
+    queues.queues,
+    queues.queue,
+    schedules.schedules,
+    schedules.schedule,
+    limits.limits,
     console_,
     worker,
 ]
@@ -38,10 +46,10 @@ _COMMANDS: list[click.Command] = [
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
 )
 @click.version_option(package_name="durable-console")
-@click.option("--store", "url", metavar="URL", help="As after the command.")
-@click.option("--app", metavar="MODULE:ATTRIBUTE", help="As after the command.")
+@click.option("--store", "url", metavar="URL", help="The same as after the command.")
+@click.option("--app", metavar="MODULE:ATTRIBUTE", help="The same as after the command.")
 def main(url: str | None, app: str | None) -> None:
-    """See and steer the workflows of a durable store.
+    """Inspect and manage the workflows of a durable store.
 
     Name the store with --store, or once with DURABLE_URL. If the application has its own codec,
     name that with --app or DURABLE_APP.

@@ -7,6 +7,7 @@ import functools
 import json
 import logging
 import os
+import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
 from datetime import datetime, timedelta
@@ -16,16 +17,22 @@ import click
 
 from durable_console._service import encoded, formatting
 from durable_console.cli import application
-from durable_core import Store, status
+from durable_core import Store, status, urls
 from durable_core import open as open_store
 from durable_core.contract import Listed
 from durable_core.errors import DurableError, NotParsed
+from durable_flow.inputs import parse_answer, parse_duration
 
 P = ParamSpec("P")
 F = TypeVar("F", bound=Callable[..., None])
 
 _INTERRUPTED = 130
 _APP = "durable_console.app"  # where the context of a command keeps the value of --app
+_DURATIONS = ("lease", "busy_timeout", "retention")  # options of stores
+
+JSON_LINES = click.option("--json", "as_json", is_flag=True, help="Print one JSON object per line.")
+YES = click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+TEXT = click.option("--text", "is_text", is_flag=True, help="Take the value as text, not as JSON.")
 
 
 class Trouble(click.ClickException):
@@ -33,23 +40,20 @@ class Trouble(click.ClickException):
 
     def show(self, file: object = None) -> None:
         """Prints the sentence."""
-        click.echo(f"durable: {formatting.spelled(self.message)}", err=True)
+        click.echo(f"durable: {formatting.indented(self.message)}", err=True)
 
 
 def takes_store(command: F) -> F:
     """Adds the options that say which store."""
-    url = "sqlite:///shop.db, postgresql://… or redis://…; otherwise what DURABLE_URL says."
+    url = "sqlite:///shop.db, postgresql://…, redis://… or a file. Default: $DURABLE_URL."
     command = click.option(
         "--option",
         "options",
         metavar="NAME=VALUE",
         multiple=True,
-        help="An option of the store's own.",
+        help="An option for opening the store, such as schema=workflows. Repeatable.",
     )(command)
-    app = (
-        "The application's codec or store, or a function that returns one; otherwise what "
-        "DURABLE_APP says."
-    )
+    app = "The application's codec or store, or a function that returns one. Default: $DURABLE_APP."
     command = click.option(
         "--app",
         metavar="MODULE:ATTRIBUTE",
@@ -58,7 +62,8 @@ def takes_store(command: F) -> F:
         expose_value=False,
         callback=_keep_app,
     )(command)
-    command = click.option("--queue", help="The queue, where it is not the usual one.")(command)
+    queue = "The queue to work in. Lists, counts and filters then cover only this queue."
+    command = click.option("--queue", metavar="NAME", help=queue)(command)
     return click.option("--store", "url", metavar="URL", envvar="DURABLE_URL", help=url)(command)
 
 
@@ -83,6 +88,96 @@ def with_store(
         use(url, queue, options, lambda store: command(store, *args, **kwargs))
 
     return run
+
+
+def takes_url(command: F) -> F:
+    """Lets a command without an id take the store as its argument. It goes above `with_store`."""
+
+    @click.argument("address", metavar="[URL]", required=False)
+    @functools.wraps(command)
+    def run(address: str | None, url: str | None, **others: object) -> None:
+        command(url=choose_url(address, url), **others)
+
+    return cast("F", run)  # click calls it with keywords only
+
+
+def takes_url_as(argument: str) -> Callable[[F], F]:
+    """Lets a command take the store in the place of an optional id. It goes above `with_store`."""
+
+    def decorate(command: F) -> F:
+        @functools.wraps(command)
+        def run(url: str | None, **others: object) -> None:
+            typed = others[argument]
+            if isinstance(typed, str) and not _is_store_typed() and _is_address(typed):
+                url = typed
+                others[argument] = None
+            command(url=url, **others)
+
+        return cast("F", run)  # as above
+
+    return decorate
+
+
+def choose_url(address: str | None, url: str | None) -> str | None:
+    """Returns the URL of a command that has it as an argument, as an option, or not at all."""
+    if address and url and address != url and _is_store_typed():
+        raise click.UsageError("name the store once: as the argument, or with --store")
+    return address or url
+
+
+def _is_store_typed() -> bool:
+    context = click.get_current_context()
+    is_typed = context.get_parameter_source("url") is click.core.ParameterSource.COMMANDLINE
+    return is_typed or bool(context.find_root().params.get("url"))
+
+
+def _is_address(text: str) -> bool:
+    """Returns whether an argument names a store rather than a workflow."""
+    try:
+        scheme = urls.normalize(text).partition("://")[0]
+    except DurableError:
+        return False
+    if "://" in text:
+        return scheme in urls.STORES or not os.environ.get("DURABLE_URL")
+    return not os.environ.get("DURABLE_URL") and not os.environ.get("DURABLE_APP")
+
+
+def chosen_queue() -> str:
+    """Returns the value of --queue, or "" without it."""
+    return click.get_current_context().params.get("queue") or ""
+
+
+def refuse_queue(why: str) -> None:
+    """Refuses --queue for a command that could only ignore it."""
+    if chosen_queue():
+        raise click.UsageError(f"--queue does not apply, because {why}")
+
+
+class ValueCommand(click.Command):
+    """A command whose arguments may be negative numbers, which click would take for options."""
+
+    _MARK = "\0"  # no argument can contain it
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Hides the minus signs from the parser."""
+        marked = [self._MARK + arg if re.match(r"-\.?\d", arg) else arg for arg in args]
+        rest = super().parse_args(ctx, marked)
+        for name, value in ctx.params.items():
+            if isinstance(value, str):
+                ctx.params[name] = value.removeprefix(self._MARK)
+        return rest
+
+
+def confirm(question: str) -> None:
+    """Asks a question, and ends the command unless the answer is yes."""
+    try:
+        is_sure = click.confirm(question)
+    except click.Abort:  # Ctrl+C, or the input has ended, as under cron
+        raise Trouble(
+            "not confirmed, and nothing was changed: pass --yes to skip the question"
+        ) from None
+    if not is_sure:
+        raise click.Abort
 
 
 def use(
@@ -121,10 +216,14 @@ def _store_options(queue: str | None, own: Sequence[str]) -> dict[str, object]:
     if queue is not None:
         found["queue"] = queue
     for option in own:
-        name, _, text = option.partition("=")
+        name, equals, text = option.partition("=")
+        if not equals:
+            raise ValueError(f"--option takes NAME=VALUE, and {name[:80]!r} has no value")
         try:
-            found[name] = formatting.value_of(text)
+            found[name] = parse_duration(text) if name in _DURATIONS else parse_answer(text)
         except ValueError:
+            if name in _DURATIONS:
+                raise
             found[name] = text
     return found
 
@@ -138,7 +237,10 @@ async def _run_with_store(
     async with await _choose_store(url, app, options) as store:
         if not _has_catalog(store):
             which = f"of {app}" if app else f"for {str(url).partition(':')[0]}://"
-            raise Trouble(f"the store {which} has no catalog, so it cannot be looked at")
+            raise Trouble(
+                f"the store {which} has no catalog: implement durable_core.contract.Catalog "
+                "(workflows, counts, recent, due, ended, workers, failure and sweep)"
+            )
         await command(encoded.revealing(store, is_codec_assumed=not app))
 
 
@@ -172,8 +274,9 @@ async def _choose_store(
 def _open_url(url: str | None, options: Mapping[str, object]) -> AbstractAsyncContextManager[Store]:
     """Returns the store at a URL. By default, a command creates no file and no schema."""
     if not url:
-        raise Trouble("which store? Name it with --store sqlite:///shop.db, or set DURABLE_URL")
-    defaults: dict[str, object] = {} if url.startswith("redis") else {"create": False}
+        raise Trouble("no store is named: pass --store sqlite:///shop.db, or set DURABLE_URL")
+    url = urls.normalize(url)
+    defaults: dict[str, object] = {} if url.startswith(("redis", "unix:")) else {"create": False}
     return open_store(url, **{**defaults, **options})
 
 
@@ -199,7 +302,13 @@ async def not_found(store: Store, workflow: str) -> Trouble:
 
 def print_json(value: Mapping[str, object]) -> None:
     """Prints one object on one line."""
-    click.echo(json.dumps(value, ensure_ascii=False, default=_to_json))
+    text = json.dumps(value, ensure_ascii=False, default=_to_json)
+    click.echo(formatting.INVISIBLE.sub(lambda found: json.dumps(found[0])[1:-1], text))
+
+
+def print_note(note: str, *, as_json: bool) -> None:
+    """Prints a line below a list; on stderr if a program reads the list."""
+    click.echo(formatting.one_line(note), err=as_json)
 
 
 def _to_json(value: object) -> object:

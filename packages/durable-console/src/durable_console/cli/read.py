@@ -1,158 +1,107 @@
-"""The commands that only read: lists, one workflow, statistics and checks."""
+"""The commands that only read: one workflow, statistics and checks."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from datetime import datetime, timedelta
 
 import click
 
-from durable_console._service import formatting, queries
+from durable_console._service import queries, queues, search
 from durable_console._service.encoded import read_history
+from durable_console._service.tree import read_tree
 from durable_console.cli import tables
-from durable_console.cli.options import Trouble, known, print_json, with_store
+from durable_console.cli.options import (
+    JSON_LINES,
+    Trouble,
+    chosen_queue,
+    known,
+    print_json,
+    print_note,
+    takes_url,
+    takes_url_as,
+    with_store,
+)
 from durable_core import Store
-from durable_core.contract import Listed, State, Streams
+from durable_core.contract import Streams
 
 _NO_SCHEMA = ("durable_redis",)  # its `__main__` has other commands only
-
-
-@dataclass(frozen=True, slots=True)
-class _Listing:
-    """The workflows that `list` prints, and a line below them."""
-
-    workflows: Sequence[Listed]
-    footer: str = ""
-
-
-@click.command("list")
-@click.argument("prefix", default="")
-@click.option("--state", type=click.Choice(formatting.STATES), help="Only those in this state.")
-@click.option(
-    "--stuck",
-    is_flag=True,
-    help="Those that may need somebody: failed, retrying, late, waiting without a deadline.",
-)
-@click.option(
-    "--asking", is_flag=True, help="Those that wait for an answer: `durable answer` gives it."
-)
-@click.option("--failed", is_flag=True, help="Those that failed, the last one first.")
-@click.option("--group", is_flag=True, help="What failed or is retrying, by reason.")
-@click.option(
-    "--since",
-    "text",
-    metavar="TIME",
-    help="Only what failed since then: 14:00, noon, 2h, 2026-12-01.",
-)
-@click.option("--reason", default="", help="Only what failed with this text in its reason.")
-@click.option(
-    "--limit", default=50, show_default=True, type=click.IntRange(1), help="At most so many."
-)
-@click.option("--json", "as_json", is_flag=True, help="One JSON object a line.")
-@with_store
-async def list_(
-    store: Store,
-    prefix: str,
-    state: State | None,
-    stuck: bool,
-    asking: bool,
-    failed: bool,
-    group: bool,
-    text: str | None,
-    reason: str,
-    limit: int,
-    as_json: bool,
-) -> None:
-    """List workflows, the last change first.
-
-    With PREFIX, those whose id begins with it."""
-    now = await store.scheduler.now()
-    since = await queries.moment(store, text)
-    selection = queries.WorkflowFilter(prefix=prefix, state=state, since=since, reason=reason)
-    if group:
-        _print_groups(await selection.groups(store, with_retrying=True), now, as_json=as_json)
-        return
-    if failed or since or reason:
-        listing = await _list_failed(store, selection, limit)
-    elif stuck:
-        listing = await _list_stuck(store, prefix, limit)
-    elif asking:
-        asked = await queries.asking(store, await store.counts(), prefix, all_of_them=True)
-        listing = _Listing(asked.workflows[:limit], str(asked))
-    else:
-        listing = _Listing(await selection.page(store, limit))
-    if as_json:
-        for one in listing.workflows:
-            print_json(asdict(one))
-        return
-    results = await queries.results(store, listing.workflows)
-    click.echo(tables.workflows(listing.workflows, results, now))
-    if listing.footer:
-        click.echo(listing.footer)
-
-
-async def _list_failed(store: Store, selection: queries.WorkflowFilter, limit: int) -> _Listing:
-    failures = await selection.failures(store)
-    if len(failures) <= limit:
-        return _Listing(failures)
-    more = formatting.grouped(len(failures) - limit)
-    footer = f"and {more} more: --group puts together what failed for one reason"
-    return _Listing(failures[:limit], footer)
-
-
-async def _list_stuck(store: Store, prefix: str, limit: int) -> _Listing:
-    async with asyncio.TaskGroup() as both:  # each may read much of what is there
-        counting = both.create_task(store.counts())
-        found = await queries.stuck(store, prefix=prefix, limit=limit)
-    counts = counting.result()
-    totals = [f"{formatting.grouped(counts[state])} {state}" for state in queries.STUCK]
-    return _Listing(found, f"in all {', '.join(totals)}")
-
-
-def _print_groups(found: Sequence[queries.Group], now: datetime, *, as_json: bool) -> None:
-    if not as_json:
-        click.echo(tables.groups(found, now))
-        return
-    for group in found:
-        ids = [one.workflow for one in group.workflows]
-        print_json(
-            {"body": group.body, "reason": group.reason, "new": group.is_new, "workflows": ids}
-        )
+_DESCENDANTS_SHOWN = 20
 
 
 @click.command()
 @click.argument("workflow")
-@click.option("--values", is_flag=True, help="Also what each step gave.")
-@click.option("--json", "as_json", is_flag=True, help="All records, as one JSON object.")
+@click.option("--values", is_flag=True, help="Also print the result of each step.")
+@click.option("--json", "as_json", is_flag=True, help="Print all records as one JSON object.")
 @with_store
 async def show(store: Store, workflow: str, values: bool, as_json: bool) -> None:
     """Show one workflow.
 
-    Its steps, what it waits for, and why it failed."""
+    Prints its state, tags, steps and children, what it waits for, and why it failed."""
     from durable_console._service.timeline import build_timeline
 
     one = await known(store, workflow)
     history = await read_history(store, workflow)
     failure = await store.failure(workflow)
+    tags = await search.tags_of(store, workflow)
     if as_json:
         records = {key: asdict(written) for key, written in history.items()}
-        print_json(asdict(one) | {"failure": failure and asdict(failure), "history": records})
+        details = {"failure": failure and asdict(failure), "history": records, "tags": dict(tags)}
+        print_json(asdict(one) | details)
         return
     now = await store.scheduler.now()
     timeline = build_timeline(one, history, failure, now)
-    click.echo(tables.workflow(one, timeline, failure, now, values=values, history=history))
+    blockage = await queues.blockage(store, one.other_queue) if one.state == "due" else ""
+    click.echo(
+        tables.workflow(
+            one, timeline, failure, now, values=values, history=history, tags=tags, note=blockage
+        )
+    )
+    if timeline.children:
+        found = await read_tree(store, workflow, _DESCENDANTS_SHOWN)
+        click.echo(f"\n{tables.tree(found, now)}")
+        if found.omitted:
+            click.echo("there are more: `durable tree` lists them")
+
+
+@click.command()
+@click.argument("workflow")
+@click.option(
+    "--limit",
+    default=1_000,
+    show_default=True,
+    type=click.IntRange(1),
+    help="Print at most this many descendants.",
+)
+@JSON_LINES
+@with_store
+async def tree(store: Store, workflow: str, limit: int, as_json: bool) -> None:
+    """Show a workflow and all its descendants, with the state of each."""
+    await known(store, workflow)
+    found = await read_tree(store, workflow, limit)
+    if as_json:
+        for node in found.nodes:
+            position = {"call": node.call, "depth": node.depth}
+            children = [child.workflow for child in node.children]
+            print_json(
+                {"workflow": node.workflow, "state": node.state, **position, "children": children}
+            )
+    else:
+        click.echo(tables.tree(found, await store.scheduler.now()))
+    if found.omitted:
+        print_note(f"at least {found.omitted} more: raise --limit", as_json=as_json)
 
 
 @click.command()
 @click.argument("workflow", required=False)
+@takes_url_as("workflow")
 @with_store
 async def watch(store: Store, workflow: str | None) -> None:
     """Follow a workflow until it ends.
 
-    Without WORKFLOW, follow the figures of all until Ctrl+C. The exit code is 1 when the workflow
-    failed.
+    Without WORKFLOW, refresh the output of `stats` until Ctrl+C. The exit code is 1 if the workflow
+    fails.
     """
     while workflow is None:
         figures = await _format_stats(store)
@@ -183,43 +132,50 @@ async def watch(store: Store, workflow: str | None) -> None:
 
 
 @click.command()
-@click.option("--json", "as_json", is_flag=True, help="One JSON object.")
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
+@takes_url
 @with_store
 async def stats(store: Store, as_json: bool) -> None:
     """Count workflows and workers.
 
-    How many are in each state, how many end a minute, and who works."""
+    Prints the number in each state, the throughput, and the workers. With --queue it prints only
+    the unfinished workflows of that queue, because the rest belongs to no queue."""
     if not as_json:
         click.echo(await _format_stats(store))
+        return
+    counts = dict(await queues.counts(store, chosen_queue()))
+    if chosen_queue():
+        print_json({"counts": counts, "ended": [], "workers": [], "queue": chosen_queue()})
         return
     ended = await store.ended(await store.scheduler.now() - timedelta(hours=1))
     minutes = [asdict(minute) for minute in ended]
     workers = [asdict(worker) for worker in await store.workers()]
-    print_json({"counts": dict(await store.counts()), "ended": minutes, "workers": workers})
+    print_json({"counts": counts, "ended": minutes, "workers": workers})
 
 
 async def _format_stats(store: Store) -> str:
+    counts = await queues.counts(store, chosen_queue())
+    if chosen_queue():
+        note = "throughput and workers are not kept by queue: leave out --queue"
+        return f"{tables.state_counts(counts)}\n\n{note}"
     now = await store.scheduler.now()
-    return tables.stats(
-        await store.counts(),
-        await store.ended(now - timedelta(hours=1)),
-        await store.workers(),
-        now,
-    )
+    ended = await store.ended(now - timedelta(hours=1))
+    return tables.stats(counts, ended, await store.workers(), now)
 
 
 @click.command()
-@click.option("--json", "as_json", is_flag=True, help="One JSON object a line.")
+@JSON_LINES
+@takes_url
 @with_store
 async def doctor(store: Store, as_json: bool) -> None:
-    """Check how the store is set up.
+    """Check the store's configuration and health.
 
-    Whether it keeps what it acknowledges, how fast it answers, and whether anybody works. The exit
-    code is 1 when something is bad.
+    Reports durability, server settings, latency, clock skew, and queues without a worker. The exit
+    code is 1 if a finding is bad.
     """
     from durable_console.doctor import examined
 
-    findings = await examined(store)
+    findings = await examined(store, queue=chosen_queue())
     if as_json:
         for finding in findings:
             print_json(asdict(finding))
@@ -235,7 +191,7 @@ async def doctor(store: Store, as_json: bool) -> None:
 def schema(store: str, arguments: tuple[str, ...]) -> None:
     """Print the SQL of a store's tables.
 
-    For those who apply it themselves: `durable schema sqlite shop.db`, `durable schema postgresql`.
+    For your own migrations: `durable schema sqlite shop.db`, `durable schema postgresql`.
     """
     import runpy
     import sys

@@ -11,7 +11,7 @@ import click
 
 from durable_console._service import formatting, queries
 from durable_console.cli import application
-from durable_console.cli.options import Trouble, print_json, with_store
+from durable_console.cli.options import Trouble, chosen_queue, print_json, refuse_queue, with_store
 from durable_core import Store, keys, status
 from durable_core.contract import State
 
@@ -45,7 +45,7 @@ class Functions:
 )
 @click.option("--limit", type=click.IntRange(1), help="Check at most this many workflows.")
 @click.option(
-    "--json", "as_json", is_flag=True, help="One JSON object for each workflow that was checked."
+    "--json", "as_json", is_flag=True, help="Print one JSON object per checked workflow."
 )
 @with_store
 async def replay(
@@ -61,6 +61,8 @@ async def replay(
     """
     from durable_core import replaying  # it loads the engine, which no other command needs
 
+    if finished:
+        refuse_queue("a finished workflow belongs to no queue")
     functions = _load_functions(code, serves_all=bool(prefix))
     checked = failed = 0
     left_out = Counter[str]()
@@ -80,9 +82,9 @@ async def replay(
         if as_json:
             print_json({**asdict(replayed), "ok": replayed.ok})
         elif not replayed.ok:
-            click.echo(formatting.spelled(str(replayed)))
+            click.echo(formatting.indented(str(replayed)))
     others = ", ".join(
-        f"{formatting.spelled(name)} ({count})" for name, count in left_out.most_common(10)
+        f"{formatting.one_line(name)} ({count})" for name, count in left_out.most_common(10)
     )
     if not checked and others:
         raise Trouble(
@@ -130,6 +132,8 @@ async def _ids_to_check(store: Store, prefix: str, *, finished: bool) -> AsyncIt
     for state in states:
         if state != "finished" or finished:
             async for one in queries.all_in(store, state, prefix):
+                if chosen_queue() and one.other_queue:
+                    continue
                 if one.workflow not in seen and not one.workflow.startswith(keys.OWN_WORKFLOWS):
                     seen.add(one.workflow)
                     yield one.workflow

@@ -2,25 +2,26 @@
 
 from __future__ import annotations
 
+import logging
 import secrets
 import socket
 from urllib.parse import urlsplit
 
 import click
 
-from durable_console.cli.options import takes_store, use
-from durable_core import Store
+from durable_console.cli.options import choose_url, takes_store, use
+from durable_core import Store, urls
 
 _LOCAL = ("127.0.0.1", "localhost", "::1")
 
 
 @click.command("console")
 @click.argument("address", metavar="[URL]", required=False)
-@click.option("--write", is_flag=True, help="Also let people answer, run again, cancel and delete.")
+@click.option("--write", is_flag=True, help="Allow changes, and log each of them.")
 @click.option(
-    "--host", default="127.0.0.1", show_default=True, help="Beyond this machine a token is needed."
+    "--host", default="127.0.0.1", show_default=True, help="Other hosts than this machine need the printed token."
 )
-@click.option("--port", default=8090, show_default=True, help="0 takes a free one.")
+@click.option("--port", default=8090, show_default=True, help="0 chooses a free port.")
 @click.option("--open", "opens", is_flag=True, help="Open it in the browser.")
 @takes_store
 def console_(
@@ -33,14 +34,16 @@ def console_(
     queue: str | None,
     options: tuple[str, ...],
 ) -> None:
-    """Open a page that shows the workflows.
+    """Serve the web console.
 
-    `durable console sqlite:///shop.db`"""
+    It is read-only unless you pass --write. It shows all queues; --queue names the one in which it
+    retries, forks and deletes."""
+    url = choose_url(address, url)
 
     async def command(store: Store) -> None:
-        await serve(store, address or url or "", host=host, port=port, may_write=write, opens=opens)
+        await serve(store, url or "", host=host, port=port, may_write=write, opens=opens)
 
-    use(address or url, queue, options, command)
+    use(url, queue, options, command)
 
 
 async def serve(
@@ -50,13 +53,13 @@ async def serve(
     # the other commands start faster without these
     import uvicorn
 
-    from durable_console.web import console
+    from durable_console.web import audit, console
     from durable_console.web.guard import LOCAL
 
     is_local = host in _LOCAL
     token = None if is_local else secrets.token_urlsafe(16)
     described = await store.describe()
-    parts = urlsplit(url)
+    parts = urlsplit(url and urls.normalize(url))
     database = parts.path.rpartition("/")[2]
     name = parts.hostname if database.isdigit() else database
     app = console(
@@ -67,12 +70,16 @@ async def serve(
         hosts=LOCAL if is_local else frozenset(),
         token=token,
     )
+    if not audit.log.hasHandlers():
+        handler = logging.StreamHandler()
+        handler.setFormatter(logging.Formatter("%(asctime)s %(message)s"))
+        audit.log.addHandler(handler)
     with _listen(host, port) as listening:
         url_host = f"[{host}]" if ":" in host else host
         query = f"?token={token}" if token else ""
         address = f"http://{url_host}:{listening.getsockname()[1]}/{query}"
-        hint = "" if may_write else " It only shows; --write lets you answer and run again."
-        click.echo(f"{address}\nCtrl+C ends it.{hint}")
+        hint = "" if may_write else " It is read-only: pass --write to allow changes."
+        click.echo(f"{address}\nCtrl+C stops it.{hint}")
         if opens:
             click.launch(address)
         server = uvicorn.Server(uvicorn.Config(app, log_level="warning", lifespan="off"))

@@ -14,7 +14,7 @@ from datetime import datetime, timedelta
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
-from durable_console._service import queries
+from durable_console._service import activity, queries
 from durable_console._service.formatting import (
     STATES,
     as_text,
@@ -23,7 +23,9 @@ from durable_console._service.formatting import (
     error_line,
     grouped,
     headline,
+    indented,
     length,
+    one_line,
     relative,
     shortened,
     spelled,
@@ -40,9 +42,11 @@ from durable_core.contract import (
     Written,
 )
 from durable_core.history import call_of, read_attempt, read_outcome
+from durable_core.messages import message_in
 
 if TYPE_CHECKING:
     from durable_console._service.timeline import Row, Timeline
+    from durable_console._service.tree import Tree
     from durable_console.doctor import Finding
 
 _LONGEST = 60  # characters of a column that others follow
@@ -51,13 +55,13 @@ _LABELS = {
     keys.INBOX: "message",
     keys.FAILED: "{} failed",
     keys.START: "{} begins",
-    keys.UNTIL: "{} has time until",
+    keys.UNTIL: "{} waits until",
     keys.SLEEP: "{} sleeps until",
     keys.CLOCK: "{}",
     keys.AGAIN: "{}",
     keys.CHILD: "{} has started",
     keys.ENDED: "{} has ended",
-    keys.CANCEL: "asked to end",
+    keys.CANCEL: "cancellation requested",
 }
 _WORST_FIRST = ("bad", "unknown", "note", "good")
 
@@ -91,9 +95,10 @@ def doing(one: Listed, now: datetime, children: Mapping[str, str] = MappingProxy
     `children` maps call names to ids.
     """
     if one.other_queue and one.state != "finished":
-        activity = doing(replace(one, other_queue=""), now, children)
-        return f"in the queue {one.other_queue}: {activity}"
+        in_queue = doing(replace(one, other_queue=""), now, children)
+        return f"in the queue {one.other_queue}: {in_queue}"
     due = _ago(one.due, now)
+    crash = activity.crash_note(one)
     match one.state:
         case "failed":
             return headline(one.reason or "")
@@ -102,18 +107,29 @@ def doing(one: Listed, now: datetime, children: Mapping[str, str] = MappingProxy
             again = "again" if one.attempt == 1 else f"attempt {one.attempt}"
             return f"{again} {due}, after {headline(one.reason or 'a failure')}"
         case "running":
-            return f"on {one.worker or 'a worker without a name'}"
+            where = f"on {one.worker or 'an unnamed worker'}{_describe_steps(one, now)}"
+            return f"{where}; before that, {crash}" if crash else where
         case "due":
-            return f"due {due}, no worker yet"
+            return f"due {due}, {crash or 'no worker yet'}"
         case "finished":
             return ""
         case "sleeping" | "waiting":
             parts: list[str] = []
             if awaited := _describe_wait(one, children):
                 parts.append(f"for {awaited}")
-            if one.due is not None:
+            if step := activity.limited_step(one):
+                parts.append(f"for a concurrency or rate limit in step {step}")
+            elif one.due is not None:
                 parts.append(f"until {at(one.due, now, None)}")
-            return ", ".join(parts)
+            return ", ".join(filter(None, [*parts, crash]))
+
+
+def _describe_steps(one: Listed, now: datetime) -> str:
+    steps = activity.running_steps(one)
+    if not steps:
+        return ""
+    oldest = f", in step {steps[0].name} for {length(now - steps[0].began)}"
+    return oldest if len(steps) == 1 else f"{oldest} and in {len(steps) - 1} more"
 
 
 def _describe_wait(one: Listed, children: Mapping[str, str]) -> str:
@@ -137,9 +153,16 @@ def workflow(
     *,
     values: bool,
     history: Mapping[str, Written] = MappingProxyType({}),
+    tags: Mapping[str, str] = MappingProxyType({}),
+    note: str = "",
 ) -> str:
     """Returns all about one workflow: summary, steps, open questions and last failure."""
     lines = _summary(one, told, now)
+    if note:
+        lines.insert(1, one_line(note))
+    if tags:
+        pairs = ", ".join(f"{name}={value}" for name, value in sorted(tags.items()))
+        lines.append(f"tags    {one_line(pairs)}")
     if told.rows:
         rows = [_cells(row, now, values=values) for row in told.rows]
         lines += ["", table(("STEP", "TOOK", "WHEN", "WORKER", ""), rows)]
@@ -147,9 +170,9 @@ def workflow(
         if row.kind == "answer" and row.ended is None:
             lines += ["", *_question(one.workflow, row.name, history)]
     if failure is not None and one.state != "finished":
-        where = f" in step '{spelled(told.failed_step)}'" if told.failed_step else ""
-        lines += ["", f"failed {relative(failure.at, now)}{where}: {spelled(failure.reason)}"]
-        lines += [spelled(line) for line in failure.trace.splitlines()]
+        where = f" in step '{one_line(told.failed_step)}'" if told.failed_step else ""
+        lines += ["", f"failed {relative(failure.at, now)}{where}: {indented(failure.reason)}"]
+        lines += [f"  | {spelled(line)}" for line in failure.trace.splitlines()]
     return "\n".join(lines)
 
 
@@ -160,11 +183,16 @@ def _summary(one: Listed, timeline: Timeline, now: datetime) -> list[str]:
     if timeline.was_cancelled:
         status = f"cancelled {reason}"
     else:
-        activity = spelled(doing(one, now, timeline.children))
-        status = f"{one.state} {activity.removeprefix(f'{one.state} ')}"
-    lines = [f"{spelled(one.workflow)} {status}".rstrip()]
+        details = one_line(doing(one, now, timeline.children))
+        status = f"{one.state} {details.removeprefix(f'{one.state} ')}"
+    lines = [f"{one_line(one.workflow)} {status}".rstrip()]
     if request is not None and not timeline.was_cancelled:
-        lines.append(_with_detail(f"asked to end {relative(request.at, now)}", reason))
+        lines.append(_with_detail(f"cancellation requested {relative(request.at, now)}", reason))
+    if timeline.parent:
+        lines.append(f"parent  {one_line(timeline.parent)}")
+    if interrupted := sum(seen.was_cut for seen in timeline.passes):
+        passes = count(interrupted, "pass was", "passes were")
+        lines.append(f"{passes} interrupted by an error, a worker's crash or shutdown, or a limit")
     if timeline.input is not None:
         lines.append(f"input   {_short(timeline.input.value)}")
     if timeline.outcome is not None and not timeline.was_cancelled:
@@ -175,7 +203,7 @@ def _summary(one: Listed, timeline: Timeline, now: datetime) -> list[str]:
 def _question(workflow: str, key: str, history: Mapping[str, Written]) -> list[str]:
     """Returns what is asked, in full, and how to answer: an answer cannot be taken back."""
     question = queries.asked(history, key)
-    command = f"durable answer {spelled(shlex.join((workflow, key)))}"
+    command = f"durable answer {one_line(shlex.join((workflow, key)))}"
     if question.kind == "approval":
         asked = f"may the agent call {question.tool} with"
         advice = f"answer with `{command} true`, or false, or '\"why not\"'"
@@ -184,8 +212,7 @@ def _question(workflow: str, key: str, history: Mapping[str, Written]) -> list[s
         advice = f"answer with `{command} VALUE`"
     if not question.kind:
         return [advice]
-    text = spelled(f"{asked} {as_text(question.arguments)}")
-    return [text.replace("\n", "\n  "), advice]
+    return [indented(f"{asked} {as_text(question.arguments)}"), advice]
 
 
 def _cells(row: Row, now: datetime, *, values: bool) -> tuple[str, ...]:
@@ -195,7 +222,6 @@ def _cells(row: Row, now: datetime, *, values: bool) -> tuple[str, ...]:
 
 
 def _duration(row: Row, now: datetime) -> str:
-    # the store does not know which step runs until it has a result
     if row.kind == "work" and row.began is not None:
         return f"{length(now - row.began)} so far"
     if row.ended is None:
@@ -204,6 +230,8 @@ def _duration(row: Row, now: datetime) -> str:
 
 
 def _describe_result(row: Row, *, values: bool) -> str:
+    if row.kind == "limit":
+        return "for a concurrency or rate limit"
     value = ""
     if row.written is not None and (values or row.has_failed):
         value = shortened(as_text(row.written.value), 200)
@@ -226,13 +254,13 @@ def _ago(moment: datetime | None, now: datetime) -> str:
 
 
 def _short(value: object) -> str:
-    return spelled(shortened(as_text(value), 400))
+    return one_line(shortened(as_text(value), 400))
 
 
 def record(key: str, written: Written) -> str:
     """Returns one record as a line of a log, or nothing for one that only the engine needs."""
     label = key
-    value = _short(written.value)
+    value = _short(message_in(written.value) if key.startswith(keys.INBOX) else written.value)
     if keys.is_reserved(key):
         word, _, rest = key.partition(":")
         prefix = f"{word}:"
@@ -242,17 +270,17 @@ def record(key: str, written: Written) -> str:
         if prefix == keys.AGAIN and (attempt := read_attempt(written.value)) is not None:
             position = rest.partition(":")[0]
             label = f"{call_of(key)}: attempt {position} failed"
-            value = spelled(error_line(attempt.kind, attempt.message))
+            value = one_line(error_line(attempt.kind, attempt.message))
         elif isinstance(outcome := read_outcome(written.value), Failed):
             label = "cancelled"
-            value = spelled(outcome.reason)
+            value = one_line(outcome.reason)
     took = "" if written.took is None else f" in {length(written.took)}"
-    return f"{written.at.astimezone():%H:%M:%S}  {spelled(label)}{took}  {value}"
+    return f"{written.at.astimezone():%H:%M:%S}  {one_line(label)}{took}  {value}"
 
 
 def stream_entry(entry: Published[object]) -> str:
     """Returns something that a step published while it ran, as a line of a log."""
-    return f"{entry.at.astimezone():%H:%M:%S}  {spelled(entry.step)}: {_short(entry.value)}"
+    return f"{entry.at.astimezone():%H:%M:%S}  {one_line(entry.step)}: {_short(entry.value)}"
 
 
 def groups(found: Sequence[queries.Group], now: datetime) -> str:
@@ -270,7 +298,27 @@ def groups(found: Sequence[queries.Group], now: datetime) -> str:
         )
         for group in found
     ]
-    return table(("COUNT", "BODY", "", "FIRST", "LAST", "REASON"), rows)
+    return table(("COUNT", "NAME", "", "FIRST", "LAST", "REASON"), rows)
+
+
+def tree(found: Tree, now: datetime) -> str:
+    """Returns a line for each workflow of a tree, and the number of descendants by state."""
+    rows = [
+        (
+            node.state,
+            "  " * node.depth + node.workflow,
+            doing(node.listed, now) if node.listed else "",
+        )
+        for node in found.nodes
+    ]
+    totals = ", ".join(f"{grouped(number)} {state}" for state, number in found.states)
+    return f"{table(('STATE', 'WORKFLOW', ''), rows)}\ndescendants: {totals or 'none'}"
+
+
+def state_counts(by_state: Mapping[State, int]) -> str:
+    """Returns how many workflows are in each state."""
+    states = [state for state in STATES if state in by_state]
+    return "\n".join(f"{grouped(by_state[state]):>10}  {state}" for state in states)
 
 
 def stats(
@@ -280,16 +328,16 @@ def stats(
     now: datetime,
 ) -> str:
     """Returns the figures of a store."""
-    lines = [f"{grouped(counts.get(state, 0)):>10}  {state}" for state in STATES]
+    lines = [state_counts(counts)]
     lines += ["", _rate("last hour", 60, ended, now), _rate("last 5 minutes", 5, ended, now), ""]
     rows = [
         (one.worker, grouped(one.holds), relative(one.at, now))
         for one in queries.busy_first(workers)
     ]
     if rows:
-        lines.append(table(("WORKER", "WORKS ON", "HEARD OF"), rows))
+        lines.append(table(("WORKER", "RUNNING", "LAST HEARTBEAT"), rows))
     else:
-        lines.append("no worker was heard of in the last five minutes")
+        lines.append("no worker sent a heartbeat in the last five minutes")
     return "\n".join(lines)
 
 
@@ -299,7 +347,7 @@ def _rate(name: str, minutes: int, ended: Sequence[Minute], now: datetime) -> st
     finished = sum(one.finished for one in within)
     failed = sum(one.failed for one in within)
     return (
-        f"{name}: {finished / minutes:.1f} finished a minute, {grouped(finished)} in all; "
+        f"{name}: {finished / minutes:.1f} finished per minute, {grouped(finished)} in all; "
         f"{grouped(failed)} failed"
     )
 
@@ -307,4 +355,4 @@ def _rate(name: str, minutes: int, ended: Sequence[Minute], now: datetime) -> st
 def findings(found: Sequence[Finding]) -> str:
     """Returns the findings of the doctor, the worst first."""
     ordered = sorted(found, key=lambda one: _WORST_FIRST.index(one.verdict))
-    return "\n".join(f"{one.verdict:>7}  {one.said}" for one in ordered)
+    return "\n".join(f"{one.verdict:>7}  {indented(one.said)}" for one in ordered)

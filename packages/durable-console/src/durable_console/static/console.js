@@ -73,7 +73,7 @@ for (const sign of ["pointermove", "keydown"]) document.addEventListener(sign, (
 const isChoosing = () => Date.now() - moved < EVERY && document.querySelector(":is(.workflows, .lines):is(:hover, :focus-within)");
 
 async function look() {
-  if (document.hidden || isChoosing()) return;
+  if (document.hidden || isChoosing() || "static" in document.body.dataset) return;
   const asOf = document.querySelector("#as-of");
   const began = Date.now();
   try {

@@ -10,6 +10,7 @@ import time
 from collections import Counter, deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from importlib.resources import files
 from typing import NamedTuple
 from urllib.parse import urlencode
@@ -20,12 +21,17 @@ from starlette.responses import RedirectResponse, Response
 from starlette.routing import Route
 from starlette.types import ASGIApp
 
-from durable_console._service import encoded, formatting, queries
+from durable_console._service import encoded, formatting, queries, queues
+from durable_console._service.bulk import APPLIES_TO
+from durable_console._service.search import WorkflowFilter, tags_of
 from durable_console._service.timeline import build_timeline
-from durable_console.web import pages
+from durable_console._service.tree import read_tree
+from durable_console.web import audit, pages
 from durable_console.web.axis import Axis
+from durable_console.web.filters import filter_fields, read_filter
 from durable_console.web.forms import Acts
 from durable_console.web.guard import HEADERS, LOCAL, Guard
+from durable_console.web.manage import Management
 from durable_core import Store, status
 from durable_core.contract import Listed, Published, State, Streams
 from durable_core.errors import DurableError, NotParsed
@@ -59,6 +65,7 @@ class Site:
         store = encoded.revealing(store)
         self._store = store
         self._forms = Acts(store)
+        self._management = Management(store)
         self._globals: dict[str, object] = {
             "store": name,
             "product": product,
@@ -75,11 +82,12 @@ class Site:
 
     def routes(self) -> list[Route]:
         """Returns where each view is."""
-        views = {
+        views: dict[str, Callable[[Request], Awaitable[Response]]] = {
             "overview": self._overview,
             "list": self._list,
             "workflow": self._workflow,
             "failed": self._failed,
+            **{name: partial(self._show, name) for name in self._management.views},
         }
         return [
             Route("/", _constant_view(RedirectResponse("overview", headers=HEADERS))),
@@ -100,9 +108,9 @@ class Site:
             except (DurableError, ValueError) as refused:
                 return self._error_page(str(refused), 400)
             except Exception:
-                log.exception("the store did not answer")
+                log.exception("the store is unavailable")
                 return self._error_page(
-                    "The store does not answer. The log of the console says why.", 503
+                    "The store is unavailable. The log of the console has the cause.", 503
                 )
 
         return answer
@@ -145,31 +153,27 @@ class Site:
             late=await queries.late(store, limit=_PAGE),
             asking=await queries.asking(store, counts),
             few=_FEW,
+            queues=await queues.reports_if_any(store),
             retrying=await store.workflows(state="retrying", limit=_FEW),
             workers=queries.busy_first(await store.workers()),
             silent=now - queries.SILENT,
         )
 
     async def _list(self, request: Request) -> Response:
-        """Workflows by their last change, or those of a state or with a prefix."""
-        query = request.query_params
-        before = query.get("before", "")
-        selection = queries.WorkflowFilter(
-            prefix=query.get("prefix", ""),
-            state=_parse_state(query.get("state", "")),
-            before=await queries.moment(self._store, before, UTC),
-            after=query.get("after"),
-        )
-        found = await selection.page(self._store, _PAGE)
+        """Workflows by their last change, or those that match a filter."""
+        fields = filter_fields(request.query_params)
+        selection = await read_filter(self._store, fields)
+        after = request.query_params.get("after")
+        page = await selection.page(self._store, _PAGE, after)
+        is_before_a_cursor = selection.is_by_time and after is not None
         return await self._render(
             request,
             "list",
-            found=found,
-            results=await queries.results(self._store, found),
-            state=selection.state,
-            prefix=selection.prefix,
-            before="" if selection.after else before,
-            more=_next_page(selection, found[-1]) if len(found) == _PAGE else "",
+            found=page.workflows,
+            results=await queries.results(self._store, page.workflows),
+            fields={} if is_before_a_cursor else fields,
+            bulk_actions=APPLIES_TO,
+            more=_next_page(selection, fields, page.workflows[-1]) if page.has_more else "",
         )
 
     async def _workflow(self, request: Request) -> Response:
@@ -204,6 +208,11 @@ class Site:
             questions={row.name: queries.asked(history, row.name) for row in asked},
             suggestions=suggestions,
             failure=failure,
+            tags=await tags_of(self._store, workflow),
+            tree=await read_tree(self._store, workflow, _PAGE) if timeline.children else None,
+            blockage=await queues.blockage(self._store, one.other_queue)
+            if one.state == "due"
+            else "",
             facts=pages.facts(one, timeline),
             workers=pages.worker_names(timeline, axis),
             stream=pages.stream_excerpts(await self._read_stream(one)),
@@ -264,39 +273,43 @@ class Site:
         text = request.query_params.get("since", "")
         reason = request.query_params.get("reason", "")
         since = await queries.moment(self._store, text, UTC)
-        groups = await queries.WorkflowFilter(since=since, reason=reason).groups(self._store)
+        groups = await WorkflowFilter(since=since, reason=reason).groups(self._store)
         jobs = list(self._forms.jobs.values())
         return await self._render(
             request, "failed", groups=groups, jobs=jobs, since=since, text=text, reason=reason
         )
 
+    async def _show(self, name: str, request: Request) -> Response:
+        """One of the management pages."""
+        variables = await self._management.views[name](request.query_params)
+        return await self._render(request, name, None, **variables)
+
     async def _submit(self, request: Request) -> Response:
-        """Changes something, where that is allowed."""
+        """Makes a change, if that is allowed, and logs who made it."""
         if not self._may_write:
             return self._error_page(
-                "This console only shows. Start it with --write to change something.", 403
+                "This console is read-only. Start it with --write to allow changes.", 403
             )
-        act = self._forms.by_name.get(request.path_params["act"])
+        action: str = request.path_params["act"]
+        act = self._forms.by_name.get(action) or self._management.acts.get(action)
         if act is None:
-            return self._error_page("There is no such thing to do.", 404)
+            return self._error_page("There is no such action.", 404)
         form = await request.form()
-        return RedirectResponse(await act(form), 303, HEADERS)
+        try:
+            target = await act(form)
+        except BaseException as error:  # its message may repeat a value
+            audit.record(request, action, form, f"failed with {type(error).__name__}")
+            raise
+        audit.record(request, action, form, "accepted")
+        return RedirectResponse(target, 303, HEADERS)
 
 
-def _next_page(selection: queries.WorkflowFilter, last: Listed) -> str:
+def _next_page(selection: WorkflowFilter, fields: Mapping[str, str], last: Listed) -> str:
     """Returns the address of the list page that follows a workflow."""
-    query = {"state": selection.state, "prefix": selection.prefix, "after": last.workflow}
+    query = {**fields, "after": last.workflow}
     if selection.is_by_time and last.moved:
         query["before"] = last.moved.isoformat()
-    given = {name: value for name, value in query.items() if value}
-    return f"list?{urlencode(given)}"
-
-
-def _parse_state(name: str) -> State | None:
-    found: State | None = next((state for state in formatting.STATES if state == name), None)
-    if name and found is None:
-        raise ValueError(f"there is no state {name!r}")
-    return found
+    return f"list?{urlencode(query)}"
 
 
 def _constant_view(answer: Response) -> Callable[[Request], Response]:
@@ -317,19 +330,24 @@ def console(
 ) -> ASGIApp:
     """Returns the console of an open store as an ASGI application, to serve or to mount.
 
-    Apart from `hosts` and `token`, access control is up to the application that mounts it.
+    Apart from `hosts` and `token`, access control is up to the application that mounts it. Each
+    write goes to the logger `durable_console.audit`, with the client's address and the `user` of
+    the ASGI scope, which the application's authentication may set.
 
     Args:
         store: An open store with a catalog.
         name: What the pages call the store.
         product: The database and its version, as the pages show it.
-        may_write: Whether users may answer, retry, fork, cancel and delete workflows.
+        may_write: Whether users may change workflows, schedules and queues.
         hosts: The host names that it answers to, without a port. An empty set allows any, for
             an application that checks them itself.
         token: If given, only a browser that was opened with `?token=…` gets in.
 
     Returns:
         The ASGI application.
+
+    Raises:
+        ValueError: `token` is empty.
 
     Example:
         app.mount("/durable", console(store, may_write=True))

@@ -4,9 +4,10 @@ import json
 
 from starlette.datastructures import FormData
 
-from durable_console._service import formatting, queries
+from durable_console._service import queries
 from durable_core import Store
 from durable_core.answer_types import AnswerField, answer_type
+from durable_flow.inputs import parse_answer
 
 # before the name of a field, which may be "key" or "workflow" like the form's own inputs
 PREFIX = "field:"
@@ -50,6 +51,6 @@ def _value_of(field: AnswerField, text: str) -> object:
     if field.is_text:
         return text
     try:
-        return formatting.value_of(text)
+        return parse_answer(text)
     except ValueError as refused:
         raise ValueError(f"{field.name!r} has to be {field.description}, and {refused}") from None

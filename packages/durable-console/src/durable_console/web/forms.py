@@ -11,14 +11,18 @@ from urllib.parse import quote
 
 from starlette.datastructures import FormData
 
-from durable_console._service import operations, queries
+from durable_console._service import queries
+from durable_console._service.bulk import BulkJob
 from durable_console._service.encoded import check_codec
 from durable_console._service.formatting import as_text, shortened
 from durable_console._service.operations import WorkflowHandle
+from durable_console._service.search import WorkflowFilter
 from durable_console.web.answer_form import answer_from_fields, has_fields
 from durable_core import Listed, Store
 
 Act: TypeAlias = Callable[[FormData], Awaitable[str]]
+
+CANCEL_REASON = "cancelled in the console"
 
 
 @dataclass(slots=True)
@@ -51,11 +55,11 @@ class Acts:
         }
 
     async def _open(self, form: FormData) -> WorkflowHandle:
-        return await WorkflowHandle.open(self._store, _required(form, "workflow"))
+        return await WorkflowHandle.open(self._store, required(form, "workflow"))
 
     async def _answer(self, form: FormData) -> str:
         handle = await self._open(form)
-        key = _required(form, "key")
+        key = required(form, "key")
         value = await self._read_answer(form, handle.workflow, key)
         recorded = await handle.answer(key, value)
         if not recorded.first:
@@ -70,12 +74,12 @@ class Acts:
         # an agent would read "yes" or "true" as approval
         if refusal.lower() not in ("", "yes", "true"):
             return refusal
-        return await queries.answer_of(self._store, workflow, key, _required(form, "value"))
+        return await queries.answer_of(self._store, workflow, key, required(form, "value"))
 
     async def _fork(self, form: FormData) -> str:
         handle = await self._open(form)
-        new = _required(form, "new")
-        await handle.fork(new, before=_required(form, "step"))
+        new = required(form, "new")
+        await handle.fork(new, before=required(form, "step"))
         return page_of(new)
 
     async def _retry(self, form: FormData) -> str:
@@ -84,12 +88,14 @@ class Acts:
         return page_of(handle.workflow)
 
     async def _retry_group(self, form: FormData) -> str:
-        name = _required(form, "body"), _required(form, "reason")
+        name = required(form, "body"), required(form, "reason")
         since = await queries.moment(self._store, str(form.get("since", "")), UTC)
-        shown = queries.WorkflowFilter(since=since, reason=str(form.get("text", "")))
+        shown = WorkflowFilter(since=since, reason=str(form.get("text", "")))
         groups = {(group.body, group.reason): group for group in await shown.groups(self._store)}
         if name in groups and name not in self.jobs:
-            workflows = operations.in_own_queue(groups[name].workflows)
+            workflows = [one for one in groups[name].workflows if not one.other_queue]
+            if not workflows:
+                queries.check_queue(*groups[name].workflows)
             # the job could not show a refusal
             await check_codec(self._store, workflows[0].workflow)
             job = self.jobs[name] = Job(groups[name].reason, len(workflows))
@@ -101,13 +107,15 @@ class Acts:
     async def _run_job(self, job: Job, name: tuple[str, str], workflows: Sequence[Listed]) -> None:
         """Retries the workflows one by one, so that workers are not flooded."""
         try:
-            await operations.retry_all(self._store, workflows, at_once=1, on_progress=job.advance)
+            await BulkJob("retry", workflows).run(
+                self._store, batch_size=1, on_progress=job.advance
+            )
         finally:
             self.jobs.pop(name, None)
 
     async def _cancel(self, form: FormData) -> str:
         handle = await self._open(form)
-        await handle.cancel(str(form.get("why") or "cancelled in the console"))
+        await handle.cancel(str(form.get("why") or CANCEL_REASON))
         return page_of(handle.workflow)
 
     async def _delete(self, form: FormData) -> str:
@@ -121,7 +129,8 @@ def page_of(workflow: str) -> str:
     return f"workflow?id={quote(workflow, safe='')}"
 
 
-def _required(form: FormData, name: str) -> str:
+def required(form: FormData, name: str) -> str:
+    """Returns a field of a form. Raises: `ValueError` if it is missing or empty."""
     value = form.get(name)
     if not isinstance(value, str) or not value:
         raise ValueError(f"the form lacks {name!r}")

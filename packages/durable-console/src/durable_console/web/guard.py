@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import secrets
 from collections.abc import Mapping
-from urllib.parse import urlsplit
+from urllib.parse import quote, urlencode, urlsplit
 
 from starlette.requests import Request
 from starlette.responses import PlainTextResponse, RedirectResponse, Response
@@ -36,6 +36,11 @@ class Guard:
     """
 
     def __init__(self, inner: ASGIApp, hosts: frozenset[str], token: str | None) -> None:
+        if token is not None and not token.strip():
+            raise ValueError(
+                "the console's token is empty, and would let anybody in: pass a secret, or None if "
+                "the application checks access itself"
+            )
         self._inner = inner
         self._hosts = hosts
         self._token = token
@@ -60,19 +65,25 @@ class Guard:
         if self._token is None or _matches_token(request.cookies.get(_COOKIE), self._token):
             return None
         if _matches_token(request.query_params.get("token"), self._token):
-            page = request.url.path.rpartition("/")[2] or "overview"
-            answer = RedirectResponse(f"./{page}", 303, HEADERS)
+            answer = RedirectResponse(_without_token(request), 303, HEADERS)
             answer.set_cookie(
                 _COOKIE,
                 self._token,
                 httponly=True,
-                samesite="strict",
+                samesite="lax",  # a link from another site must work; its forms are refused above
                 secure=request.url.scheme == "https",
             )
             return answer
         return _refusal(
             "Open this console with the address that it printed, which ends in ?token=…", 401
         )
+
+
+def _without_token(request: Request) -> str:
+    """Returns the relative address of a request, without the token in its query."""
+    page = quote(request.url.path.rpartition("/")[2]) or "overview"
+    others = [pair for pair in request.query_params.multi_items() if pair[0] != "token"]
+    return f"./{page}?{urlencode(others)}" if others else f"./{page}"
 
 
 def _is_cross_site(request: Request, host: str) -> bool:

@@ -18,10 +18,11 @@ from typing import NamedTuple, cast
 from jinja2 import Environment, PackageLoader, StrictUndefined
 from markupsafe import Markup, escape
 
-from durable_console._service import formatting, queries
+from durable_console._service import activity, formatting, queries
 from durable_console._service.timeline import Row, Timeline
 from durable_console.web.answer_form import option_value
 from durable_console.web.axis import Axis
+from durable_console.web.filters import tag_text
 from durable_core.answer_types import answer_type
 from durable_core.contract import Listed, Minute, Published
 
@@ -75,6 +76,10 @@ def environment() -> Environment:
         "tick": formatting.tick,
         "headline": formatting.headline,
         "awaited": queries.awaited,
+        "running_steps": activity.running_steps,
+        "limited_step": activity.limited_step,
+        "crash_note": activity.crash_note,
+        "tag_text": tag_text,
     }
     # it takes any function, and is typed by those it has
     cast("dict[str, object]", found.filters).update(filters)
@@ -194,10 +199,10 @@ def facts(one: Listed, told: Timeline) -> list[tuple[str, str]]:
     steps = [row for row in told.rows if row.kind == "step"]
     found: list[tuple[str, str]] = []
     if ended and one.first:
-        found.append(("Took", formatting.length(ended - one.first)))
+        found.append(("Duration", formatting.length(ended - one.first)))
     if steps:
         in_steps = sum((row.took or _ZERO for row in steps), _ZERO)
-        found.append(("In its steps", formatting.length(in_steps)))
+        found.append(("Time in steps", formatting.length(in_steps)))
     if told.passes:  # one that wrote nothing is not seen
         found.append(("Passes", formatting.grouped(len(told.passes))))
     if steps:

@@ -5,8 +5,8 @@ settings. Each refuses ambiguous text with a `ValueError` that names the cause. 
 `durable_core.urls.normalize`.
 """
 
-from durable_console.inputs._answers import parse_answer
-from durable_console.inputs._durations import parse_duration
-from durable_console.inputs._times import parse_time
+from durable_flow.inputs._answers import parse_answer
+from durable_flow.inputs._durations import parse_duration
+from durable_flow.inputs._times import parse_time
 
 __all__ = ["parse_answer", "parse_duration", "parse_time"]

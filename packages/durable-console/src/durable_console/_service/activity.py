@@ -1,0 +1,61 @@
+"""Reads from a workflow's status what it is doing: running steps, limits and crashes."""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+from typing import NamedTuple
+
+from durable_console._service.formatting import count
+from durable_core.contract import Listed, Wait
+from durable_core.history import RUNNING_STEP
+
+LIMIT = "limit"
+"""The `type` of the `Wait` of a step that waits for a concurrency or rate limit."""
+
+_CLOCK_TOLERANCE = timedelta(seconds=1)
+
+
+class RunningStep(NamedTuple):
+    """A step in flight, and its start."""
+
+    name: str
+    began: datetime
+
+
+def running_steps(one: Listed) -> list[RunningStep]:
+    """Returns the steps of the current pass that have run for some seconds, the oldest first."""
+    if one.state != "running" or one.moved is None:
+        return []
+    # the store still has those of a pass that crashed
+    pass_began = one.moved - _CLOCK_TOLERANCE
+    steps = [
+        RunningStep(wait.key, wait.due)
+        for wait in one.waiting
+        if is_running_step(wait) and wait.due is not None and wait.due >= pass_began
+    ]
+    return sorted(steps, key=lambda step: step.began)
+
+
+def is_running_step(wait: Wait) -> bool:
+    """Returns whether a wait stands for a step in flight."""
+    return (wait.kind, wait.type) == ("time", RUNNING_STEP)
+
+
+def is_for_limit(wait: Wait) -> bool:
+    """Returns whether a step waits for a concurrency or rate limit."""
+    return (wait.kind, wait.type) == ("time", LIMIT)
+
+
+def limited_step(one: Listed) -> str:
+    """Returns the first step that waits for a limit, or "" if none does."""
+    if one.state not in ("sleeping", "waiting"):
+        return ""
+    return next((wait.key for wait in one.waiting if is_for_limit(wait)), "")
+
+
+def crash_note(one: Listed) -> str:
+    """Says that the worker of the last pass crashed, or returns "" if it did not."""
+    if not one.lapses or one.state == "finished":
+        return ""
+    note = "its worker crashed or stalled"
+    return note if one.lapses == 1 else f"{note} {count(one.lapses, 'time')} in a row"

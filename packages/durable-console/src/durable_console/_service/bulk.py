@@ -1,0 +1,139 @@
+"""Cancels, retries or deletes all workflows that match a filter."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import Literal, TypeAlias
+
+import durable_core
+from durable_console._service import operations, queries
+from durable_console._service.encoded import check_codec
+from durable_console._service.formatting import STATES, count, grouped
+from durable_console._service.search import UNFINISHED, WorkflowFilter
+from durable_core import NotAsked, Store
+from durable_core.contract import Listed, State
+
+Action: TypeAlias = Literal["cancel", "retry", "delete"]
+
+APPLIES_TO: Mapping[Action, Sequence[State]] = {
+    "cancel": UNFINISHED,
+    "retry": queries.FAILING,
+    "delete": STATES,
+}
+_PAST_TENSE: Mapping[Action, str] = {
+    "cancel": "requested the cancellation of",
+    "retry": "retried",
+    "delete": "deleted",
+}
+
+
+@dataclass(slots=True)
+class BulkJob:
+    """An action on the workflows that matched a filter, and its progress.
+
+    Attributes:
+        workflows: Those that it is for.
+        elsewhere: Those that match too, but that only a store of their own queue can change.
+        selection: The filter.
+        done: How many it has changed.
+        skipped: How many it has left alone, because they had ceased to match.
+        error: Why it stopped early.
+    """
+
+    action: Action
+    workflows: Sequence[Listed]
+    elsewhere: Sequence[Listed] = ()
+    selection: WorkflowFilter = field(default_factory=WorkflowFilter)
+    done: int = 0
+    skipped: int = 0
+    error: str = ""
+
+    @classmethod
+    async def plan(cls, store: Store, action: Action, selection: WorkflowFilter) -> BulkJob:
+        """Finds the workflows, and changes nothing."""
+        matching = await selection.all(store, APPLIES_TO[action])
+        if action == "cancel":
+            return cls(action, matching, selection=selection)
+        own = [one for one in matching if not one.other_queue]
+        elsewhere = [one for one in matching if one.other_queue]
+        return cls(action, own, elsewhere, selection)
+
+    @property
+    def is_running(self) -> bool:
+        """Whether workflows are left to change."""
+        return not self.error and self.done + self.skipped < len(self.workflows)
+
+    @property
+    def scope(self) -> str:
+        """How many workflows it is for, by state: "3 workflows (2 failed, 1 due)"."""
+        states = Counter(one.state for one in self.workflows).most_common()
+        by_state = ", ".join(f"{grouped(number)} {state}" for state, number in states)
+        return f"{count(len(self.workflows), 'workflow')} ({by_state})"
+
+    @property
+    def summary(self) -> str:
+        """What it has done so far."""
+        done = f"{_PAST_TENSE[self.action]} {count(self.done, 'workflow')}"
+        if not self.skipped:
+            return done
+        return f"{done}; skipped {grouped(self.skipped)} that had changed meanwhile"
+
+    async def check(self, store: Store) -> None:
+        """Raises `ValueError` if the store's codec is not the application's."""
+        # a retry checks this itself in the rare case that it writes a record
+        if self.workflows and self.action != "retry":
+            await check_codec(store, self.workflows[0].workflow)
+
+    async def run(
+        self,
+        store: Store,
+        *,
+        batch_size: int,
+        reason: str = "",
+        on_progress: Callable[[int], object] | None = None,
+    ) -> None:
+        """Changes the workflows batch by batch, and stops after a batch with an error.
+
+        `reason` is that of a cancellation. `on_progress` gets the size of each batch.
+        """
+        for first in range(0, len(self.workflows), batch_size):
+            batch = self.workflows[first : first + batch_size]
+            changes = [self._change(store, one, reason) for one in batch]
+            # not a task group: an error must not cancel the others, which could not be counted then
+            errors = await asyncio.gather(*changes, return_exceptions=True)  # noqa: TID251
+            if error := next(filter(None, errors), None):
+                self.error = f"{type(error).__name__}: {error}"
+                raise error
+            if on_progress is not None:
+                on_progress(len(batch))
+
+    async def _change(self, store: Store, one: Listed, reason: str) -> None:
+        if self.action == "retry":
+            await operations.retry(store, one)
+            self.done += 1
+            return
+        # what cannot be undone must still match, however long the operator took to confirm
+        current = await durable_core.status(store, one.workflow)
+        if current is None or not self.selection.matches(current):
+            self.skipped += 1
+            return
+        try:
+            if self.action == "cancel":
+                await durable_core.cancel(store, one.workflow, reason)
+            else:
+                await durable_core.delete(store, one.workflow)
+        except NotAsked:  # it has finished
+            self.skipped += 1
+        else:
+            self.done += 1
+
+
+async def count_finished(store: Store, before: datetime) -> int:
+    """Counts the workflows that `sweep` would delete."""
+    finished = (await store.counts())["finished"]
+    kept = sum(minute.finished for minute in await store.ended(before))
+    return max(0, finished - kept)

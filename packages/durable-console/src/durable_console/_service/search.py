@@ -1,0 +1,234 @@
+"""Finds workflows by any combination of filters."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
+from contextlib import aclosing
+from dataclasses import dataclass, field, replace
+from datetime import datetime
+
+from durable_console._service import queries
+from durable_console._service.formatting import STATES
+from durable_core import Store, keys
+from durable_core.contract import Listed, State, Tags
+
+UNFINISHED: tuple[State, ...] = tuple(state for state in STATES if state != "finished")
+
+_LARGEST_READ = 1_000
+
+
+@dataclass(frozen=True, slots=True)
+class Page:
+    """Some workflows, and whether more match."""
+
+    workflows: Sequence[Listed]
+    has_more: bool
+
+    @classmethod
+    def of(cls, found: Sequence[Listed], limit: int) -> Page:
+        """Returns the first `limit` of what was found."""
+        return cls(found[:limit], has_more=len(found) > limit)
+
+
+@dataclass(frozen=True, slots=True)
+class WorkflowFilter:
+    """Selects the workflows that match every attribute that is set.
+
+    Attributes:
+        prefix: The beginning of their ids.
+        contains: Any part of their ids.
+        tags: Tags that they have, with these values.
+        state: Their state.
+        queue: Their queue, which the store must be opened for. A finished workflow has none.
+        reason: A part of the reason of their last failure.
+        since: The earliest time of their last failure or, in another `state`, their last change.
+        before: The latest time of their last change.
+        asking: Whether they wait for a signal.
+    """
+
+    prefix: str = ""
+    contains: str = ""
+    tags: Mapping[str, str] = field(default_factory=dict[str, str])
+    state: State | None = None
+    queue: str = ""
+    reason: str = ""
+    since: datetime | None = None
+    before: datetime | None = None
+    asking: bool = False
+
+    def __post_init__(self) -> None:
+        keys.check_search(self.tags, self.contains)
+        if self.queue and self.state == "finished":
+            raise ValueError("a finished workflow belongs to no queue: leave out --queue")
+
+    @property
+    def is_by_time(self) -> bool:
+        """Whether a page is ordered by the last change. Otherwise it is ordered by id."""
+        return self == WorkflowFilter(before=self.before)
+
+    @property
+    def is_about_failures(self) -> bool:
+        """Whether it selects failed and retrying workflows by their last failure."""
+        return bool(self.since or self.reason) and self.state in (None, *queries.FAILING)
+
+    @property
+    def states(self) -> Sequence[State]:
+        """The states that a matching workflow may be in."""
+        if self.state is not None:
+            return (self.state,)
+        if self.is_about_failures:
+            return queries.FAILING
+        if self.asking:
+            return queries.MAY_ASK
+        return UNFINISHED if self.queue else STATES
+
+    async def page(self, store: Store, limit: int, after: str | None = None) -> Page:
+        """Returns the workflows that follow the id `after`.
+
+        If the page `is_by_time`, `before` must be the last change of that workflow.
+        """
+        if self.is_by_time:
+            cursor = None if self.before is None else (self.before, after or "")
+            return Page.of(await queries.latest(store, before=cursor, limit=limit + 1), limit)
+        found: list[Listed] = []
+        for state in self._scans(STATES):
+            found += await _take(self._scan(store, state, after, limit + 1), limit + 1)
+        if len(self._scans(STATES)) > 1:
+            found.sort(key=lambda one: one.workflow)
+        return Page.of(found, limit)
+
+    async def all(self, store: Store, among: Sequence[State] = STATES) -> list[Listed]:
+        """Returns every matching workflow that is in one of some states."""
+        found = {  # one that changes its state meanwhile may come twice
+            one.workflow: one
+            for state in self._scans(among)
+            async for one in self._scan(store, state)
+        }
+        return list(found.values())
+
+    async def failures(
+        self, store: Store, among: Sequence[State] = queries.FAILING
+    ) -> list[Listed]:
+        """Returns all failed and retrying workflows, the latest failure first."""
+        return sorted(await self.all(store, among), key=queries.when_failed, reverse=True)
+
+    async def groups(self, store: Store, *, with_retrying: bool = False) -> list[queries.Group]:
+        """Returns the failures by reason.
+
+        With `since` they always include retrying workflows: what broke a moment ago has not used
+        up its attempts.
+        """
+        among: Sequence[State] = queries.FAILING if with_retrying or self.since else ("failed",)
+        # also those before `since`, which show whether a reason is new
+        return queries.groups(await replace(self, since=None).failures(store, among), self.since)
+
+    async def stuck(self, store: Store, limit: int) -> Page:
+        """Returns what may need an operator: failed, retrying, late, or waiting without a deadline.
+
+        If there are more than `limit`, the four kinds take turns. A workflow that waits for a
+        child is left out: only the child may need attention.
+        """
+        states = [state for state in queries.STUCK if state in self.states]
+        async with asyncio.TaskGroup() as group:
+            tasks = [group.create_task(self._stuck_in(store, one, limit + 1)) for one in states]
+        kinds = [task.result() for task in tasks]
+        in_turns = [kind[rank] for rank in range(limit + 1) for kind in kinds if rank < len(kind)]
+        shown = {one.workflow for one in in_turns[:limit]}
+        found = [one for kind in kinds for one in kind if one.workflow in shown]
+        return Page(found, has_more=len(in_turns) > limit)
+
+    async def _stuck_in(self, store: Store, state: State, limit: int) -> Sequence[Listed]:
+        if state == "due" and self == WorkflowFilter():
+            return await queries.late(store, limit=limit)
+        late = await store.scheduler.now() - queries.LATE
+        matching = self._scan(store, state, first_read=limit)
+        async with aclosing(matching):
+            return await _take((one async for one in matching if _is_stuck(one, late)), limit)
+
+    def _scans(self, among: Sequence[State]) -> Sequence[State | None]:
+        """Returns the states to read one after the other; `None` stands for all of them."""
+        states = [state for state in self.states if state in among]
+        return (None,) if len(states) == len(STATES) else states
+
+    async def _scan(
+        self,
+        store: Store,
+        state: State | None,
+        after: str | None = None,
+        first_read: int = _LARGEST_READ,
+    ) -> AsyncGenerator[Listed]:
+        size = min(first_read, _LARGEST_READ)
+        while True:
+            page = await self._read(store, state, after, size)
+            for one in filter(self.matches, page):
+                if not self.asking or await queries.has_open_question(store, one):
+                    yield one
+            if len(page) < size:
+                return
+            after = page[-1].workflow
+            size = _LARGEST_READ
+
+    async def _read(
+        self, store: Store, state: State | None, after: str | None, limit: int
+    ) -> Sequence[Listed]:
+        if isinstance(store, Tags) and (self.tags or self.contains):
+            return await store.workflows(
+                prefix=self.prefix,
+                state=state,
+                after=after,
+                limit=limit,
+                tags=self.tags,
+                contains=self.contains,
+            )
+        if self.tags:
+            raise queries.unsupported(store, "search by tag", Tags)
+        return await store.workflows(prefix=self.prefix, state=state, after=after, limit=limit)
+
+    def matches(self, one: Listed) -> bool:
+        """Applies all filters that a status shows: not the tags, nor `asking`."""
+        if one.state not in self.states:
+            return False
+        if self.contains not in one.workflow or self.reason not in (one.reason or ""):
+            return False
+        if self.queue and one.other_queue:
+            return False
+        changed = one.moved or one.last
+        if self.before is not None and (changed is None or changed >= self.before):
+            return False
+        moment = one.failed_at if self.is_about_failures else changed
+        return self.since is None or (moment is not None and moment >= self.since)
+
+
+def _is_stuck(one: Listed, late: datetime) -> bool:
+    if one.state == "due":
+        return one.due is not None and one.due <= late
+    wait = queries.awaited(one)
+    return one.state != "waiting" or wait is None or wait.kind != "child"
+
+
+async def _take(workflows: AsyncGenerator[Listed], limit: int) -> list[Listed]:
+    found: list[Listed] = []
+    async with aclosing(workflows):
+        async for one in workflows:
+            found.append(one)
+            if len(found) == limit:
+                break
+    return found
+
+
+def parse_tags(pairs: Iterable[str]) -> dict[str, str]:
+    """Reads tags that were typed as `name=value`. Raises: `ValueError`."""
+    tags: dict[str, str] = {}
+    for pair in pairs:
+        name, equals, value = (part.strip() for part in pair.partition("="))
+        if not equals or not name:
+            raise ValueError(f"{pair[:80]!r} is not a tag: write name=value, as in customer=42")
+        if tags.setdefault(name, value) != value:
+            raise ValueError(f"the tag {name[:80]!r} is given twice, and can have only one value")
+    return tags
+
+
+async def tags_of(store: Store, workflow: str) -> Mapping[str, str]:
+    """Returns the tags of a workflow; none in a store without tags."""
+    return await store.tags_of(workflow) if isinstance(store, Tags) else {}

@@ -1,0 +1,231 @@
+"""The commands that cancel, retry or delete one workflow, or all that match a filter.
+
+What cannot be undone shows a count first, and asks unless it has `--yes`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+import re
+import sys
+from dataclasses import dataclass
+from typing import Unpack
+
+import click
+
+from durable_console._service import queries
+from durable_console._service.bulk import Action, BulkJob, count_finished
+from durable_console._service.formatting import count, exact, grouped, one_line
+from durable_console._service.operations import WorkflowHandle
+from durable_console.cli.filters import Filters, selection_of, takes_filters
+from durable_console.cli.options import (
+    YES,
+    F,
+    Trouble,
+    confirm,
+    known,
+    refuse_queue,
+    takes_url,
+    takes_url_as,
+    with_store,
+)
+from durable_core import Store
+
+_BATCH = 100  # workflows are changed concurrently, so that the store needs few commits
+_PROGRESS_INTERVAL = 2.0  # seconds
+_DRY_RUN = click.option("--dry-run", is_flag=True, help="Print what matches, and change nothing.")
+
+
+class _Selecting(Filters):
+    prefix: str
+    everything: bool
+    dry_run: bool
+    yes: bool
+
+
+def _selects(command: F) -> F:
+    everything = "Select all workflows, or all of --queue."
+    command = _DRY_RUN(YES(command))
+    command = click.option("--all", "everything", is_flag=True, help=everything)(command)
+    prefix = "The id begins with this text."
+    return click.option("--prefix", default="", metavar="TEXT", help=prefix)(command)
+
+
+@dataclass(frozen=True, slots=True)
+class _Request:
+    """What a command was asked to do to the workflow that it names, or to those that match."""
+
+    action: Action
+    workflow: str | None
+    options: _Selecting
+
+    def __post_init__(self) -> None:
+        selects = any(value for name, value in self.options.items() if name not in ("dry_run", "yes"))
+        if self.workflow is None and not selects:
+            raise click.UsageError("name a workflow, select some with a filter, or pass --all")
+        if self.workflow is not None and selects:
+            raise click.UsageError("name a workflow or select some with filters, but not both")
+
+    def approve(self, what: str) -> None:
+        """Says what is about to happen, and ends the command unless it may."""
+        if self.options["dry_run"]:
+            click.echo(f"would {self.action} {what}")
+            raise click.exceptions.Exit
+        if not self.options["yes"]:
+            confirm(f"{self.action.capitalize()} {what}?")
+
+    async def apply_to_matching(self, store: Store, reason: str = "") -> None:
+        """Counts the workflows that match, asks, and changes them."""
+        selection = await selection_of(store, self.options["prefix"], self.options)
+        job = await BulkJob.plan(store, self.action, selection)
+        if job.workflows:
+            await job.check(store)
+            if self.options["dry_run"]:
+                click.echo("\n".join(one_line(one.workflow) for one in job.workflows))
+            self.approve(job.scope)
+            await _run_with_progress(store, job, reason)
+        elif not job.elsewhere:
+            click.echo(f"no workflow to {self.action} matches")
+        queries.check_queue(*job.elsewhere)
+
+
+async def _run_with_progress(store: Store, job: BulkJob, reason: str = "") -> None:
+    label = f"{job.action}: {job.scope}"
+    try:
+        with click.progressbar(length=len(job.workflows), label=label, file=sys.stderr) as bar:
+            await job.run(store, batch_size=_BATCH, reason=reason, on_progress=bar.update)
+    finally:  # also when it is interrupted: the same command then does the rest
+        click.echo(job.summary)
+
+
+@click.command("cancel")
+@click.argument("workflow", required=False)
+@click.option("--reason", default="", help="The reason that the workflow receives.")
+@takes_filters("--error")
+@_selects
+@takes_url_as("workflow")
+@with_store
+async def cancel_(
+    store: Store, workflow: str | None, reason: str, **options: Unpack[_Selecting]
+) -> None:
+    """Cancel a workflow, or all that match the filters.
+
+    A workflow receives Cancelled, runs its cleanup, and ends. So do its children. A failed workflow
+    runs again for that. This cannot be undone.
+    """
+    request = _Request("cancel", workflow, options)
+    if workflow is None:
+        await request.apply_to_matching(store, reason)
+        return
+    handle = await WorkflowHandle.open(store, workflow)
+    one = await known(store, workflow)
+    request.approve(one_line(workflow))
+    has_failed_in_cleanup = await handle.has_failed_in_cleanup()
+    await handle.cancel(reason)
+    if one.state == "finished":  # `cancel` takes a repeat
+        raise Trouble(f"{workflow} has ended already")
+    soon = "as soon as a worker is free"
+    if has_failed_in_cleanup:
+        click.echo(f"it was cancelled before, and its cleanup failed: that is retried {soon}")
+    elif one.state == "failed":
+        click.echo(f"it had failed: it runs again, and will be cancelled {soon}")
+    elif one.state == "running":
+        click.echo(
+            "it is running: it will be cancelled at a later step or wait, unless it finishes first"
+        )
+    else:
+        click.echo(f"it will be cancelled {soon}")
+
+
+@click.command()
+@click.argument("workflow", required=False)
+@takes_filters("--reason", "--error")
+@_selects
+@takes_url_as("workflow")
+@with_store
+async def delete(store: Store, workflow: str | None, **options: Unpack[_Selecting]) -> None:
+    """Delete a workflow, or all that match the filters.
+
+    A workflow stops immediately, without cleanup. This cannot be undone."""
+    request = _Request("delete", workflow, options)
+    if workflow is None:
+        await request.apply_to_matching(store)
+        return
+    handle = await WorkflowHandle.open(store, workflow)
+    one = await known(store, workflow)
+    queries.check_queue(one)  # refuse before the question
+    request.approve(f"{one_line(workflow)} and its {count(one.records, 'record')}")
+    click.echo(f"deleted {count(await handle.delete(), 'record')}")
+
+
+@click.command()
+@click.argument("workflow", required=False)
+@takes_filters("--reason", "--error")
+@_selects
+@takes_url_as("workflow")
+@with_store
+async def revive(store: Store, workflow: str | None, **options: Unpack[_Selecting]) -> None:
+    """Retry a failed or retrying workflow now, or all that match the filters.
+
+    A workflow keeps its records, and resumes where it stopped.
+    """
+    request = _Request("retry", workflow, options)
+    if workflow is None:
+        await request.apply_to_matching(store)
+        return
+    one = await known(store, workflow)
+    queries.check_queue(one)
+    if one.state not in queries.FAILING:
+        raise Trouble(f"{workflow} has not failed")
+    if options["dry_run"]:
+        request.approve(one_line(workflow))
+    job = BulkJob("retry", [one])
+    await job.run(store, batch_size=1)
+    click.echo(job.summary)
+
+
+retry = copy.copy(revive)
+retry.name = "retry"
+retry.help = "Another name for `revive`."
+
+
+@click.command()
+@click.option(
+    "--older",
+    required=True,
+    metavar="TIME",
+    help="Delete what finished before this time: 30d, 6 months, 2026-12-01.",
+)
+@_DRY_RUN
+@YES
+@takes_url
+@with_store
+async def sweep(store: Store, older: str, dry_run: bool, yes: bool) -> None:
+    """Purge finished workflows of all queues.
+
+    Failed and unfinished workflows stay. This cannot be undone."""
+    refuse_queue("a finished workflow belongs to no queue")
+    before = await queries.cutoff(store, older)
+    if before is None:
+        raise click.UsageError("--older needs a time, such as 30d")
+    if minutes := re.fullmatch(r"\s*(\d+)\s*m\s*", older):
+        click.echo(f"{minutes[1]}m means minutes; for months, write {minutes[1]}mo", err=True)
+    matching = await count_finished(store, before)
+    scope = f"{count(matching, 'workflow')} that finished before {exact(before)}"
+    if dry_run:
+        click.echo(f"would delete {scope}")
+        return
+    if yes:
+        click.echo(f"deleting {scope}", err=True)
+    else:
+        confirm(f"Delete {scope}?")
+    finished = (await store.counts())["finished"]
+    sweeping = asyncio.create_task(store.sweep(before))
+    while True:
+        await asyncio.wait((sweeping,), timeout=_PROGRESS_INTERVAL)
+        if sweeping.done():
+            break
+        done = finished - (await store.counts())["finished"]
+        click.echo(f"\r{grouped(max(0, done))} so far; Ctrl+C is safe ", nl=False, err=True)
+    click.echo(f"deleted {count(await sweeping, 'workflow')}")

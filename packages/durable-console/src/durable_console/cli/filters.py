@@ -1,0 +1,76 @@
+"""The options that select workflows, for `list` and for the commands that change many."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TypedDict
+
+import click
+
+from durable_console._service import formatting, queries
+from durable_console._service.search import WorkflowFilter, parse_tags
+from durable_console.cli.options import F, chosen_queue
+from durable_core import Store
+from durable_core.contract import State
+
+
+class Filters(TypedDict):
+    """The values of the options that `takes_filters` adds."""
+
+    contains: str
+    tags: tuple[str, ...]
+    state: State | None
+    error: str
+    since: str | None
+    older: str | None
+
+
+def takes_filters(*error_flags: str) -> Callable[[F], F]:
+    """Adds the filters. `error_flags` are the names of the one for the reason of a failure."""
+    options = [
+        click.option("--contains", default="", metavar="TEXT", help="The id contains this text."),
+        click.option(
+            "--tag", "tags", metavar="NAME=VALUE", multiple=True, help="It has this tag. Repeatable."
+        ),
+        click.option(
+            "--state",
+            type=click.Choice(formatting.STATES, case_sensitive=False),
+            metavar="STATE",
+            help=f"It is in this state: {', '.join(formatting.STATES)}.",
+        ),
+        click.option(
+            *error_flags,
+            "error",
+            default="",
+            metavar="TEXT",
+            help="It is failed or retrying, with this text in its error.",
+        ),
+        click.option(
+            "--since",
+            metavar="TIME",
+            help="It last failed at this time or later: 14:00, 2h, yesterday. With a --state other "
+            "than failed or retrying: it last changed then or later.",
+        ),
+        click.option("--older", metavar="TIME", help="It last changed before this time: 30d."),
+    ]
+
+    def decorate(command: F) -> F:
+        for option in reversed(options):
+            command = option(command)
+        return command
+
+    return decorate
+
+
+async def selection_of(store: Store, prefix: str | None, filters: Filters) -> WorkflowFilter:
+    """Returns the filter that the options and --queue describe."""
+    return WorkflowFilter(
+        prefix=prefix or "",
+        contains=filters["contains"],
+        tags=parse_tags(filters["tags"]),
+        state=filters["state"],
+        queue=chosen_queue(),
+        reason=filters["error"],
+        since=await queries.moment(store, filters["since"]),
+        before=await queries.cutoff(store, filters["older"]),
+    )

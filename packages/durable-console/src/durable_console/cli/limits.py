@@ -1,0 +1,62 @@
+"""`durable limits`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from datetime import datetime
+
+import click
+
+from durable_console._service.formatting import grouped, length, one_line
+from durable_console._service.limits import in_use
+from durable_console.cli.options import (
+    JSON_LINES,
+    print_json,
+    print_note,
+    refuse_queue,
+    takes_url,
+    with_store,
+)
+from durable_core import Store
+from durable_core.contract import LimitSeen
+
+
+@click.command()
+@click.option(
+    "--limit",
+    default=100,
+    show_default=True,
+    type=click.IntRange(1),
+    help="Print at most this many limits.",
+)
+@JSON_LINES
+@takes_url
+@with_store
+async def limits(store: Store, limit: int, as_json: bool) -> None:
+    """List concurrency and rate limits: who holds a slot, and who waits."""
+    refuse_queue("all queues share a limit")
+    found = await in_use(store, limit)
+    if as_json:
+        for one in found.limits:
+            holders = [{"workflow": workflow, "step": step} for workflow, step in one.holders]
+            waiters = [{"workflow": workflow, "since": since} for workflow, since in one.waiters]
+            totals = {"name": one.name, "taken": one.taken, "waiting": one.waiting}
+            print_json({**totals, "holders": holders, "waiters": waiters})
+    else:
+        now = await store.scheduler.now()
+        lines = [one_line(line) for one in found.limits for line in _describe(one, now)]
+        click.echo("\n".join(lines) or "no limit is in use")
+    if found.has_more:
+        print_note(f"only the first {grouped(limit)} are shown: raise --limit", as_json=as_json)
+
+
+def _describe(one: LimitSeen, now: datetime) -> Iterator[str]:
+    yield f"{one.name}: {grouped(one.taken)} taken, {grouped(one.waiting)} waiting"
+    for workflow, step in one.holders:
+        yield f"  holds  {workflow}, in step {step}"
+    if one.taken > len(one.holders):
+        yield f"  and {grouped(one.taken - len(one.holders))} more holders"
+    for workflow, since in one.waiters:
+        yield f"  waits  {workflow}, for {length(now - since)}"
+    if one.waiting > len(one.waiters):
+        yield f"  and {grouped(one.waiting - len(one.waiters))} more waiters"

@@ -1,0 +1,124 @@
+"""`durable list`."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import asdict, replace
+from typing import Unpack
+
+import click
+
+from durable_console._service import queries
+from durable_console._service.formatting import count, grouped
+from durable_console._service.search import Page, WorkflowFilter
+from durable_console.cli import tables
+from durable_console.cli.filters import Filters, selection_of, takes_filters
+from durable_console.cli.options import (
+    JSON_LINES,
+    print_json,
+    print_note,
+    takes_url_as,
+    with_store,
+)
+from durable_core import Store
+
+
+@click.command("list")
+@click.argument("prefix", default="")
+@takes_filters("--reason", "--error")
+@click.option(
+    "--stuck", is_flag=True, help="It is failed, retrying, late, or waiting without a deadline."
+)
+@click.option("--asking", is_flag=True, help="It waits for a signal or an approval.")
+@click.option("--failed", is_flag=True, help="It has failed permanently.")
+@click.option("--group", is_flag=True, help="Group failed and retrying workflows by cause.")
+@click.option(
+    "--limit",
+    default=50,
+    show_default=True,
+    type=click.IntRange(1),
+    help="Print at most this many lines.",
+)
+@JSON_LINES
+@takes_url_as("prefix")
+@with_store
+async def list_(
+    store: Store,
+    prefix: str | None,
+    stuck: bool,
+    asking: bool,
+    failed: bool,
+    group: bool,
+    limit: int,
+    as_json: bool,
+    **filters: Unpack[Filters],
+) -> None:
+    """List the workflows that match all filters.
+
+    PREFIX is the beginning of their ids. Without filters, the latest change comes first. With
+    --failed, --reason or --since, the latest failure does. --stuck and --asking sort by state, and
+    other filters by id."""
+    if failed and filters["state"] not in (None, "failed"):
+        raise click.UsageError(f"--failed contradicts --state {filters['state']}")
+    if failed:
+        filters["state"] = "failed"
+    selection = replace(await selection_of(store, prefix, filters), asking=asking)
+    if group:
+        await _print_groups(store, selection, limit, as_json=as_json)
+        return
+    if stuck:
+        page, totals = await _find_stuck(store, selection, limit)
+    elif failed or selection.is_about_failures:
+        failures = await selection.failures(store)
+        page = Page.of(failures, limit)
+        totals = f"{grouped(len(failures))} match: try --group" if page.has_more else ""
+    elif asking:
+        asked = queries.Asking(await selection.all(store), are_all=True)
+        page, totals = Page.of(asked.workflows, limit), str(asked)
+    else:
+        page, totals = await selection.page(store, limit), ""
+        if selection.queue and selection.state is None:
+            click.echo("finished workflows belong to no queue, and are left out", err=True)
+    await _print_page(store, page, as_json=as_json)
+    if page.has_more:
+        print_note(f"only the first {grouped(limit)} are shown: raise --limit", as_json=as_json)
+    if totals and not as_json:
+        click.echo(totals)
+
+
+async def _find_stuck(store: Store, selection: WorkflowFilter, limit: int) -> tuple[Page, str]:
+    """Returns the stuck workflows and, unless they are filtered, the totals of their states."""
+    if selection != WorkflowFilter():
+        return await selection.stuck(store, limit), ""
+    async with asyncio.TaskGroup() as both:  # each may read much of what is there
+        counting = both.create_task(store.counts())
+        page = await selection.stuck(store, limit)
+    totals = [f"{grouped(counting.result()[state])} {state}" for state in queries.STUCK]
+    return page, f"in all {', '.join(totals)}"
+
+
+async def _print_page(store: Store, page: Page, *, as_json: bool) -> None:
+    if as_json:
+        for one in page.workflows:
+            print_json(asdict(one))
+        return
+    results = await queries.results(store, page.workflows)
+    click.echo(tables.workflows(page.workflows, results, await store.scheduler.now()))
+
+
+async def _print_groups(
+    store: Store, selection: WorkflowFilter, limit: int, *, as_json: bool
+) -> None:
+    if selection.state not in (None, *queries.FAILING):
+        raise click.UsageError(f"--group is for failures, and not for --state {selection.state}")
+    found = await selection.groups(store, with_retrying=True)
+    if as_json:
+        for group in found[:limit]:
+            ids = [one.workflow for one in group.workflows]
+            print_json(
+                {"body": group.body, "reason": group.reason, "new": group.is_new, "workflows": ids}
+            )
+    else:
+        click.echo(tables.groups(found[:limit], await store.scheduler.now()))
+    if len(found) > limit:
+        print_note(f"and {count(len(found) - limit, 'more cause')}: raise --limit", as_json=as_json)

@@ -1,0 +1,77 @@
+"""The commands that list, pause and resume queues."""
+
+from __future__ import annotations
+
+from dataclasses import asdict
+
+import click
+
+from durable_console._service.formatting import grouped, one_line, relative
+from durable_console._service.queues import reports, set_paused
+from durable_console.cli.options import (
+    JSON_LINES,
+    chosen_queue,
+    print_json,
+    takes_url,
+    with_store,
+)
+from durable_console.cli.tables import table
+from durable_core import Store
+
+
+@click.command()
+@JSON_LINES
+@takes_url
+@with_store
+async def queues(store: Store, as_json: bool) -> None:
+    """List the queues that are paused, have a backlog or have a worker."""
+    found = [one for one in await reports(store) if chosen_queue() in ("", one.queue)]
+    if as_json:
+        for one in found:
+            print_json(asdict(one))
+        return
+    now = await store.scheduler.now()
+    rows = [
+        (
+            one.queue,
+            one.status,
+            grouped(one.due),
+            relative(one.oldest, now) if one.oldest else "",
+            relative(one.asked, now) if one.asked else "",
+        )
+        for one in found
+    ]
+    click.echo(table(("QUEUE", "STATUS", "DUE", "OLDEST", "LAST POLL"), rows) if rows else "none")
+
+
+@click.group()
+def queue() -> None:
+    """Pause or resume a queue."""
+
+
+@queue.command()
+@click.argument("name")
+@with_store
+async def pause(store: Store, name: str) -> None:
+    """Stop workers from taking workflows of the queue NAME.
+
+    Passes that are running continue. Workflows can still be started, and wait."""
+    _check_is_same(name)
+    is_known = await set_paused(store, name, paused=True)
+    hint = "" if is_known else ", although it has no worker and no backlog: check its name"
+    click.echo(f"the queue {one_line(name)} is paused{hint}")
+
+
+@queue.command()
+@click.argument("name")
+@with_store
+async def resume(store: Store, name: str) -> None:
+    """Let workers take workflows of the queue NAME again."""
+    _check_is_same(name)
+    is_known = await set_paused(store, name, paused=False)
+    click.echo(f"the queue {one_line(name)} {'is resumed' if is_known else 'was not paused'}")
+
+
+def _check_is_same(name: str) -> None:
+    if chosen_queue() not in ("", name):
+        raise click.UsageError("NAME and --queue name different queues")

@@ -1,0 +1,105 @@
+"""The commands that list and control cron schedules."""
+
+from __future__ import annotations
+
+from dataclasses import asdict
+from datetime import datetime
+
+import click
+
+from durable_console._service import schedules as service
+from durable_console._service.formatting import exact, one_line, relative
+from durable_console.cli.options import (
+    JSON_LINES,
+    YES,
+    chosen_queue,
+    confirm,
+    print_json,
+    takes_url,
+    with_store,
+)
+from durable_console.cli.tables import table
+from durable_core import Store
+from durable_flow.inputs import parse_time
+
+
+@click.command()
+@JSON_LINES
+@takes_url
+@with_store
+async def schedules(store: Store, as_json: bool) -> None:
+    """List cron schedules, with their next and last runs."""
+    found = [
+        one for one in await service.reports(store) if not (chosen_queue() and one.other_queue)
+    ]
+    if as_json:
+        for one in found:
+            print_json(asdict(one.schedule) | {"status": one.status, "last_state": one.last_state})
+        return
+    now = await store.scheduler.now()
+    head = ("SCHEDULE", "STATUS", "CRON", "ZONE", "NEXT RUN", "LAST RUN")
+    click.echo(table(head, [_cells(one, now) for one in found]) if found else "none")
+    for one in found:
+        if one.schedule.notice:
+            click.echo(one_line(f"note on {one.schedule.name}: {one.schedule.notice}"))
+
+
+def _cells(report: service.ScheduleReport, now: datetime) -> tuple[str, ...]:
+    one = report.schedule
+    upcoming = relative(one.next_run, now) if one.next_run else ""
+    if one.queued:
+        upcoming = f"{one.queued} queued, {upcoming}".removesuffix(", ")
+    last = f"{one.last_run} ({report.last_state})" if one.last_run else "none"
+    return one.name, report.status, one.cron, one.zone, upcoming, last
+
+
+@click.group()
+def schedule() -> None:
+    """Pause, resume, trigger or backfill a cron schedule."""
+
+
+@schedule.command()
+@click.argument("name")
+@with_store
+async def pause(store: Store, name: str) -> None:
+    """Pause the schedule NAME. Runs that have started continue."""
+    await service.set_paused(store, name, paused=True)
+    click.echo(f"{one_line(name)} is paused")
+
+
+@schedule.command()
+@click.argument("name")
+@with_store
+async def resume(store: Store, name: str) -> None:
+    """Resume the schedule NAME. Runs that were due during the pause are skipped."""
+    await service.set_paused(store, name, paused=False)
+    click.echo(f"{one_line(name)} is resumed")
+
+
+@schedule.command()
+@click.argument("name")
+@with_store
+async def trigger(store: Store, name: str) -> None:
+    """Start one more run of the schedule NAME, even while it is paused.
+
+    The run follows the schedule's overlap policy."""
+    click.echo(f"requested the run {one_line(await service.trigger(store, name))}")
+
+
+@schedule.command()
+@click.argument("name")
+@click.option("--since", required=True, metavar="TIME", help="The start of the period: 7d.")
+@click.option("--until", default="now", show_default=True, metavar="TIME", help="Its end.")
+@YES
+@with_store
+async def backfill(store: Store, name: str, since: str, until: str, yes: bool) -> None:
+    """Start the runs of the schedule NAME for a past period.
+
+    A time that has a run does not run again."""
+    now = await store.scheduler.now()
+    first, last = parse_time(since, now), parse_time(until, now)
+    runs = f"the runs of {one_line(name)} from {exact(first)} to {exact(last)}"
+    if not yes:
+        confirm(f"Start {runs}?")
+    await service.backfill(store, name, first, last)
+    click.echo(f"requested {runs}")

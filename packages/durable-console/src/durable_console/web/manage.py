@@ -1,0 +1,167 @@
+"""The pages and forms for starts, bulk actions, trees, schedules, queues and limits."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Mapping
+from datetime import UTC
+from functools import partial
+from typing import TypeAlias
+
+from starlette.datastructures import FormData, QueryParams
+
+from durable_console._service import limits, operations, queues, schedules
+from durable_console._service.bulk import APPLIES_TO, Action, BulkJob
+from durable_console._service.tree import read_tree
+from durable_console.web.filters import filter_fields, read_filter, read_tags
+from durable_console.web.forms import CANCEL_REASON, Act, page_of, required
+from durable_core import Store
+from durable_flow.inputs import parse_answer, parse_duration, parse_time
+
+log: logging.Logger = logging.getLogger("durable_console")
+
+View: TypeAlias = Callable[[QueryParams], Awaitable[Mapping[str, object]]]
+
+_MOST_DESCENDANTS = 2_000
+_MOST_LIMITS = 100
+_KEPT_JOBS = 20  # that have ended
+_BATCH = 20
+
+
+class Management:
+    """`views` return the variables of the template of their name, and `acts` handle forms.
+
+    A bulk action runs in the background. Only the process that runs it shows its progress.
+    """
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+        self._jobs: list[BulkJob] = []
+        self._tasks: set[asyncio.Task[None]] = set()
+        self.views: Mapping[str, View] = {
+            "start": self._show_start,
+            "bulk": self._show_bulk,
+            "jobs": self._show_jobs,
+            "tree": self._show_tree,
+            "schedules": self._show_schedules,
+            "queues": self._show_queues,
+            "limits": self._show_limits,
+        }
+        self.acts: Mapping[str, Act] = {
+            "start": self._start,
+            "bulk": self._start_job,
+            "pause-queue": partial(self._pause_queue, paused=True),
+            "resume-queue": partial(self._pause_queue, paused=False),
+            "pause-schedule": partial(self._pause_schedule, paused=True),
+            "resume-schedule": partial(self._pause_schedule, paused=False),
+            "trigger-schedule": self._trigger,
+            "backfill-schedule": self._backfill,
+        }
+
+    # Starting
+
+    async def _show_start(self, _: QueryParams) -> Mapping[str, object]:
+        return {"queue": queues.own_queue(self._store)}
+
+    async def _start(self, form: FormData) -> str:
+        workflow = required(form, "workflow").strip()
+        value, delay, deadline, queue, tags = (
+            str(form.get(name, "")).strip()
+            for name in ("value", "delay", "deadline", "queue", "tag")
+        )
+        now = await self._store.scheduler.now()
+        is_new = await operations.start(
+            self._store,
+            workflow,
+            parse_answer(value) if value else None,
+            delay=parse_duration(delay) if delay else None,
+            deadline=parse_time(deadline, now, zone=UTC, future=True) if deadline else None,
+            queue=queue or None,
+            tags=read_tags(tags),
+        )
+        if not is_new:
+            raise ValueError(
+                f"{workflow} was started before with this input, and keeps its options"
+            )
+        return page_of(workflow)
+
+    # Bulk actions
+
+    async def _plan(self, given: Mapping[str, object]) -> BulkJob:
+        action: Action | None = next(
+            (one for one in APPLIES_TO if one == given.get("action")), None
+        )
+        if action is None:
+            raise ValueError(f"the action must be one of {', '.join(APPLIES_TO)}")
+        selection = await read_filter(self._store, filter_fields(given))
+        return await BulkJob.plan(self._store, action, selection)
+
+    async def _show_bulk(self, query: QueryParams) -> Mapping[str, object]:
+        return {"job": await self._plan(query), "fields": filter_fields(query)}
+
+    async def _start_job(self, form: FormData) -> str:
+        confirmed = required(form, "count")
+        job = await self._plan(form)
+        if not confirmed.isdecimal() or len(job.workflows) > int(confirmed):
+            raise ValueError(
+                f"nothing was changed: you confirmed {confirmed}, and {len(job.workflows)} match "
+                "now. Go back and reload the page, or narrow the filter with a time"
+            )
+        await job.check(self._store)
+        ended = [one for one in self._jobs if not one.is_running]
+        self._jobs = [job, *(one for one in self._jobs if one.is_running), *ended[:_KEPT_JOBS]]
+        task = asyncio.create_task(self._run(job, str(form.get("why") or CANCEL_REASON)))
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return "jobs"
+
+    async def _run(self, job: BulkJob, reason: str) -> None:
+        try:
+            await job.run(self._store, batch_size=_BATCH, reason=reason)
+        except Exception:  # the page shows `job.error`
+            log.exception("a bulk action stopped after it had %s", job.summary)
+
+    async def _show_jobs(self, _: QueryParams) -> Mapping[str, object]:
+        return {"jobs": self._jobs}
+
+    # Trees and limits
+
+    async def _show_tree(self, query: QueryParams) -> Mapping[str, object]:
+        tree = await read_tree(self._store, query.get("id", ""), _MOST_DESCENDANTS)
+        if tree.nodes[0].listed is None:
+            raise ValueError(f"There is no workflow {tree.nodes[0].workflow!r}.")
+        return {"tree": tree}
+
+    async def _show_limits(self, _: QueryParams) -> Mapping[str, object]:
+        return {"found": await limits.in_use(self._store, _MOST_LIMITS)}
+
+    # Queues
+
+    async def _show_queues(self, _: QueryParams) -> Mapping[str, object]:
+        return {"queues": await queues.reports(self._store)}
+
+    async def _pause_queue(self, form: FormData, *, paused: bool) -> str:
+        await queues.set_paused(self._store, required(form, "queue"), paused=paused)
+        return "queues"
+
+    # Schedules
+
+    async def _show_schedules(self, query: QueryParams) -> Mapping[str, object]:
+        requested = {"trigger": "The run", "backfill": "The backfill"}.get(query.get("done", ""))
+        return {"schedules": await schedules.reports(self._store), "requested": requested}
+
+    async def _pause_schedule(self, form: FormData, *, paused: bool) -> str:
+        await schedules.set_paused(self._store, required(form, "name"), paused=paused)
+        return "schedules"
+
+    async def _trigger(self, form: FormData) -> str:
+        await schedules.trigger(self._store, required(form, "name"))
+        return "schedules?done=trigger"
+
+    async def _backfill(self, form: FormData) -> str:
+        now = await self._store.scheduler.now()
+        since = parse_time(required(form, "since"), now, zone=UTC)
+        until = parse_time(str(form.get("until") or "now"), now, zone=UTC)
+        await schedules.backfill(self._store, required(form, "name"), since, until)
+        return "schedules?done=backfill"
