@@ -97,12 +97,12 @@ class Coding(Generic[Encoded]):
         """
         converted: list[object] = []
         try:
-            self._check_size(workflow, key, sizes.least_size(value), "at least ")
+            self._estimate(workflow, key, value)
             # the plain form is what decoding would give, and every store can hold its text
             if self.is_json:
                 decoded = plain(value, converted)
                 if converted:
-                    self._check_size(workflow, key, sizes.least_size(decoded), "at least ")
+                    self._estimate(workflow, key, decoded)
                 encoded = cast("Encoded", _text_of(decoded) if converted else _encode(decoded))
             else:
                 encoded, decoded = self._encode_with_codec(value)
@@ -118,6 +118,11 @@ class Coding(Generic[Encoded]):
         if is_typed and workflow is not None and key is not None:
             verify(workflow, key, value, decoded)
         return encoded, decoded
+
+    def _estimate(self, workflow: str | None, key: str | None, value: object) -> None:
+        """Refuses a value whose encoding would take much memory, and be too large anyway."""
+        if (size := sizes.least_size(value)) > sizes.LARGE_VALUE:
+            self._check_size(workflow, key, size, "at least ")
 
     def _measure(self, workflow: str | None, key: str | None, encoded: object) -> None:
         """Refuses an encoding that is too large, and warns of a large one."""

@@ -17,8 +17,16 @@ from collections import deque
 from collections.abc import Callable, Generator, Iterator
 from contextvars import Context, Token
 from dataclasses import dataclass
+from itertools import pairwise
 from operator import attrgetter
-from types import AsyncGeneratorType, CoroutineType, FrameType, GeneratorType, MethodType
+from types import (
+    AsyncGeneratorType,
+    CoroutineType,
+    FrameType,
+    FunctionType,
+    GeneratorType,
+    MethodType,
+)
 from typing import TypeAlias, TypeVar
 
 T = TypeVar("T")
@@ -313,10 +321,19 @@ def _is_running(one: object) -> bool:
 
 def _managers_of(running: _Running | _Iterating) -> Iterator[object]:
     """Returns the context managers that a coroutine is in, also inside an `asynccontextmanager`."""
-    for held in gc.get_referents(running):  # it refers to the `__aexit__` of each
-        if isinstance(held, MethodType) and getattr(held, "__name__", "") == "__aexit__":
-            yield held.__self__
-            if isinstance(generator := getattr(held.__self__, "gen", None), AsyncGeneratorType):
+    # It refers to the `__aexit__` of each: to the method, or since Python 3.14 to the function and
+    # then to its object.
+    for held, following in pairwise([*gc.get_referents(running), None]):
+        if (
+            type(held) not in (MethodType, FunctionType)
+            or getattr(held, "__name__", "") != "__aexit__"
+        ):
+            continue
+        is_bound = isinstance(held, MethodType)
+        if is_bound or getattr(type(following), "__aexit__", None) is held:
+            manager: object = held.__self__ if is_bound else following
+            yield manager
+            if isinstance(generator := getattr(manager, "gen", None), AsyncGeneratorType):
                 yield from _managers_of(generator)
 
 

@@ -219,6 +219,7 @@ class Calls:
         # a coroutine that is thrown away may be closed in somebody else's context
         if not isinstance(error, GeneratorExit):
             scope.set(call.made_in)
+        call.made_in = None  # a reference to the mark would count as another branch
         if error is not None:
             self._note_failure(call, error)
         if not self._is_closed:
