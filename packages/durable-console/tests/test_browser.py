@@ -210,7 +210,7 @@ def test_the_management_views_fit_every_window(browser: Browser) -> None:
         "search": ("list?contains=video", "in step render for"),
         "start": ("start", "Start a workflow"),
         "bulk": ("bulk?action=delete&state=failed", "Delete 6 workflows"),
-        "jobs": ("jobs", "Done: retried 1 workflow"),
+        "jobs": ("jobs", "Done: requested the cancellation of 1 workflow"),
         "parent": ("workflow?id=order/1", "2 waiting, 1 finished"),
         "tree": ("tree?id=order/1", "3 descendants"),
         "running": ("workflow?id=video/1", "in step render for"),
@@ -226,7 +226,7 @@ def test_the_management_views_fit_every_window(browser: Browser) -> None:
         rendering = AsyncExitStack()
         shop.do(rendering.enter_async_context(busy_shop.rendering(shop.store)))
         try:
-            browser.open(f"{shop.url}/bulk?action=retry&prefix=sync/")
+            browser.open(f"{shop.url}/bulk?action=cancel&prefix=subscription/")
             browser.click("form button")
             browser.wait_for("main", "Done")
             for scheme in ("light", "dark"):

@@ -127,8 +127,8 @@ def test_a_reason_selects_retrying_workflows_too(empty):
         ("stats localhost:5432/shop", "write a URL"),
     ],
 )
-def test_what_would_be_ignored_or_guessed_is_refused(filled, command, cause):
-    refused = Cli(f"sqlite:///{filled}")(*command.split())
+def test_what_would_be_ignored_or_guessed_is_refused(filled, tmp_path, command, cause):
+    refused = Cli(f"sqlite:///{shutil.copy(filled, tmp_path)}")(*command.split())
     assert refused.exit_code in (1, 2)
     assert cause in refused.stderr
 
