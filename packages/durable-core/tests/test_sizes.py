@@ -104,6 +104,20 @@ async def test_a_step_whose_result_is_too_large_never_runs_again():
     assert effect.runs == 1
 
 
+async def test_a_step_that_publishes_too_much_is_a_recorded_failure():
+    store = limited(value=20)
+    failed = await ended(store, lambda run: run.tell("large", "x" * 100))
+    assert "102 bytes, and the limit is 20" in failed.reason
+    assert "failed:large" in await store.checkpointer.load("w/1")
+
+
+async def test_endless_children_are_refused():
+    failed = await ended(
+        limited(items=5), lambda run: run.children("page", "w", itertools.count(), returns=int)
+    )
+    assert "at least 6 items" in failed.reason
+
+
 async def test_an_outcome_that_is_too_large_fails_at_once():
     async def body(run):
         return "x" * 100

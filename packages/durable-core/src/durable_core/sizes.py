@@ -39,7 +39,7 @@ class SizeLimits(Value):
     Attributes:
         value: The bytes of one encoded input, result, answer or message. A store whose server
             holds less refuses earlier.
-        items: The items of one `run.each`.
+        items: The items of one `run.each` or `run.children`.
         records: The records of one history, from which on no further call begins.
         messages: The unread messages of one inbox, from which on `send` is refused.
 

@@ -6,7 +6,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence, Sized
-from contextvars import copy_context
+from contextvars import Context, copy_context
 from itertools import islice
 from typing import Generic, TypeVar
 
@@ -21,7 +21,10 @@ _WINDOW = 256
 
 
 def items_of(records: Records[E_contra], key: str, items: Iterable[A]) -> list[A]:
-    """Returns the items as a list. Raises: `Misconfigured` for a set, `TooLarge`. [RUN-SIZE]"""
+    """Returns the items of an `each` or a `children` as a list. [RUN-SIZE]
+
+    Raises: `Misconfigured` for a set, `TooLarge`.
+    """
     if isinstance(items, (set, frozenset)):
         raise Misconfigured(
             f"run.each({key!r}, ...) was given a set, which has another order in each "
@@ -33,7 +36,8 @@ def items_of(records: Records[E_contra], key: str, items: Iterable[A]) -> list[A
     listed = list(islice(rest, limit + 1))  # an iterator may never end
     if len(listed) <= limit:
         return listed
-    if any(keys.call_of(record).rpartition(" ")[0] == key for record in records):
+    prefixes = (key, f"{key}, group")  # of its steps or children, and of its groups of children
+    if any(keys.call_of(record).rpartition(" ")[0] in prefixes for record in records):
         return [*listed, *rest]  # it began under a higher limit
     count = f"{len(items):,}" if isinstance(items, Sized) else f"at least {len(listed):,}"
     workflow = records.claim.holder.workflow
@@ -58,7 +62,7 @@ class Window(Generic[A]):
         self._begun: set[str] = set()
         self._ended: list[object] = []
         self._group: asyncio.TaskGroup | None = None
-        self._context = copy_context()  # of the branch: `make_room` may be called inside a step
+        self._context = Context()
 
     async def run(self) -> list[object]:
         """Returns what each step has returned or raised.
@@ -69,12 +73,14 @@ class Window(Generic[A]):
             steps = map(self._step, self._names, self._items)
             return await asyncio.gather(*steps, return_exceptions=True)  # noqa: TID251 - one that fails ends no other
         self._ended = [None] * len(self._names)
+        self._context = copy_context()  # of the branch: `make_room` may be called inside a step
         try:
             async with asyncio.TaskGroup() as self._group:
                 self._fill()
             return self._ended
         finally:
             self._group = None
+            self._context = Context()  # or it would count as another branch
             self._ended = []  # avoids a reference cycle through the tracebacks of errors
 
     def make_room(self, name: str) -> None:

@@ -7,6 +7,7 @@ from typing import Generic
 from durable_core import keys
 from durable_core._engine.bodies import resolve_children
 from durable_core._engine.children import Children
+from durable_core._engine.each import items_of
 from durable_core._engine.fan_out import Batch, FanOut, describe_batch
 from durable_core._engine.replay import Replay
 from durable_core._engine.steps import Steps
@@ -59,7 +60,7 @@ class Patterns(Generic[E_contra]):
                 f"run.children({key!r}, ...) was given a set, which has another order in each "
                 "process: write sorted(items)"
             )
-        listed = list(items)
+        listed = items_of(self._records, key, items)
         name, returns = resolve_children(key, workflow, listed, returns)
         check_parser(returns)
         prefix = f"{self.child_id(name, key)}/"

@@ -527,6 +527,9 @@ class StepAttempt(Generic[E_contra]):
         error = self._translate(raised)
         took = records.claim.since(began)
         try:
+            if isinstance(error, TooLarge) and (error.workflow, error.key) == (self._workflow, key):
+                self._has_returned = True
+                raise await records.record_too_large(key, error) from error
             if isinstance(error, self._options.get("failures", ())):
                 self._has_returned = True
                 failure = history.RecordedFailure(type(error).__name__, message_of(error))

@@ -403,9 +403,13 @@ class Calls:
     def until_idle(self) -> asyncio.Future[None]:
         """Returns a future that is done when a body that returned is idle."""
         self._over = self._loop.create_future()
-        if self._next_check is None:
-            # most bodies leave nothing behind, and then this takes no turn of the event loop
+        if self._next_check is not None:
+            return self._over
+        # most bodies leave nothing behind, and then this takes no turn of the event loop
+        if self._calls or self.dormant.calls or not self._can_be_idle() or self._has_branches():
             self._check_idle()
+        else:
+            self._over.set_result(None)
         return self._over
 
     def close(self) -> asyncio.Future[None]:
