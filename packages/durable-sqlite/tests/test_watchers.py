@@ -1,6 +1,7 @@
 """Callers that wait for results and streams: what they cost, and who wakes them."""
 
 import asyncio
+import socket
 import sqlite3
 import sys
 from contextlib import closing
@@ -84,8 +85,11 @@ async def test_another_store_wakes_workers_and_readers_at_once(durable, other, n
     assert [entry.value for entry in await reading] == ["a word"]
 
 
-async def test_polling_finds_what_nobody_announces(durable, other, monkeypatch):
-    monkeypatch.setattr(Channel, "notify", lambda _: None)
+async def test_polling_finds_every_commit_where_sockets_are_refused(durable, other, monkeypatch):
+    def refuse(*_):
+        raise RuntimeError("no sockets in this test")
+
+    monkeypatch.setattr(socket, "socket", refuse)
     turn = await begun(other, "w")
     watching, reading = await waiting(
         durable, [durable.watch("w", HOUR), durable.checkpointer.published("w", wait=HOUR)]

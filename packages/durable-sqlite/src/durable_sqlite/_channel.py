@@ -81,23 +81,27 @@ class Channel:
         self._next_search = time.monotonic() + _SEARCH_EVERY
         free = 0
         for number in range(_ADDRESSES):
-            is_taken = number in self._sockets or self._open(number, socket.socket.connect)
+            is_taken = number in self._sockets or self._open(number, bind=False)
             free = 0 if is_taken else free + 1
             if free == _GAP:
                 return
 
     def _bind(self, number: int) -> bool:
-        return self._open(number, socket.socket.bind)
+        return self._open(number, bind=True)
 
-    def _open(self, number: int, attach: Callable[[socket.socket, str], None]) -> bool:
-        """Binds or connects a new socket to an address, and returns whether that worked."""
+    def _open(self, number: int, *, bind: bool) -> bool:
+        """Binds or connects a new socket to an address, and returns whether that worked.
+
+        Sandboxes and test tools refuse sockets with exceptions of their own.
+        """
         try:
             opened = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
-        except OSError:
+        except Exception:
             return False
+        attach = opened.bind if bind else opened.connect
         try:
-            attach(opened, f"{self._prefix}{number}")
-        except OSError:
+            attach(f"{self._prefix}{number}")
+        except Exception:
             opened.close()
             return False
         opened.setblocking(False)

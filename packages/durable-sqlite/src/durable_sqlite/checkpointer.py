@@ -5,7 +5,6 @@ from __future__ import annotations
 import time
 from collections.abc import Sequence
 from datetime import timedelta
-from functools import partial
 
 from durable_core.contract import (
     Checkpointer,
@@ -270,9 +269,12 @@ class SqliteCheckpointer:
         check_workflow(workflow)
         check_limit(limit)
         wait = check_wait(wait)
-        read = partial(
-            self.connection.read, _streams.published, workflow, after, limit, is_short=True
-        )
+
+        async def read() -> list[_streams.Row]:
+            return await self.connection.read(
+                _streams.published, workflow, after, limit, is_short=True
+            )
+
         found = await read()
         if not found and wait:
             await self.connection.watchers().entry(workflow, after, wait.total_seconds())

@@ -520,7 +520,10 @@ class SqliteDurable(ClientHalf, Opened):
 
 
 _: type[Durable[SqliteEffect]] = SqliteDurable
-_optional: tuple[type[Catalog], type[Starter], type[Tags], type[Queues]] = (SqliteDurable,) * 4
+_catalog_too: type[Catalog] = SqliteDurable
+_starter_too: type[Starter] = SqliteDurable
+_tags_too: type[Tags] = SqliteDurable
+_queues_too: type[Queues] = SqliteDurable
 
 
 def _said(reason: str | None, trace: str, waiting: Sequence[Wait] = ()) -> Said:
