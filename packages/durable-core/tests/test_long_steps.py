@@ -14,6 +14,7 @@ from durable_core import (
     Finished,
     Retry,
     Run,
+    Worker,
     cancel,
     checkpoint,
     in_thread,
@@ -158,6 +159,28 @@ async def test_a_checkpoint_that_was_too_soon_is_stored_while_the_step_runs():
     await start(shop.store, "w")
     await shop.settle(body)
     assert await shop.result("w") == Finished(None)
+
+
+async def test_a_deploy_loses_no_checkpoint():
+    """RUN-CHECKPOINT: not even one that was too soon for a write."""
+    shop = Shop()
+    worker = Worker(shop.store, grace=timedelta(0))
+
+    async def burst() -> int:
+        if (last := last_checkpoint(int)) is not None:
+            return last
+        for number in range(110):
+            await checkpoint(number)
+        worker.drain()
+        return await asyncio.Future()
+
+    async def body(run: Run):
+        return await run.step("burst", burst)
+
+    await start(shop.store, "w")
+    await worker.run(body)
+    await shop.settle(body)
+    assert await shop.result("w") == Finished(109)
 
 
 async def count() -> int:
