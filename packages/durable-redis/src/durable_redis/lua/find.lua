@@ -8,28 +8,45 @@
 --@include clock
 --@include tags
 local MANY = 2 ^ 53
+local MOST = 1000 -- names in one command
 local start, state, count, contains, tags = ARGV[1], ARGV[2], tonumber(ARGV[3]), ARGV[4], {unpack(ARGV, 5)}
 
-local function has_tags(workflow)
-  for _, tag in ipairs(tags) do
-    if not redis.call('ZSCORE', index, tag .. workflow) then
-      return false
-    end
-  end
-  return redis.call('HEXISTS', R .. workflow, TAGGED) == 1
-end
-
-local function matching(names)
-  if contains == '' and not tags[1] then
-    return names
-  end
-  local found, find = {}, string.find
-  for _, name in ipairs(names) do
-    if find(name, contains, 1, true) and (not tags[1] or has_tags(name)) then
-      table.insert(found, name)
+local function where(names, holds)
+  local found = {}
+  for place, name in ipairs(names) do
+    if holds(name, place) then
+      found[#found + 1] = name
     end
   end
   return found
+end
+
+local function with_tag(names, tag)
+  local scores = {}
+  return where(names, function(_, place)
+    local offset = (place - 1) % MOST
+    if offset == 0 then
+      local members = {}
+      for at = place, math.min(place + MOST - 1, #names) do
+        members[at - place + 1] = tag .. names[at]
+      end
+      scores = redis.call('ZMSCORE', index, unpack(members))
+    end
+    return scores[offset + 1]
+  end)
+end
+
+-- Returns the names that have the text and the tags. They are known to have the tag `known`.
+local function matching(names, known)
+  if contains ~= '' then
+    names = where(names, function(name) return string.find(name, contains, 1, true) end)
+  end
+  for _, tag in ipairs(tags) do
+    if tag ~= known then
+      names = with_tag(names, tag)
+    end
+  end
+  return tags[1] and where(names, function(name) return redis.call('HEXISTS', R .. name, TAGGED) == 1 end) or names
 end
 
 -- The end of a tag's range in the index: no id has the byte 255.
@@ -67,13 +84,13 @@ local later = '(' .. clock
 local times, from, to = unpack(({
   due = {Z, '-inf', clock}, sleeping = {Z, later, '+inf'}, retrying = {Y, later, '+inf'}, failed = {B, '-inf', '+inf'}, finished = {F, '-inf', '+inf'},
 })[state] or {})
-local tag, with_tag = rarest_tag()
-if times and redis.call('ZCOUNT', times, from, to) <= math.min(4 * count, with_tag) then -- there are few: finding them among all ids would take long
+local tag, how_many = rarest_tag()
+if times and redis.call('ZCOUNT', times, from, to) <= math.min(4 * count, how_many) then -- there are few: finding them among all ids would take long
   return {0, false, matching(redis.call('ZRANGEBYSCORE', times, from, to))}
 end
 
 local read = tag and next_with(tag) or redis.call('ZRANGEBYLEX', (state == '' or state == 'finished') and I or U, start, '+', 'LIMIT', 0, count)
-local names = matching(read)
+local names = matching(read, tag)
 if state == '' or not names[1] then
   return {#read, read[#read] or false, names}
 end
