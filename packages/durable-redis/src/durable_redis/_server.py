@@ -320,9 +320,9 @@ class Server:
     def _require_cluster_client(self, moved: MovedError) -> None:
         if not self._is_cluster:
             raise Misconfigured(
-                f"the server is a node of a cluster, and {moved.host}:{moved.port} has the store's "
-                "keys: open the store with redis+cluster://HOST:PORT (rediss+cluster:// with "
-                "TLS) or a RedisCluster, and partitions="
+                "the server is a node of a cluster, and another node has the store's keys: open "
+                "the store with redis+cluster://HOST:PORT (rediss+cluster:// with TLS) or a "
+                "RedisCluster, and partitions="
             ) from moved
 
     def _needs_text(self, connection: SharedConnection, name: str, error: Exception) -> bool:

@@ -215,7 +215,8 @@ class RedisCheckpointer:
             _message(key),
             str(holder.token),
             "1" if self._coding.is_json else "",
-            *(named(one, workflow, key) for one in (effect_.source, *effect_.wire_args())),
+            named(effect_.source, workflow, key),
+            *(named(argument, workflow, key) for argument in effect_.wire_args()),
         )
         return self._applied(holder, key, parts(reply))
 
