@@ -45,7 +45,14 @@ AGENTS = (
 
 # Slow as a whole: to collect their tests, or to import what they test, takes longer than many
 # tests.
-SLOW = [ROOT / path for path in ("conformance/settings", "examples/tests/test_agent.py")]
+SLOW = [
+    ROOT / path
+    for path in (
+        "conformance/settings",
+        "packages/durable-flow/tests/orm",
+        "examples/tests/test_agent.py",
+    )
+]
 
 # Each process that runs cases of a store starts a server for them: so a few processes share them.
 # The largest shares begin.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+import sqlite3
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
@@ -53,10 +54,10 @@ class Joiner:
     def _guest(self) -> Guest:
         try:
             open_store = self._thread.store
-        except Exception as error:
+        except sqlite3.OperationalError as error:
             error.add_note(
-                "The store was first opened inside your transaction. On SQLite it cannot create "
-                "its tables there: call client.connect() when the application starts."
+                "The store was first opened inside your transaction, and cannot create its "
+                "tables there: call client.connect() when the application starts."
             )
             raise
         if self._last is None or self._last[0] is not open_store:

@@ -42,12 +42,12 @@ _SETTINGS = "DJANGO_SETTINGS_MODULE"
 _INTERRUPTED = 128 + signal.SIGINT
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
+def add_arguments(parser: argparse.ArgumentParser, *, needs_targets: bool = True) -> None:
     """Adds the arguments that `run` takes to a parser, such as that of a management command."""
     add = parser.add_argument
     add(
         "targets",
-        nargs="+",
+        nargs="+" if needs_targets else "*",
         metavar="MODULE[:ATTRIBUTE]",
         help="a module with @workflow functions, one workflow, or a list or dict of them",
     )
@@ -162,6 +162,8 @@ def run(
     _configure_logging(log_level)
     loaded = _load_app(app or os.environ.get("DURABLE_APP"))
     url = store or (django.store_url() if django else os.environ.get("DURABLE_URL"))
+    if django and store is None and (loaded is None or _is_codec(loaded)):
+        store_options = django.store_options() | store_options
 
     async def work() -> None:
         opening = await _choose_store(url, loaded, store_options, is_url_given=store is not None)
@@ -214,6 +216,10 @@ class _Django:
     def store_url(self) -> str:
         """Returns the URL of the store in Django's database."""
         return str(self._integration.store_url())
+
+    def store_options(self) -> dict[str, object]:
+        """Returns the store's options in the settings."""
+        return dict(self._integration.store_options())
 
     def worker_context(self) -> AbstractContextManager[object]:
         """Returns what makes steps use Django's connections as requests do."""

@@ -1,0 +1,1 @@
+"""A subscription shop in Django: sign-up, invoice, payment webhook, renewal and cancellation."""

@@ -1,0 +1,106 @@
+"""The web console in a Django project, behind the staff login. It works under WSGI and ASGI."""
+
+from __future__ import annotations
+
+import asyncio
+from functools import lru_cache
+
+from django.conf import settings
+from django.contrib.auth.views import redirect_to_login
+from django.core.exceptions import PermissionDenied
+from django.db import connections, transaction
+from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
+from django.urls import NoReverseMatch, URLPattern, re_path, reverse
+from django.views.decorators.csrf import csrf_exempt
+from starlette.types import ASGIApp, Message, Scope
+
+from durable_console.web import console
+from durable_core import Store
+from durable_flow.django import client
+
+__all__ = ["console_urls"]
+
+
+def console_urls(*, name: str = "durable", may_write: bool = False) -> list[URLPattern]:
+    """Returns the console's pages, for active staff users only.
+
+    Args:
+        name: What the pages call the store.
+        may_write: Whether staff may answer, retry, fork, cancel and delete workflows. The audit
+            log names the user.
+
+    Returns:
+        URL patterns for `include`.
+
+    Example:
+        ```python
+        urlpatterns = [path("durable/", include(console_urls(may_write=True)))]
+        ```
+    """
+
+    @lru_cache(maxsize=1)  # the store is another one after a fork
+    def application(store: Store) -> ASGIApp:
+        # Django has checked the host, against ALLOWED_HOSTS
+        return console(store, name=name, may_write=may_write, hosts=frozenset())
+
+    @csrf_exempt  # the console refuses forms from other sites itself
+    def view(request: HttpRequest, page: str) -> HttpResponse:
+        user = request.user
+        if not user.is_authenticated:
+            return redirect_to_login(request.get_full_path(), _login_url())
+        if not (user.is_active and getattr(user, "is_staff", False)):
+            raise PermissionDenied
+        scope = _scope_of(request, page)
+        body = request.body
+        return client.call(lambda store: _respond(application(store), scope, body))
+
+    for alias in connections:  # on SQLite, the request's transaction would lock the store out
+        transaction.non_atomic_requests(using=alias)(view)
+    return [re_path(r"^(?P<page>[^/]*)\Z", view, name="durable-console")]
+
+
+def _login_url() -> str:
+    try:
+        return reverse("admin:login")
+    except NoReverseMatch:
+        return str(settings.LOGIN_URL)
+
+
+def _scope_of(request: HttpRequest, page: str) -> Scope:
+    headers = {name.lower(): value for name, value in request.headers.items()}
+    headers["host"] = request.get_host()
+    return {
+        "type": "http",
+        "http_version": "1.1",
+        "method": request.method,
+        "scheme": request.scheme,
+        "root_path": request.path.removesuffix(page).removesuffix("/"),
+        "path": request.path,
+        "query_string": request.META.get("QUERY_STRING", "").encode("latin-1", "replace"),
+        "headers": [
+            (name.encode("latin-1"), value.encode("latin-1")) for name, value in headers.items()
+        ],
+        "client": (request.META.get("REMOTE_ADDR", ""), 0),
+        "user": request.user.get_username(),
+    }
+
+
+async def _respond(application: ASGIApp, scope: Scope, body: bytes) -> HttpResponse:
+    """Calls the ASGI application, and collects its response."""
+    response = HttpResponse()
+    del response["Content-Type"]
+    incoming: asyncio.Queue[Message] = asyncio.Queue()
+    incoming.put_nowait({"type": "http.request", "body": body})
+
+    async def send(message: Message) -> None:
+        if message["type"] == "http.response.start":
+            response.status_code = message["status"]
+            for name, value in message["headers"]:
+                response[name.decode("latin-1")] = value.decode("latin-1")
+        else:
+            response.write(message.get("body", b""))
+
+    await application(scope, incoming.get, send)
+    if location := response.get("Location"):  # Django's test client follows only this class
+        return HttpResponseRedirect(location, status=response.status_code, headers=response.headers)
+    return response

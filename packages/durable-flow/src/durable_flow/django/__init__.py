@@ -1,0 +1,16 @@
+"""Django: add "durable_flow.django" to `INSTALLED_APPS`. Install `durable-flow[django]`."""
+
+from durable_flow.django._atomic import Atomic, atomic
+from durable_flow.django._client import DjangoClient, client
+from durable_flow.django._settings import store_options, store_url
+from durable_flow.django._threads import worker_context
+
+__all__ = [
+    "Atomic",
+    "DjangoClient",
+    "atomic",
+    "client",
+    "store_options",
+    "store_url",
+    "worker_context",
+]

@@ -1,0 +1,144 @@
+"""Steps whose writes through Django's ORM happen exactly once."""
+
+from __future__ import annotations
+
+import inspect
+import re
+from collections.abc import Callable, Generator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
+from contextvars import ContextVar
+from functools import partial
+from typing import Generic, ParamSpec, TypeVar
+
+from django.db import connections, transaction
+
+from durable_core import in_thread
+from durable_core.errors import Misconfigured
+from durable_core.transactional import Recorder, TransactionalStep
+from durable_flow._synchronous import run_here
+from durable_flow.django._settings import configuration
+from durable_flow.django._threads import fresh_connections
+
+P = ParamSpec("P")
+R = TypeVar("R")
+
+_WRITE = re.compile(
+    r"\s*(WITH\b.*\W)?(INSERT|(?<!FOR )UPDATE|DELETE|MERGE|REPLACE|TRUNCATE|CREATE|ALTER|DROP)\s",
+    re.IGNORECASE | re.DOTALL,
+)
+_is_in_step: ContextVar[bool] = ContextVar("durable_atomic_step", default=False)
+
+
+def atomic(function: Callable[P, R], /) -> Atomic[P, R]:
+    """Makes a step function whose writes through the ORM happen exactly once.
+
+    Its writes and the step's record are one commit. `transaction.atomic()` inside it makes a
+    savepoint, and `client.start` is part of the commit. Called outside a workflow, it is like a
+    function under `transaction.atomic`.
+
+    Args:
+        function: A plain function.
+
+    Returns:
+        A function for `run.step` or `run.each`.
+
+    Raises:
+        Misconfigured: The function is async. From the step, before anything is committed: the
+            store is not in Django's database, the isolation level is stricter than READ COMMITTED,
+            or the function ends its transaction or writes to another database.
+
+    Example:
+        ```python
+        @atomic
+        def invoice(account: int) -> int:
+            return Invoice.objects.create(account_id=account).pk
+
+
+        run.step("invoice", invoice, 42)
+        ```
+    """
+    if not callable(function) or inspect.iscoroutinefunction(function):
+        raise Misconfigured(
+            "@atomic takes a plain function, because Django's transactions do not work in async "
+            "code: write `def`. An async workflow can have it as a step all the same"
+        )
+    return Atomic(function)
+
+
+class Atomic(TransactionalStep, Generic[P, R]):
+    """What `atomic` makes of a function.
+
+    Attributes:
+        function: The function itself.
+    """
+
+    def __init__(self, function: Callable[P, R]) -> None:
+        super().__init__(function)
+        self.function: Callable[P, R] = function
+
+    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R:
+        """Runs the function in an atomic block: outside a workflow, or in another `atomic` step."""
+        if not _is_in_step.get():
+            self.refuse_call_in_workflow()
+        with transaction.atomic(using=configuration().alias):
+            return self.function(*args, **kwargs)
+
+    async def attempt(
+        self, recorder: Recorder, args: Sequence[object], kwargs: Mapping[str, object], /
+    ) -> None:
+        """Runs the function as a step. The engine calls this."""
+        function: Callable[..., object] = self.function
+        await in_thread(self._commit)(recorder, partial(function, *args, **kwargs))
+
+    def _commit(self, recorder: Recorder, call: Callable[[], object]) -> None:
+        alias = configuration().alias
+        connection = connections[alias]
+
+        async def work() -> object:
+            with self._guarded(alias):
+                return call()
+
+        with fresh_connections():
+            is_nested = connection.in_atomic_block or not connection.get_autocommit()
+            if is_nested and not recorder.is_test_double:
+                raise Misconfigured(
+                    f"{self.name} would run inside another transaction, so the step could not "
+                    "commit: leave AUTOCOMMIT on, and in tests use InMemoryWorker of "
+                    "durable_flow.django.testing"
+                )
+            with transaction.atomic(using=alias):
+                run_here(recorder.record(connection, work))
+
+    @contextmanager
+    def _guarded(self, alias: str) -> Generator[None]:
+        """Refuses what the step's commit could not cover."""
+
+        def refuse_writes(
+            other: str, execute: Callable[..., object], statement: str, *rest: object
+        ) -> object:
+            if _WRITE.match(str(statement)):
+                raise Misconfigured(
+                    f"{self.name} is undone, because it writes to the database {other!r}, and its "
+                    f"commit covers only {alias!r}: write there in an ordinary, idempotent step"
+                )
+            return execute(statement, *rest)
+
+        with ExitStack() as stack:
+            stack.callback(_is_in_step.reset, _is_in_step.set(True))
+            for other in connections:
+                if other != alias:
+                    wrapper = partial(refuse_writes, other)
+                    stack.enter_context(connections[other].execute_wrapper(wrapper))
+            try:
+                yield
+            except transaction.TransactionManagementError as error:
+                raise self._broke_transaction() from error
+        if connections[alias].needs_rollback:
+            raise self._broke_transaction()
+
+    def _broke_transaction(self) -> Misconfigured:
+        return Misconfigured(
+            f"{self.name} is undone, because it tried to end its transaction or went on after an "
+            "error of the database: remove commit(), rollback() and set_rollback(), and catch "
+            "errors around `with transaction.atomic():`"
+        )

@@ -1,0 +1,125 @@
+"""The client of a Django project."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Awaitable, Callable, Generator, Iterator, Mapping
+from contextlib import contextmanager
+from typing import TypeVar
+
+from django.db import connections
+
+from durable_core.contract import Client
+from durable_core.errors import Misconfigured, SchemaMismatch
+from durable_flow._store_thread import StoreThread, _Session  # pyright: ignore[reportPrivateUsage]
+from durable_flow.blocking import BlockingClient
+from durable_flow.django._settings import configuration, store_options, store_url
+from durable_flow.joining import JoinedClient, Joiner
+
+T = TypeVar("T")
+
+
+class _Options(Mapping[str, object]):
+    """The store's options, read when it is opened: the client is made before the settings are."""
+
+    def __getitem__(self, name: str) -> object:
+        return store_options()[name]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(store_options())
+
+    def __len__(self) -> int:
+        return len(store_options())
+
+
+class _MigratedStore(StoreThread):
+    """Says how a Django project gets the store's tables."""
+
+    def _open(self) -> _Session:
+        try:
+            return super()._open()
+        except SchemaMismatch as error:
+            raise SchemaMismatch(
+                f"run `python manage.py migrate`, with 'durable_flow.django' in INSTALLED_APPS: "
+                f"{error}"
+            ) from None
+
+
+class _Transaction(threading.local):
+    """The joined client of a thread's last transaction, which counts that transaction's locks."""
+
+    hooks: object = None  # Django makes a new list of `on_commit` hooks for each transaction
+    client: JoinedClient | None = None
+
+
+class DjangoClient(BlockingClient):
+    """The type of `client`: a `BlockingClient` for the store in Django's database.
+
+    Inside `transaction.atomic`, its `start`, `answer`, `signal`, `send` and `cancel` are part of
+    that transaction. Its other methods see and change only what is committed.
+    """
+
+    def __init__(self) -> None:
+        self._thread: StoreThread = _MigratedStore(store_url, _Options())
+        self._joiner = Joiner(self._thread)
+        self._transaction = _Transaction()
+        self._stand_in: Callable[[], JoinedClient] | None = None
+
+    def joined(self, connection: object, /) -> JoinedClient:
+        """As `BlockingClient.joined`. Inside `transaction.atomic` you do not need it."""
+        return super().joined(connection) if self._stand_in is None else self._stand_in()
+
+    def _write(self, function: Callable[[Client], Awaitable[T]], /) -> T:
+        joined = self._join_transaction()
+        if joined is None:
+            return super()._write(function)
+        return joined._write(function)
+
+    def _join_transaction(self) -> JoinedClient | None:
+        """Returns the client for the open transaction, or `None` outside any."""
+        configured = configuration()
+        connection = connections[configured.alias]
+        if self._stand_in is not None:
+            return self._stand_in()
+        if configured.url:
+            return None
+        if not connection.in_atomic_block:
+            _refuse_other_transaction(configured.alias)
+            return None
+        if self._transaction.hooks is not connection.run_on_commit:
+            self._transaction.client = self.joined(connection)
+            self._transaction.hooks = connection.run_on_commit
+        return self._transaction.client
+
+    @contextmanager
+    def _replaced(self, thread: StoreThread, joined: Callable[[], JoinedClient]) -> Generator[None]:
+        """Uses a test's store during the block."""
+        real_thread, real_stand_in = self._thread, self._stand_in
+        self._thread = thread
+        self._stand_in = joined
+        try:
+            yield
+        finally:
+            self._thread = real_thread
+            self._stand_in = real_stand_in
+
+
+def _refuse_other_transaction(alias: str) -> None:
+    """Refuses a call that would look as if a rollback could take it back."""
+    for other in connections.all(initialized_only=True):
+        if other.in_atomic_block:
+            raise Misconfigured(
+                f"the store is in the database {alias!r}, and the open transaction is in "
+                f"{other.alias!r}, whose rollback could not take this call back: make it in "
+                f"transaction.on_commit(..., using={other.alias!r})"
+            )
+    connection = connections[alias]
+    if connection.connection is not None and not connection.get_autocommit():
+        raise Misconfigured(
+            f"the database {alias!r} is not in autocommit: make this call inside "
+            "`with transaction.atomic():`, so that it is part of your transaction"
+        )
+
+
+client: DjangoClient = DjangoClient()
+"""The project's client. It connects at first use."""

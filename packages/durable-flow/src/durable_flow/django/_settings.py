@@ -1,0 +1,111 @@
+"""Reads the store's address and options from `DATABASES` and `DURABLE`."""
+
+import os
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import cast
+from urllib.parse import quote, urlencode
+
+from django.conf import settings
+from django.db import DEFAULT_DB_ALIAS, connections
+
+from durable_core.errors import Misconfigured
+from durable_core.urls import normalize
+
+_KEYS = ("DATABASE", "OPTIONS", "URL")
+# options of a Postgres database that Django or psycopg reads, and libpq does not know
+_NOT_FOR_LIBPQ = (
+    "assume_role",
+    "context",
+    "cursor_factory",
+    "isolation_level",
+    "pool",
+    "prepare_threshold",
+    "server_side_binding",
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Configuration:
+    """The `DURABLE` setting. With a `url` the store is not in Django's database."""
+
+    alias: str
+    url: str | None
+    options: Mapping[str, object]
+
+
+def configuration() -> Configuration:
+    """Returns the `DURABLE` setting. Raises: `Misconfigured`."""
+    given: object = getattr(settings, "DURABLE", {})
+    if not isinstance(given, Mapping):
+        raise Misconfigured(f"the setting DURABLE is a dict with any of the keys {_KEYS}")
+    values = cast("Mapping[str, object]", given)
+    if unknown := sorted(values.keys() - _KEYS):
+        raise Misconfigured(f"the setting DURABLE has the key {unknown[0]!r}: it takes {_KEYS}")
+    if values.get("URL") and "DATABASE" in values:
+        raise Misconfigured("the setting DURABLE has both URL and DATABASE: keep one")
+    alias = str(values.get("DATABASE", DEFAULT_DB_ALIAS))
+    if alias not in connections:
+        raise Misconfigured(f"DURABLE['DATABASE'] is {alias!r}, which is not in DATABASES")
+    url = str(values["URL"]) if values.get("URL") else None
+    return Configuration(alias, url, cast("Mapping[str, object]", values.get("OPTIONS", {})))
+
+
+def store_options() -> dict[str, object]:
+    """Returns the options for `durable_core.open`, from `DURABLE["OPTIONS"]`.
+
+    A store in Django's database does not create its tables, because `migrate` does.
+    """
+    configured = configuration()
+    return dict(configured.options) if configured.url else {"create": False, **configured.options}
+
+
+def store_url() -> str:
+    """Returns the store's URL: that of Django's database, which in tests is the test database.
+
+    Raises:
+        Misconfigured: That database is neither Postgres nor an SQLite file.
+    """
+    configured = configuration()
+    if configured.url:
+        return configured.url
+    connection = connections[configured.alias]
+    if connection.vendor == "postgresql":
+        return _postgres_url(connection.settings_dict)
+    if is_in_memory(configured.alias):
+        raise Misconfigured(
+            f"the database {configured.alias!r} is in memory, where no store can open it: in tests "
+            "use durable_flow.django.testing.InMemoryWorker, or give the database a file with "
+            "'TEST': {'NAME': 'test.sqlite3'}"
+        )
+    if connection.vendor == "sqlite":
+        return normalize(Path(os.path.abspath(connection.settings_dict["NAME"])))
+    raise Misconfigured(
+        f"the database {configured.alias!r} is {connection.display_name}, and the store needs "
+        "Postgres or SQLite: name another alias with DURABLE = {'DATABASE': …}, or a separate "
+        "store with DURABLE = {'URL': …}"
+    )
+
+
+def is_in_memory(alias: str) -> bool:
+    """Says whether it is an SQLite database in memory, as test databases are by default."""
+    connection = connections[alias]
+    name = str(connection.settings_dict["NAME"])
+    return connection.vendor == "sqlite" and (name == ":memory:" or "mode=memory" in name)
+
+
+def _postgres_url(database: Mapping[str, object]) -> str:
+    options = cast("Mapping[str, object]", database["OPTIONS"])  # as Django fills it in
+    query = {name: value for name, value in options.items() if name not in _NOT_FOR_LIBPQ}
+    query |= {name.lower(): database[name] for name in ("HOST", "PORT") if database[name]}
+    if role := options.get("assume_role"):
+        escaped = str(role).replace("\\", "\\\\").replace(" ", "\\ ")
+        query["options"] = f"{query.get('options', '')} -c role={escaped}".strip()
+    user, password, name = (
+        quote(str(database[key] or ""), safe="") for key in ("USER", "PASSWORD", "NAME")
+    )
+    login = f"{user}:{password}" if password else user
+    address = f"postgresql://{login}@/{name}" if login else f"postgresql:///{name}"
+    given = {name: value for name, value in query.items() if value is not None}
+    return f"{address}?{urlencode(given, quote_via=quote)}" if given else address

@@ -1,0 +1,74 @@
+"""Lets `migrate` create and upgrade the store's tables, and checks the settings."""
+
+from collections.abc import Callable
+
+from django.apps import AppConfig
+from django.core import checks
+from django.db import connections
+from django.db.models.signals import post_migrate
+
+from durable_core.errors import Misconfigured
+from durable_flow.blocking import BlockingClient
+from durable_flow.django._client import client
+from durable_flow.django._settings import configuration, is_in_memory, store_options, store_url
+
+__all__ = ["DurableConfig"]
+
+
+class DurableConfig(AppConfig):
+    """The app "durable_flow.django"."""
+
+    name = "durable_flow.django"
+    label = "durable"
+
+    def ready(self) -> None:
+        """Connects to `migrate` and to the system checks."""
+        post_migrate.connect(_migrate_store, sender=self)
+        checks.register(_check_settings)
+
+
+def _migrate_store(using: str, **_: object) -> None:
+    """Applies the store's own migrations, so that an upgrade needs none of Django's."""
+    configured = configuration()
+    if configured.url or using != configured.alias:
+        return
+    client.close()  # this may be a test database, which has taken the place of the real one
+    if is_in_memory(using):
+        return
+    with BlockingClient(store_url(), **(store_options() | {"create": True})) as migrating:
+        migrating.connect()
+    _close_client_with_test_database(using)
+
+
+def _close_client_with_test_database(alias: str) -> None:
+    """Postgres drops no database that is in use, and Django sends no signal before it tries."""
+    creation = connections[alias].creation
+    if "destroy_test_db" in vars(creation):
+        return
+    destroy: Callable[..., None] = creation.destroy_test_db
+
+    def close_and_destroy(*args: object, **kwargs: object) -> None:
+        client.close()
+        destroy(*args, **kwargs)
+
+    vars(creation)["destroy_test_db"] = close_and_destroy
+
+
+def _check_settings(**_: object) -> list[checks.CheckMessage]:
+    try:
+        configured = configuration()
+        if configured.url or is_in_memory(configured.alias):
+            return []
+        store_url()
+    except Misconfigured as error:
+        return [checks.Error(str(error), id="durable.E001")]
+    connection = connections[configured.alias]
+    mode = str(connection.settings_dict["OPTIONS"].get("transaction_mode")).upper()
+    if connection.vendor != "sqlite" or mode in ("IMMEDIATE", "EXCLUSIVE"):
+        return []
+    warning = checks.Warning(
+        "While a worker writes, a transaction that reads first fails with 'database is locked'.",
+        hint=f"Set DATABASES[{configured.alias!r}]['OPTIONS']['transaction_mode'] = 'IMMEDIATE'.",
+        id="durable.W001",
+    )
+    return [warning]

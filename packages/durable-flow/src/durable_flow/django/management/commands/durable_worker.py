@@ -1,0 +1,68 @@
+"""`manage.py durable_worker`."""
+
+import inspect
+from argparse import ArgumentParser
+from collections.abc import Callable
+
+from django.apps import apps
+from django.conf import settings
+from django.core.management.base import BaseCommand, CommandError
+from django.db import connections
+from django.utils.module_loading import module_has_submodule
+
+from durable_core.errors import DurableError
+from durable_flow import worker
+from durable_flow.django._client import client
+from durable_flow.django._settings import configuration
+
+_TASKS = "durable_flow.django.tasks"
+
+
+class Command(BaseCommand):
+    """Runs a worker on the project's store."""
+
+    help = (
+        "Runs workflows and tasks until Ctrl+C or SIGTERM. Without a MODULE it takes the "
+        "`workflows` module of each installed app."
+    )
+
+    def add_arguments(self, parser: ArgumentParser) -> None:
+        """Takes the arguments of `durable worker`."""
+        worker.add_arguments(parser, needs_targets=False)
+
+    def handle(self, *args: object, **options: object) -> None:
+        """Runs the worker."""
+        run: Callable[..., None] = worker.run
+        arguments = {name: options[name] for name in inspect.signature(run).parameters}
+        arguments["targets"] = options["targets"] or _discover()
+        try:
+            if not (options["store"] or options["app"] or options["options"]):
+                _check_tables()
+            connections.close_all()  # those of this thread, which no step would use
+            run(**arguments)
+        except DurableError as error:
+            raise CommandError(str(error)) from error
+
+
+def _check_tables() -> None:
+    """Has the client say what to do if `migrate` has not run."""
+    configured = configuration()
+    if not configured.url:
+        connections[configured.alias].ensure_connection()
+        with client:
+            client.connect()
+
+
+def _discover() -> list[str]:
+    """Returns the `workflows` modules of the installed apps, and the task backend if it is used."""
+    targets = [
+        f"{app.name}.workflows"
+        for app in apps.get_app_configs()
+        if app.module is not None and module_has_submodule(app.module, "workflows")
+    ]
+    backends: dict[str, dict[str, str]] = getattr(settings, "TASKS", {})
+    if any(backend["BACKEND"].startswith(f"{_TASKS}.") for backend in backends.values()):
+        targets.append(_TASKS)
+    if not targets:
+        raise CommandError("no installed app has a workflows.py: write one, or name a MODULE")
+    return targets

@@ -1,0 +1,245 @@
+"""For the tests of a Django project, also inside a test's transaction. Needs durable-conformance.
+
+Steps run in the test's own thread, so they see its rows, and their writes are rolled back with it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import queue
+import threading
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from concurrent.futures import Executor, Future
+from contextlib import ExitStack
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+from functools import partial
+from typing import Never, ParamSpec, Self, TypeVar, cast
+
+from django.db import connections
+from django.db.backends.base.base import BaseDatabaseWrapper
+from django.utils import timezone
+
+from durable_conformance import testing
+from durable_conformance.clock import ManualClock
+from durable_conformance.memory import Memory, MemoryDurable
+from durable_conformance.reference import State
+from durable_core import Run, Store, Worker
+from durable_core.contract import CheckpointCodec, Client
+from durable_core.execution import step_executor
+from durable_flow._store_thread import StoreThread, refuse_event_loop
+from durable_flow.django._client import client
+from durable_flow.django._settings import configuration
+from durable_flow.joining import JoinedClient
+from durable_flow.workflows import Workflow
+
+__all__ = ["InMemoryWorker", "crash_everywhere"]
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+class InMemoryWorker:
+    """Gives `client` a store in memory during a `with` block, and runs its workflows on demand.
+
+    A call of `client` is taken back if the atomic block around it is rolled back.
+
+    Args:
+        *workflows: The workflows to run. For tasks, add `durable_flow.django.tasks.run_task`.
+
+    Example:
+        ```python
+        def test_signup(client, db):
+            with InMemoryWorker(subscription) as worker:
+                client.post("/signup/", {"email": "ada@example.com"})
+                worker.settle()
+                assert Invoice.objects.count() == 1
+                worker.advance(timedelta(days=30))
+        ```
+    """
+
+    def __init__(self, *workflows: Workflow[Never, object]) -> None:
+        self._workflows = workflows
+        self._clock = ManualClock(timezone.now().astimezone())
+        self._memory = _UndoableMemory(self._clock)
+        self._stack = ExitStack()
+
+    def __enter__(self) -> Self:
+        replaced = client._replaced(_MemoryThread(self._memory), partial(_Joined, self._memory))  # pyright: ignore[reportPrivateUsage]
+        self._stack.enter_context(replaced)
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._stack.close()
+
+    def settle(self, *, queue: str | None = None) -> None:
+        """Runs workflows until none is due.
+
+        Args:
+            queue: The queue to take them from. By default the client's.
+        """
+
+        async def work() -> None:
+            await Worker(self._memory.store(queue)).settle(self._workflows)
+
+        self._memory.undo_rolled_back()
+        _run_with_steps_here(work(), after_step=self._memory.undo_rolled_back)
+
+    def advance(self, duration: timedelta, /) -> None:
+        """Moves the store's clock forward, and runs what is due then."""
+        self._clock.advance(duration)
+        self.settle()
+
+
+def crash_everywhere(
+    workflow: Callable[[Run[Never]], Awaitable[T]],
+    answers: Mapping[str, object] | None = None,
+    /,
+    **options: object,
+) -> testing.Survived[T]:
+    """Runs `durable_conformance.testing.crash_everywhere` in a blocking test.
+
+    Args:
+        workflow: The workflow.
+        answers: What it waits for, by name.
+        **options: Those of that function, such as `value` for the input.
+
+    Returns:
+        The workflow's result, and how often it was crashed.
+
+    Raises:
+        AssertionError: It does something else after a crash.
+    """
+    crash: Callable[..., Coroutine[object, object, testing.Survived[T]]] = testing.crash_everywhere
+    with InMemoryWorker():
+        return _run_with_steps_here(crash(workflow, answers or {}, **options))
+
+
+class _CallersThread(Executor):
+    """Runs what is submitted in the thread that takes it from `calls`."""
+
+    def __init__(self) -> None:
+        self.calls: queue.SimpleQueue[Callable[[], None] | None] = queue.SimpleQueue()
+
+    def submit(self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+        future: Future[T] = Future()
+        self.calls.put(partial(_settle, future, partial(fn, *args, **kwargs)))
+        return future
+
+
+def _settle(future: Future[T], call: Callable[[], T]) -> None:
+    if future.set_running_or_notify_cancel():
+        try:
+            future.set_result(call())
+        except BaseException as error:
+            future.set_exception(error)
+
+
+def _run_with_steps_here(
+    coroutine: Coroutine[object, object, T], after_step: Callable[[], None] = lambda: None
+) -> T:
+    """Runs an event loop in another thread, and its blocking steps in this one."""
+    steps = _CallersThread()
+    outcome: Future[T] = Future()
+    outcome.add_done_callback(lambda _: steps.calls.put(None))
+    with step_executor(steps):
+        context = contextvars.copy_context()
+    run_loop = partial(context.run, asyncio.run, coroutine)
+    threading.Thread(target=_settle, args=(outcome, run_loop), daemon=True).start()
+    while (step := steps.calls.get()) is not None:
+        step()
+        after_step()
+    return outcome.result()
+
+
+@dataclass
+class _Call:
+    """What one call of the client has changed. It is also that call's `on_commit` hook."""
+
+    connection: BaseDatabaseWrapper
+    before: list[tuple[str, str | None, State]] = field(default_factory=list)
+    is_committed: bool = False
+
+    def __call__(self) -> None:
+        self.is_committed = True
+
+    @property
+    def is_rolled_back(self) -> bool:
+        """Whether Django has dropped the hook without calling it."""
+        is_pending = any(hook is self for _, hook, *_ in self.connection.run_on_commit)
+        return not is_pending and not self.is_committed
+
+
+class _UndoableMemory(Memory):
+    """Takes back the calls whose `on_commit` hook Django has dropped in a rollback."""
+
+    def __init__(self, clock: ManualClock) -> None:
+        super().__init__(clock)
+        self._calls: list[_Call] = []
+        self._current: contextvars.ContextVar[_Call | None]
+        self._current = contextvars.ContextVar("durable_test_call", default=None)
+
+    def store(self, queue: str | None = None) -> Store:
+        """Returns a store with the project's queue and codec, for one event loop."""
+        options = configuration().options
+        codec = cast("CheckpointCodec[str] | None", options.get("codec"))  # as `open` takes it
+        queue = queue or str(options.get("queue", "default"))
+        return cast("Store", MemoryDurable(memory=self, queue=queue, codec=codec))
+
+    def change(
+        self, workflow: str, queue: str | None, step: Callable[[State, datetime], tuple[State, T]]
+    ) -> T:
+        if (call := self._current.get()) is not None:
+            call.before.append((workflow, queue, self.see(workflow, queue)))
+        return super().change(workflow, queue, step)
+
+    def run_in_transaction(self, function: Callable[[Client], Awaitable[T]]) -> T:
+        """Makes a call of the client, and remembers how to take it back."""
+        self.undo_rolled_back()
+        call = _Call(connections[configuration().alias])
+        self._calls.append(call)
+        call.connection.on_commit(call)
+        token = self._current.set(call)
+        try:
+            return _run(function, self.store())
+        finally:
+            self._current.reset(token)
+
+    def undo_rolled_back(self) -> None:
+        """Takes back the last calls, as far as they were rolled back."""
+        while self._calls and self._calls[-1].is_rolled_back:
+            for workflow, its_queue, state in reversed(self._calls.pop().before):
+                super().change(workflow, its_queue, partial(_restore, state))
+
+
+def _restore(state: State, _current: State, _now: datetime) -> tuple[State, None]:
+    return state, None
+
+
+def _run(function: Callable[[Store], Awaitable[T]], store: Store) -> T:
+    async def call() -> T:
+        return await function(store)
+
+    refuse_event_loop()
+    return asyncio.run(call())
+
+
+class _MemoryThread(StoreThread):
+    """Answers the client's calls from memory, in the caller's thread."""
+
+    def __init__(self, memory: _UndoableMemory) -> None:
+        super().__init__("memory://", {})
+        self._memory = memory
+
+    def call(self, function: Callable[[Store], Awaitable[T]], *, only_reads: bool = False) -> T:
+        self._memory.undo_rolled_back()
+        return _run(function, self._memory.store())
+
+
+class _Joined(JoinedClient):
+    def __init__(self, memory: _UndoableMemory) -> None:
+        self._memory = memory
+
+    def _write(self, function: Callable[[Client], Awaitable[T]], /) -> T:
+        return self._memory.run_in_transaction(function)

@@ -1,0 +1,28 @@
+"""Tests that import an ORM, which takes seconds: they are slow as a whole."""
+
+from pathlib import Path
+
+import pytest
+
+from durable_conformance.servers.fixtures import own_postgres, postgres_database, shared_postgres  # noqa: F401
+
+collect_ignore = ["project"]  # test_django.py runs its tests, in processes of their own
+
+
+def pytest_collection_modifyitems(items):
+    for item in items:
+        if Path(__file__).parent in item.path.parents:
+            item.add_marker(pytest.mark.slow)
+
+
+@pytest.fixture
+def url_for(request, tmp_path):
+    """Gives the URL of this test's database for a driver of SQLAlchemy."""
+
+    def url(driver):
+        if "sqlite" in driver:
+            return f"sqlite+{driver}:///{tmp_path / 'app.db'}"
+        plain = request.getfixturevalue("postgres_database")
+        return plain.replace("postgresql://", f"postgresql+{driver}://")
+
+    return url

@@ -1,0 +1,103 @@
+"""Runs the tests of the Django project in `project`, and its commands."""
+
+import json
+import os
+import sqlite3
+import subprocess
+import sys
+from contextlib import closing
+from datetime import timedelta
+from pathlib import Path
+
+import django
+import pytest
+
+from durable_core import Finished
+from durable_core.urls import normalize
+from durable_flow.blocking import BlockingClient
+from orm_worker import django_database
+
+PROJECT = Path(__file__).parent / "project"
+SOON = timedelta(seconds=60)
+
+
+def command(*arguments, database):
+    environment = {
+        **os.environ,
+        "PROJECT_DATABASE": json.dumps(database),
+        "DJANGO_SETTINGS_MODULE": "settings",
+        "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
+    }
+    return {"args": [sys.executable, "-m", *arguments], "cwd": PROJECT, "env": environment}
+
+
+def run(*arguments, database):
+    options = command(*arguments, database=database)
+    ended = subprocess.run(**options, capture_output=True, text=True, timeout=110)
+    output = ended.stdout + ended.stderr
+    assert ended.returncode == 0, output
+    return output
+
+
+@pytest.fixture(params=["sqlite", "postgres"])
+def database(request, url_for, tmp_path):
+    if request.param == "postgres":
+        return django_database(url_for("psycopg"))
+    return django_database(url_for("pysqlite")) | {
+        "OPTIONS": {"transaction_mode": "IMMEDIATE"},
+        "TEST": {"NAME": str(tmp_path / "test.db")},
+    }
+
+
+def test_the_store_in_the_test_database(database):
+    output = run("pytest", "check_store.py", "check_in_memory.py", database=database)
+    assert "teardown test databases" not in output
+
+
+def test_the_helper_needs_no_file():
+    run("pytest", "check_in_memory.py", database=django_database("sqlite:///unused.db"))
+
+
+@pytest.mark.skipif(django.VERSION < (6,), reason="django.tasks needs Django 6 and Python 3.12")
+def test_tasks(database):
+    run("pytest", "check_tasks.py", database=database)
+
+
+def test_the_checks_ask_for_immediate_transactions(url_for):
+    assert "durable.W001" in run("django", "check", database=django_database(url_for("pysqlite")))
+
+
+def test_the_worker_says_to_migrate_first(database):
+    options = command("django", "durable_worker", database=database)
+    ended = subprocess.run(**options, capture_output=True, text=True, timeout=60)
+    assert ended.returncode == 1
+    assert "manage.py migrate" in ended.stderr
+
+
+def test_migrate_upgrades_the_tables_of_an_earlier_release(url_for):
+    fixtures = Path(__file__).parents[4] / "conformance/compatibility/fixtures"
+    url = url_for("pysqlite")
+    database = django_database(url)
+    with closing(sqlite3.connect(database["NAME"])) as connection:
+        connection.executescript((fixtures / "a24a3ba/sqlite.sql").read_text())
+    run("django", "migrate", database=database)
+    with BlockingClient(url, create=False) as client:
+        client.start("tagged", tags={"needs": "a table of a later migration"})
+        assert len(client.workflows()) > 1
+
+
+def test_steps_reconnect_after_a_postgres_restart(own_postgres):
+    """The first attempt finds the kept connection broken, and the second has a new one."""
+    database = django_database(own_postgres.url) | {"CONN_MAX_AGE": None}
+    run("django", "migrate", "--run-syncdb", database=database)
+    with subprocess.Popen(**command("django", "durable_worker", database=database)) as worker:
+        try:
+            for number in (1, 2):
+                with BlockingClient(normalize(own_postgres.url)) as client:
+                    client.start(f"tally/{number}")
+                    assert client.result(f"tally/{number}", wait=SOON) == Finished(0)
+                if number == 1:
+                    own_postgres.restart()
+        finally:
+            worker.terminate()
+    assert worker.returncode == 0

@@ -1,0 +1,292 @@
+"""SQLAlchemy's sessions and connections, on every driver."""
+
+import asyncio
+import inspect
+from contextlib import asynccontextmanager
+from datetime import timedelta
+
+import pytest
+import sqlalchemy as sa
+from alembic.autogenerate import compare_metadata
+from alembic.migration import MigrationContext
+from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
+from sqlalchemy.orm import scoped_session, sessionmaker
+
+import durable_core
+from durable_conformance.servers import fresh_database
+from durable_core import Finished, Worker, answer, cancel, joined, result, send, signal, start
+from durable_core.errors import Misconfigured, NotAsked
+from durable_core.urls import normalize
+from durable_flow.blocking import BlockingClient
+from durable_flow.sqlalchemy import include_name, transactional
+from durable_postgres import schema
+from orm_worker import Base, Row
+
+BLOCKING = ["psycopg", "psycopg2", "pysqlite"]
+ASYNC = ["psycopg_async", "asyncpg", "aiosqlite"]
+SOON = timedelta(seconds=30)
+
+
+class Database:
+    """An engine of either kind, and the store in its database."""
+
+    def __init__(self, url, store):
+        self.url, self.store = url, store
+        self.is_async = any(f"+{driver}:" in url for driver in ASYNC)
+        blocking_url = normalize(url).replace("postgresql://", "postgresql+psycopg://")
+        self.observer = sa.create_engine(blocking_url, poolclass=sa.NullPool)
+        Base.metadata.create_all(self.observer)
+
+    def engine(self, url=None, **options):
+        create = create_async_engine if self.is_async else sa.create_engine
+        return create(url or self.url, poolclass=sa.NullPool, **options)
+
+    def sessions(self, url=None, **options):
+        return (async_sessionmaker if self.is_async else sessionmaker)(self.engine(url, **options))
+
+    @asynccontextmanager
+    async def session(self, url=None, **options):
+        session = self.sessions(url, **options)()
+        try:
+            yield session
+        finally:
+            await done(session.close())
+
+    def step(self, function, **options):
+        """Makes a step of a function of a blocking session."""
+
+        async def asynchronous(session) -> object:
+            return await session.run_sync(function)
+
+        return transactional(self.sessions(**options))(asynchronous if self.is_async else function)
+
+    async def ending(self, step):
+        async def body(run):
+            return await run.step("row", step, returns=object)
+
+        await start(self.store, "w")
+        await Worker(self.store).settle(body)
+        return await result(self.store, "w")
+
+    def rows(self):
+        with self.observer.connect() as connection:
+            return connection.scalars(sa.select(Row.id)).all()
+
+
+async def done(value):
+    return await value if inspect.isawaitable(value) else value
+
+
+@pytest.fixture(params=BLOCKING + ASYNC)
+def url(request, url_for):
+    return url_for(request.param)
+
+
+@pytest.fixture
+async def database(url):
+    async with durable_core.open(url) as store:
+        yield Database(url, store)
+
+
+on_postgres = pytest.mark.parametrize("url", ["psycopg", "psycopg2", "asyncpg"], indirect=True)
+
+
+async def test_a_start_commits_and_rolls_back_with_the_session(database):
+    async with database.session() as session:
+        for number, end in ((1, session.rollback), (2, session.commit)):
+            options = {"queue": "q", "tags": {"a": "%s"}, "delay": SOON, "ahead": SOON}
+            await start(joined(database.store, session), f"w/{number}", "é%s'", **options)
+            session.add(Row(id=number))
+            await done(end())
+    assert database.rows() == [2]
+    assert [one.workflow for one in await database.store.workflows(tags={"a": "%s"})] == ["w/2"]
+    assert await database.store.checkpointer.load("w/1") == {}
+    assert (await database.store.checkpointer.load("w/2"))["input"] == "é%s'"
+
+
+async def test_a_connection_that_has_not_begun_commits_it(database):
+    connection = await done(database.engine().connect())
+    await durable_core.start_many(joined(database.store, connection), {"a": 1, "b": 2})
+    await send(joined(database.store, connection), "c", "hello", start=3)
+    assert await database.store.workflows() == []
+    await done(connection.commit())
+    await done(connection.close())
+    assert [one.workflow for one in await database.store.workflows()] == ["a", "b", "c"]
+
+
+async def test_answer_signal_send_and_cancel(database):
+    async def body(run):
+        return [await run.awaiting("a", int), await run.awaiting("b", int)]
+
+    store = database.store
+    await durable_core.start_many(store, {"w": None, "cancelled": None})
+    await Worker(store).settle(body)
+    async with database.session() as session:
+        client = joined(store, session)
+        with pytest.raises(NotAsked) as refused:
+            await answer(client, "w", "b", 0)
+        assert refused.value.waiting == ("a",)
+        await answer(client, "w", "a", 1)
+        await signal(client, "w", "b", 2)
+        await send(client, "cancelled", "hello")
+        await cancel(client, "cancelled")
+        await done(session.commit())
+    await Worker(store).settle(body)
+    assert await result(store, "w") == Finished([1, 2])
+    assert (await result(store, "cancelled")).cancelled
+
+
+@on_postgres
+async def test_the_commit_wakes_a_worker_that_does_not_poll(database, monkeypatch):
+    monkeypatch.setattr("durable_postgres._notifications.POLL_WITH_LISTEN", 3600.0)
+    store = database.store
+    waiting = asyncio.create_task(store.begin(timedelta(hours=1), timedelta(minutes=5)))
+    while not store.checkpointer.bell.is_listening:  # noqa: ASYNC110
+        await asyncio.sleep(0.01)
+    async with database.session() as session:
+        await start(joined(store, session), "w")
+        await asyncio.wait([waiting], timeout=0.2)  # so that the look after LISTEN is over
+        await done(session.commit())
+    assert [turn.holder.workflow for turn in await waiting] == ["w"]
+
+
+async def test_autocommit_is_refused(database):
+    async with database.session(isolation_level="AUTOCOMMIT") as session:
+        with pytest.raises(Misconfigured, match="transaction open"):
+            await start(joined(database.store, session), "w")
+    assert await database.store.workflows() == []
+
+
+@on_postgres
+async def test_stricter_isolation_is_refused(database):
+    async with database.session(isolation_level="REPEATABLE READ") as session:
+        with pytest.raises(Misconfigured, match="READ COMMITTED"):
+            await start(joined(database.store, session), "w")
+    failed = await database.ending(database.step(add_row, isolation_level="SERIALIZABLE"))
+    assert "READ COMMITTED" in failed.reason
+
+
+@on_postgres
+async def test_another_database_with_a_store_is_refused(database, shared_postgres):
+    with fresh_database(shared_postgres) as other:
+        async with durable_core.open(other):
+            pass
+        other_url = other.replace("postgresql", database.url.partition("://")[0], 1)
+        async with database.session(other_url) as session:
+            with pytest.raises(Misconfigured, match="no commit can hold both"):
+                await start(joined(database.store, session), "w")
+
+
+def add_row(session) -> None:
+    session.add(Row())
+
+
+async def test_parallel_steps_with_savepoints_each_write_once(database):
+    def insert(session) -> None:
+        with pytest.raises(sa.exc.IntegrityError), session.begin_nested():
+            session.execute(sa.insert(Row).values([{"id": -1}, {"id": -1}]))
+        add_row(session)
+
+    step = database.step(insert)
+
+    async def body(run):
+        await asyncio.gather(*(run.step(f"row {n}", step, returns=object) for n in range(5)))
+
+    await start(database.store, "w")
+    await Worker(database.store).settle(body)
+    assert await result(database.store, "w") == Finished(None)
+    assert len(database.rows()) == 5
+
+
+def commits_quietly(session):
+    with pytest.raises(Misconfigured):
+        session.commit()
+
+
+def uses_another_database(session):
+    other = sa.create_engine("sqlite://", poolclass=sa.NullPool)
+    session.execute(sa.select(1), bind_arguments={"bind": other})
+
+
+MISTAKES = {
+    "commit": (lambda session: session.commit(), "tried to end its transaction"),
+    "hidden commit": (commits_quietly, "tried to end its transaction"),
+    "rollback": (lambda session: session.rollback(), "tried to end its transaction"),
+    "SQL commit": (lambda session: session.execute(sa.text("COMMIT")), "tried to end its"),
+    "connection commit": (lambda session: session.connection().commit(), "tried to end its"),
+    "begin": (lambda session: session.begin(), "use begin_nested()"),
+    "second database": (uses_another_database, "used a second database"),
+}
+
+
+@pytest.mark.parametrize("mistake", MISTAKES)
+async def test_wrong_use_commits_nothing(database, mistake):
+    make_mistake, advice = MISTAKES[mistake]
+
+    def insert(session) -> None:
+        add_row(session)
+        session.flush()
+        make_mistake(session)
+
+    failed = await database.ending(database.step(insert))
+    assert database.rows() == []
+    assert advice in failed.reason
+
+
+async def test_outside_a_workflow_it_is_an_ordinary_transaction(database):
+    await done(database.step(add_row)())
+    assert len(database.rows()) == 1
+
+
+@pytest.mark.parametrize("url", ["pysqlite", "aiosqlite"], indirect=True)
+async def test_function_and_session_must_be_of_one_kind(database):
+    async def asynchronous(session) -> None: ...
+
+    function = add_row if database.is_async else asynchronous
+    failed = await database.ending(transactional(database.sessions())(function))
+    assert "sessionmaker" in failed.reason
+
+
+@pytest.mark.parametrize("url", ["psycopg"], indirect=True)
+async def test_a_session_in_an_outer_transaction_is_refused(database):
+    with database.observer.begin() as outer:
+        failed = await database.ending(transactional(sessionmaker(outer))(add_row))
+    assert "in a transaction already" in failed.reason
+
+
+@pytest.mark.parametrize("url", BLOCKING, indirect=True)
+def test_a_blocking_client_joins_a_scoped_session(url):
+    session = scoped_session(sessionmaker(sa.create_engine(url, poolclass=sa.NullPool)))
+    with BlockingClient(url) as client:
+        for number, end in ((1, session.rollback), (2, session.commit)):
+            client.joined(session).start(f"w/{number}")
+            end()
+        assert [one.workflow for one in client.workflows()] == ["w/2"]
+    session.remove()
+
+
+@pytest.mark.parametrize("url", ["aiosqlite"], indirect=True)
+def test_a_blocking_client_refuses_an_async_session(url):
+    with pytest.raises(Misconfigured, match="which is async"):
+        BlockingClient(url).joined(async_sessionmaker(create_async_engine(url))())
+
+
+@pytest.mark.parametrize("url", ["psycopg", "pysqlite"], indirect=True)
+def test_autogenerate_sees_only_the_applications_tables(url):
+    with sa.create_engine(url, poolclass=sa.NullPool).begin() as connection:
+        if connection.dialect.name == "postgresql":
+            connection.connection.driver_connection.execute(schema.printed(partitions=2))
+        for name in ("workflow_step", "workflow_claim_archive", "workflow_worker_1"):
+            connection.exec_driver_sql(f"CREATE TABLE {name} (id integer)")
+    with BlockingClient(url) as client:
+        client.start("w")
+    with sa.create_engine(url, poolclass=sa.NullPool).connect() as connection:
+        context = MigrationContext.configure(connection, opts={"include_name": include_name})
+        changes = compare_metadata(context, sa.MetaData())
+        views = sa.inspect(connection).get_view_names()
+    assert sorted(table.name for _, table in changes) == [
+        "workflow_claim_archive",
+        "workflow_step",
+        "workflow_worker_1",
+    ]
+    assert not any(include_name(view, "view", {}) for view in views)
