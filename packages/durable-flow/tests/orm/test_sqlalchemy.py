@@ -14,6 +14,7 @@ from sqlalchemy.orm import scoped_session, sessionmaker
 
 import durable_core
 from durable_conformance.servers import fresh_database
+from durable_conformance.testing import crash_everywhere
 from durable_core import Finished, Worker, answer, cancel, joined, result, send, signal, start
 from durable_core.errors import Misconfigured, NotAsked
 from durable_core.urls import normalize
@@ -290,3 +291,18 @@ def test_autogenerate_sees_only_the_applications_tables(url):
         "workflow_worker_1",
     ]
     assert not any(include_name(view, "view", {}) for view in views)
+
+
+async def test_crash_everywhere_commits_a_step_once_on_the_real_store(database):
+    def body_with(step):
+        async def body(run):
+            await run.step("row", step, returns=object)
+            await run.sleep("later", SOON)
+
+        return body
+
+    await crash_everywhere(body_with(database.step(add_row)), store=database.store)
+    assert len(database.rows()) == 1
+    careless = database.step(lambda session: session.execute(sa.text("COMMIT")))
+    with pytest.raises(Misconfigured, match="tried to end its transaction"):
+        await crash_everywhere(body_with(careless), store=database.url)

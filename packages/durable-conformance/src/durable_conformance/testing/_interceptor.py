@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 from collections.abc import Awaitable, Callable, Sequence
 from contextvars import ContextVar
-from functools import partial
+from dataclasses import dataclass
 from typing import TypeVar
 
 from durable_conformance.memory import MemoryEffect
 from durable_conformance.testing._effects import Branch, Effects
+from durable_core.errors import Misconfigured
 from durable_core.execution import StepInterceptor
 from durable_core.run import Run
 
@@ -44,7 +46,28 @@ class EffectsInterceptor(StepInterceptor[MemoryEffect]):
 
     def wrap_transaction(self, key: str, effect: MemoryEffect) -> MemoryEffect:
         """Has `effects` apply the effect of a transaction, or pretend to."""
-        return partial(self._effects.apply, key, effect)
+        return InterceptedTransaction(self._effects, key, effect)
+
+
+@dataclass(frozen=True, slots=True)
+class InterceptedTransaction:
+    """The effect of a `run.transact`, as the store of a crash test gets it."""
+
+    effects: Effects
+    key: str
+    original: MemoryEffect
+
+    def __call__(self, data: dict[str, object]) -> object:
+        """Applies it to the memory store's dict. Raises: `Misconfigured` if it wants a cursor."""
+        if not inspect.iscoroutinefunction(self.original):
+            try:
+                return self.effects.apply(self.key, self.original, data)
+            except AttributeError as error:
+                if error.obj is not data:
+                    raise
+        raise Misconfigured(
+            f"the effect {self.key!r} needs a database: write crash_everywhere(..., store=URL)"
+        )
 
 
 def in_root_branch(
