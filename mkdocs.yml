@@ -25,6 +25,8 @@ nav:
       - Progress and streams: how-to/watch-a-workflow.md
       - Limits: how-to/limits.md
       - Typed values and pydantic: how-to/typed-values.md
+      - Django: how-to/django.md
+      - SQLAlchemy, Flask and Alembic: how-to/sqlalchemy.md
       - FastAPI: how-to/fastapi.md
       - Graphs: how-to/run-a-graph.md
       - Agents: how-to/agents.md
@@ -64,6 +66,7 @@ nav:
       - Errors: reference/errors.md
       - Testing: reference/testing.md
       - Typed workflows and synchronous code: reference/blocking.md
+      - Django and SQLAlchemy: reference/orm.md
       - Schedules, limits, graphs and forks: reference/flow.md
       - The record format: reference/history.md
       - Stores: reference/stores.md

@@ -1,0 +1,65 @@
+"""Follows the guides for Django and SQLAlchemy in an empty folder."""
+
+import os
+import re
+import shlex
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+from durable_conformance.servers._server import wait_until
+
+pytestmark = [pytest.mark.slow, pytest.mark.skipif(not shutil.which("curl"), reason="needs curl")]
+
+
+def write(folder, code):
+    """A block that begins with a file's name is that file, or its end."""
+    if named := re.match(r"# (\S+\.py)(, at the end)?\n", code):
+        with (folder / named[1]).open("a" if named[2] else "w") as file:
+            file.write(code)
+
+
+def curl(arguments, expected):
+    """Repeats it until the server listens, and shows what the comment says."""
+
+    def succeeds():
+        command = [*arguments, "--fail", "--noproxy", "*"]
+        ended = subprocess.run(command, capture_output=True, text=True)
+        return ended.returncode == 0 and expected in ended.stdout
+
+    wait_until(succeeds, f"{arguments} shows {expected}", 60)
+
+
+def execute(folder, line, stack):
+    command, _, expected = line.partition("  # ")
+    program, *arguments = shlex.split(command.removesuffix(" &"))
+    if program == "curl":
+        curl([program, *arguments], expected)
+    elif command.endswith(" &"):
+        process = subprocess.Popen([sys.executable, *arguments], cwd=folder, start_new_session=True)
+        stack.enter_context(process)
+        stack.callback(os.killpg, process.pid, signal.SIGKILL)
+    else:
+        subprocess.run([sys.executable, *arguments], cwd=folder, check=True)
+
+
+@pytest.mark.parametrize("guide", ["django", "sqlalchemy"])
+def test_the_guide_works_as_it_stands(guide, tmp_path):
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        page = Path(f"docs/how-to/{guide}.md").read_text()
+        page = page.replace("8000", str(free.getsockname()[1]))
+    with ExitStack() as stack:
+        for language, code in re.findall(r"```(\w+)\n(.*?)```", page, re.DOTALL):
+            if language == "python":
+                write(tmp_path, code)
+            else:
+                for line in code.splitlines():
+                    execute(tmp_path, line, stack)
+        if guide == "django":  # the console was added last
+            execute(tmp_path, "python manage.py check", stack)
