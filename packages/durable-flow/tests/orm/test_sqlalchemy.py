@@ -303,6 +303,10 @@ async def test_crash_everywhere_commits_a_step_once_on_the_real_store(database):
 
     await crash_everywhere(body_with(database.step(add_row)), store=database.store)
     assert len(database.rows()) == 1
-    careless = database.step(lambda session: session.execute(sa.text("COMMIT")))
+
+    def commits(session):
+        session.execute(sa.text("COMMIT"))
+
+    careless = database.step(commits)
     with pytest.raises(Misconfigured, match="tried to end its transaction"):
         await crash_everywhere(body_with(careless), store=database.url)

@@ -59,9 +59,12 @@ class InterceptedTransaction:
 
     def __call__(self, data: dict[str, object]) -> object:
         """Applies it to the memory store's dict. Raises: `Misconfigured` if it wants a cursor."""
+        return self.effects.apply(self.key, self._apply, data)
+
+    def _apply(self, data: dict[str, object]) -> object:
         if not inspect.iscoroutinefunction(self.original):
             try:
-                return self.effects.apply(self.key, self.original, data)
+                return self.original(data)
             except AttributeError as error:
                 if error.obj is not data:
                     raise
