@@ -11,7 +11,7 @@ import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
 from datetime import datetime, timedelta
-from typing import Concatenate, ParamSpec, TypeGuard, TypeVar, cast
+from typing import Concatenate, ParamSpec, TypeVar, cast
 
 import click
 
@@ -235,13 +235,14 @@ async def _run_with_store(
     command: Callable[[Store], Awaitable[None]],
 ) -> None:
     async with await _choose_store(url, app, options) as store:
-        if not _has_catalog(store):
+        is_show = click.get_current_context().command.name == "show"  # it needs no catalog
+        if not has_catalog(store) and not (is_show and hasattr(store, "scheduler")):
             which = f"of {app}" if app else f"for {str(url).partition(':')[0]}://"
             raise Trouble(
                 f"the store {which} has no catalog: implement durable_core.contract.Catalog "
                 "(workflows, counts, recent, due, ended, workers, failure and sweep)"
             )
-        await command(encoded.revealing(store, is_codec_assumed=not app))
+        await command(encoded.revealing(cast("Store", store), is_codec_assumed=not app))
 
 
 async def _choose_store(
@@ -253,7 +254,7 @@ async def _choose_store(
     loaded = await application.load(app)
     if application.is_codec(loaded):
         return _open_url(url, {**options, "codec": loaded})
-    if not isinstance(loaded, AbstractAsyncContextManager) and not _has_catalog(loaded):
+    if not isinstance(loaded, AbstractAsyncContextManager) and not hasattr(loaded, "scheduler"):
         raise Trouble(
             f"--app {app} is a {type(loaded).__name__}: name a codec, a store, or a function that "
             "returns one"
@@ -280,7 +281,8 @@ def _open_url(url: str | None, options: Mapping[str, object]) -> AbstractAsyncCo
     return open_store(url, **{**defaults, **options})
 
 
-def _has_catalog(store: object) -> TypeGuard[Store]:
+def has_catalog(store: object) -> bool:
+    """Returns whether a store lists its workflows."""
     return hasattr(store, "counts")
 
 

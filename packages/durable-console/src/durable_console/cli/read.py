@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 
 import click
 
-from durable_console._service import queries, queues, search
+from durable_console._service import queues, search
 from durable_console._service.encoded import read_history
 from durable_console._service.tree import read_tree
 from durable_console.cli import tables
@@ -16,6 +16,7 @@ from durable_console.cli.options import (
     JSON_LINES,
     Trouble,
     chosen_queue,
+    has_catalog,
     known,
     print_json,
     print_note,
@@ -40,7 +41,10 @@ async def show(store: Store, workflow: str, values: bool, as_json: bool) -> None
 
     Prints its state, tags, steps and children, what it waits for, and why it failed."""
     from durable_console._service.timeline import build_timeline
+    from durable_console.cli.without_catalog import show_from_history
 
+    if not has_catalog(store):
+        return await show_from_history(store, workflow, values=values, as_json=as_json)
     one = await known(store, workflow)
     history = await read_history(store, workflow)
     failure = await store.failure(workflow)
