@@ -190,19 +190,11 @@ def _refuse_orphan(path: str) -> None:
         )
 
 
-def set_synchronous(connection: sqlite3.Connection, synchronous: str) -> None:
-    """Sets when SQLite waits for the disk.
-
-    On macOS only a full sync empties the drive's cache. Other systems ignore that setting.
-    """
-    connection.execute(sql.SYNCHRONOUS[synchronous])
-    connection.execute(sql.FULL_SYNC)
-
-
 def _set_up(
     connection: sqlite3.Connection, path: str, synchronous: str, create: bool, writable: bool
 ) -> None:
-    set_synchronous(connection, synchronous)
+    connection.execute(sql.SYNCHRONOUS[synchronous])
+    connection.execute(sql.FULL_SYNC)
     connection.execute(sql.CACHE_SIZE)
     # it waits for the disk only when the log is copied into the file, so do that less often
     if synchronous == "NORMAL":

@@ -26,6 +26,7 @@ JOURNAL_MODE = "PRAGMA journal_mode = WAL"
 # KiB at most: ids are random, so a deep queue is read all over
 CACHE_SIZE = "PRAGMA cache_size = -32000"
 SYNCHRONOUS = {level: f"PRAGMA synchronous = {level}" for level in ("NORMAL", "FULL", "EXTRA")}
+# on macOS only this empties the drive's cache; other systems ignore it
 FULL_SYNC = "PRAGMA fullfsync = ON"
 LONGER_LOG = "PRAGMA wal_autocheckpoint = 4000"  # pages
 DATA_VERSION = "PRAGMA data_version"

@@ -11,7 +11,6 @@ from typing import NamedTuple
 
 from durable_sqlite import schema, sql
 from durable_sqlite._compat.dependents import Dependents
-from durable_sqlite._file import set_synchronous
 from durable_sqlite._transaction import clock, moment
 
 log = logging.getLogger("durable_sqlite")
@@ -192,7 +191,8 @@ def _lock(connection: sqlite3.Connection, path: str, progress: Progress) -> bool
 
     Returns `False` if another process has migrated the file meanwhile.
     """
-    set_synchronous(connection, "FULL")
+    connection.execute(sql.SYNCHRONOUS["FULL"])
+    connection.execute(sql.FULL_SYNC)
     connection.execute(sql.CACHE_SIZE)
     # With these two, renaming a table leaves the views, triggers and foreign keys that name it as
     # they are.
