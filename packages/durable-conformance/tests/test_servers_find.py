@@ -103,13 +103,13 @@ def wheel(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 @pytest.mark.parametrize(
     ("system", "at_least", "taken"),
-    [("7.0.15", "7", "7.0.15"), ("7.0.15", "7.2", "8.2.3"), ("6.0.16", "0", "8.2.3")],
+    [("7.0.15", "7", "7.0.15"), ("7.0.15", "7.2", "8.2.3"), ("6.2.14", "0", "8.2.3")],
 )
 @pytest.mark.usefixtures("wheel")
 def test_a_program_that_is_too_old_is_passed_over(
     tmp_path: Path, system: str, at_least: str, taken: str
 ) -> None:
-    """Too old for the test, or for the store."""
+    """Too old for this test, or for all."""
     _program(tmp_path, "redis-server", f"Redis server v={system}")
     environ = {"PATH": str(tmp_path)}
 

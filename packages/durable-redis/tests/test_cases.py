@@ -157,7 +157,7 @@ async def test_however_the_client_answers(
             assert turn.records == {"é": "ü" * 100_000}
             await durable.checkpointer.record(turn.holder, "k", b"".decode())
             assert list(await durable.checkpointer.load("w")) == ["é", "k"]
-            assert (await durable.describe()).version.startswith("8.")
+            assert (await durable.describe()).version == shared_redis.version
             assert (await durable.finish(turn, None)).first
 
 

@@ -14,7 +14,7 @@ import durable_core
 import durable_redis
 from durable_conformance import servers
 from durable_core.errors import Misconfigured
-from durable_redis import RedisDurable, _server
+from durable_redis import RedisDurable, _connection, _server
 
 HOUR = timedelta(hours=1)
 PAGE = Path(__file__).parents[3] / "docs/how-to/redis.md"
@@ -120,6 +120,14 @@ async def test_a_redis_py_that_hides_its_stream_is_named(shared_redis):
         with pytest.raises(Misconfigured, match=r"Renamed of redis-py \d"):
             await store.prepare()
         await store.aclose()
+
+
+def test_an_error_inside_a_script_of_redis_6_has_its_class():
+    """So that a failover is waited for there too."""
+    wrapped = (
+        "ERR Error running script (call to f_4c): @user_script:6: @user_script: 6: -READONLY No."
+    )
+    assert isinstance(_connection._error(wrapped), ReadOnlyError)
 
 
 def test_the_documented_acl_has_every_command_of_the_scripts():

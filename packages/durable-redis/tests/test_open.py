@@ -132,7 +132,7 @@ async def test_a_server_that_refuses_undeclared_keys_is_refused(own_redis: Redis
         "~*:h",
     ]
     own_redis.call("ACL", "SETUSER", "strict", "on", ">secret", *ours, "&*", "+@all")
-    with pytest.raises(ResponseError, match=r"(?i)permission"):
+    with pytest.raises(ResponseError, match=r"(?i)permission|can.t access"):
         async with durable_redis.open(own_redis.url.replace("redis://", "redis://strict:secret@")):
             pass
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from typing import TypeAlias, cast
@@ -26,8 +27,10 @@ _TIME_LIMIT = 5.0  # seconds that a server may be silent, where the client has n
 # calls are sent at once: the server works on them while this process makes the next ones
 _TOGETHER = 10
 _UNFINISHED = object()
+# how a server below 7.0 reports the error of a command inside a script
+_IN_SCRIPT = re.compile(r"ERR Error running script .*?: -((?:READONLY|OOM) .*)", re.DOTALL)
 _pack = cast("Callable[[tuple[Argument, ...]], bytes]", hiredis.pack_command)  # pyright: ignore[reportUnknownMemberType]
-_error = cast("Callable[[str], Exception]", DefaultParser.parse_error)  # pyright: ignore[reportUnknownMemberType]
+_parse_error = cast("Callable[[str], Exception]", DefaultParser.parse_error)  # pyright: ignore[reportUnknownMemberType]
 
 
 class SharedConnection(asyncio.Protocol):
@@ -206,6 +209,12 @@ class ConfirmedConnection(SharedConnection):
     def _fail_the_rest(self, task: asyncio.Task[None]) -> None:
         self._unanswered += self._next
         super()._fail_the_rest(task)
+
+
+def _error(reply: str) -> Exception:
+    """Returns redis-py's exception for an error of the server."""
+    inner = _IN_SCRIPT.match(reply)
+    return _parse_error(reply if inner is None else inner[1])
 
 
 def settle(answer: asyncio.Future[Reply], reply: Reply | Exception) -> None:

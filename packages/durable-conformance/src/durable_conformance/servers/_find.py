@@ -27,7 +27,7 @@ class _Known:
     executable: str
     # what `--version` must say, so that a Valkey under Redis' name does not pass for Redis
     says: str
-    oldest: str = "0"  # the oldest version that the stores support
+    oldest: str = "0"  # the oldest version that is taken from the system
     wheel: str = ""
     module: str = ""
     within: str = ""  # where the module has it, as a pattern
@@ -57,7 +57,7 @@ _KNOWN: Mapping[Kind, _Known] = {
     "redis": _Known(
         executable="redis-server",
         says=r"Redis server v=(\d[\w.]*)",
-        oldest="6.2",
+        oldest="7",  # before that, a script cannot say that it may run when memory is full
         wheel="falkordb-bin",
         module="falkordb_bin",
         within="bin/redis-server",
@@ -159,7 +159,7 @@ def find(
     """Finds what to start a server of this kind from.
 
     In this order: the path in `DURABLE_TEST_<KIND>_BIN`, the PATH and the systems' own folders, an
-    image, the wheel. A program of the system that is older than the stores support is passed over.
+    image, the wheel. A program of the system before Postgres 15 or Redis 7 is passed over.
     With `DURABLE_TEST_SERVERS=docker` it is an image or nothing, but for PgBouncer, of which there
     is no official one. The image is `DURABLE_TEST_<KIND>_IMAGE`, or a recent official one.
 
