@@ -18,7 +18,7 @@ nav:
       - Determinism: how-to/determinism.md
       - Waiting and approvals: how-to/waiting.md
       - Requests, actors and debounce: how-to/requests.md
-      - Where is my workflow?: how-to/status.md
+      - Status and troubleshooting: how-to/status.md
       - Cancelling: how-to/cancelling.md
       - Children and endless loops: how-to/children.md
       - Schedules: how-to/schedules.md
@@ -39,9 +39,9 @@ nav:
       - Encryption: how-to/encryption.md
       - Upgrading: how-to/upgrading.md
       - Your own queue: how-to/own-queue.md
-      - Questions of a night shift: how-to/night-shift.md
-      - Traces, metrics, health: how-to/telemetry.md
-      - The same from code: how-to/operate.md
+      - CLI and web console: how-to/night-shift.md
+      - OpenTelemetry and Prometheus: how-to/telemetry.md
+      - Management API: how-to/operate.md
   - Migrating:
       - Coming from Celery: how-to/from-celery.md
       - Coming from Temporal: how-to/from-temporal.md
@@ -68,6 +68,8 @@ nav:
       - Typed workflows and synchronous code: reference/blocking.md
       - Django and SQLAlchemy: reference/orm.md
       - Schedules, limits, graphs and forks: reference/flow.md
+      - CLI: reference/cli.md
+      - Console, telemetry and typed input: reference/console.md
       - The record format: reference/history.md
       - Stores: reference/stores.md
       - Guarantees of the engine: reference/guarantees.md

@@ -4,8 +4,9 @@ Run `python -m conformance.benchmarks.night_shift sqlite` (or postgres, redis).
 
 It lets a worker bring one workflow into each state, has the store copy those, and asks each
 question of `docs/how-to/night-shift.md` with the `durable` command. Beside the time stand the CPU
-seconds of the command and of the server, which a busy machine does not change much. With `--keep`,
-it then waits, so that more can be asked.
+seconds of the command and of the server, which a busy machine does not change much. The search by
+tag is also timed without the start of a process. With `--keep`, it then waits, so that more can be
+asked.
 """
 
 from __future__ import annotations
@@ -32,6 +33,8 @@ import durable_core
 from durable_conformance import servers
 from durable_conformance.servers import Resp
 from durable_core import GiveUp, Retry, Run, Worker, start
+from durable_flow.limit import Limit
+from durable_flow.schedule import schedule
 
 PER_MILLE: Mapping[str, int] = {
     "order": 902,
@@ -56,17 +59,30 @@ QUESTIONS: Mapping[str, Sequence[str]] = {
     "Does the store keep what it acknowledged?": ["doctor"],
     "What changed last?": ["list"],
     "Which failed?": ["list", "--failed"],
+    "Which have a rare tag?": ["list", "--tag", "customer=42"],
+    "Which have a tag that most have?": ["list", "--tag", "region=eu"],
+    "Which have both?": ["list", "--tag", "region=eu", "--tag", "customer=42"],
+    "Which have this in their id?": ["list", "--contains", "arcel/7"],
+    "Which wait in one queue?": ["list", "--queue", "gpu"],
+    "Does each queue have a worker?": ["queues"],
+    "When do the schedules run?": ["schedules"],
+    "Who holds a slot, and who waits?": ["limits"],
+    "How far are the children of this one?": ["tree", "batch/1"],
     "Run them again": ["revive", "--reason", "ConnectionError", "--since", "15m", "--yes"],
     "Remove what finished some hours ago": ["sweep", "--older", "{oldest}s", "--yes"],
 }
-TABLES = ("workflow_checkpoint", "workflow_claim", "workflow_queue")
+TABLES = ("workflow_checkpoint", "workflow_claim", "workflow_queue", "workflow_tag")
+FEW = 20  # children, schedules, tagged workflows, and steps under a limit
 NEW = ":body || '/' || (n * 2654435761 % 4294967296)"  # ids in no order, and none twice
 TIMES = {"at", "due", "look", "began", "ended", "failed", "moved", "seen"}
 COPY_REDIS = """
 local old, name, first, last = ARGV[1], ARGV[2], tonumber(ARGV[3]), tonumber(ARGV[4])
-local own, sets, hashes = {}, {}, {}
+local own, sets, hashes, tag, tag_index = {}, {}, {}, 'region\\0eu\\0', nil
 for _, key in ipairs(KEYS) do
   local at, kind = string.find(key, old, 1, true), redis.call('TYPE', key).ok
+  if kind == 'zset' and redis.call('ZSCORE', key, tag .. old) then
+    tag_index = key
+  end
   if at then
     table.insert(own, {key, string.sub(key, 1, at - 1)})
   elseif kind == 'zset' and redis.call('ZSCORE', key, old) then
@@ -82,6 +98,9 @@ for n = first, last do
   end
   for _, set in ipairs(sets) do
     redis.call('ZADD', set[1], string.format('%.0f', set[2] > 0 and set[2] - n * 100000 or 0), new)
+  end
+  if tag_index then
+    redis.call('ZADD', tag_index, 0, tag .. new)
   end
   for _, hash in ipairs(hashes) do
     redis.call('HSET', hash[1], new, hash[2])
@@ -123,11 +142,41 @@ async def give_up(run: Run) -> str:
     raise GiveUp("ConnectionError: smtp.shop.example:587 refused the connection")
 
 
+async def batch(run: Run) -> None:
+    async with asyncio.TaskGroup() as group:
+        for number in range(FEW):
+            group.create_task(run.child(f"parcel {number}", f"parcel/{number}", returns=object))
+
+
+async def parcel(run: Run) -> str:
+    return await run.step("label", done, limit=Limit("printer", per_minute=FEW // 2))
+
+
+async def add_the_rare(url: str) -> None:
+    """Adds a tree whose children share a limit, schedules, and tagged workflows in a queue."""
+    async with durable_core.open(url, queue="rare") as store:
+        await start(store, "batch/1")
+        for number in range(FEW):
+            await schedule(store, f"batch/{number}x", "0 8 1 1 *")
+            tags = {"region": "eu", "customer": "42"}
+            await start(store, f"train/{number}", queue="gpu", tags=tags)
+        await Worker(store).settle({"batch": batch, "parcel": parcel})
+
+
+async def time_tag_search(url: str) -> None:
+    """Prints how long the store alone needs for each search by tag."""
+    async with durable_core.open(url) as store:
+        for tags in {"customer": "42"}, {"region": "eu"}, {"region": "eu", "customer": "42"}:
+            began = time.perf_counter()
+            found = await durable_core.workflows(store, tags=tags, limit=50)
+            print(f"    {time.perf_counter() - began:.3f} s for {len(found)} with {tags}")
+
+
 async def one_of_each(url: str) -> None:
     """Brings a workflow into each state; `ship/1` waits for a worker."""
     async with durable_core.open(url) as durable:
         for body in PER_MILLE:
-            await start(durable, f"{body}/1")
+            await start(durable, f"{body}/1", tags={"region": "eu"})
         bodies = {
             "order": order,
             "refund": refund,
@@ -268,6 +317,9 @@ def main() -> None:
     )
     options = parser.parse_args()
     with filled(options.store, options.workflows) as (url, server):
+        asyncio.run(add_the_rare(url))
+        print("Search by tag, in the store")
+        asyncio.run(time_tag_search(url))
         for question, arguments in QUESTIONS.items():
             command = [part.format(oldest=options.workflows // 20) for part in arguments]
             print(f"\n{question}\n  $ durable {' '.join(command)}", flush=True)

@@ -36,7 +36,8 @@ def test_the_questions_of_a_night_shift_are_asked_among_copies() -> None:
         "1000",
     ]
     found = subprocess.run(command, check=True, capture_output=True, text=True).stdout
-    assert found.count("in the command") == 10
+    assert found.count("in the command") == 19
+    assert "durable: " not in found
     assert "retried 13 workflows" in found
 
 

@@ -51,7 +51,15 @@ class OldStore:
     """A store without the optional protocols."""
 
     def __init__(self, store):
-        for name in ("checkpointer", "scheduler", "counts", "workflows", "workers", "due", "describe"):
+        for name in (
+            "checkpointer",
+            "scheduler",
+            "counts",
+            "workflows",
+            "workers",
+            "due",
+            "describe",
+        ):
             setattr(self, name, getattr(store, name))
 
 
@@ -116,8 +124,11 @@ async def test_a_crash_in_the_first_step_is_shown(store, site, clock):
     assert await store.begin(timedelta(0), timedelta(hours=1), worker="killed")
     clock.advance(timedelta(minutes=5))
     assert "its worker crashed" in await text_of(site, "/workflow?id=report/1")
+    assert await store.begin(timedelta(0), timedelta(hours=1), worker="killed too")
+    clock.advance(timedelta(minutes=5))
     await Worker(store).settle(busy_shop.BODIES)
-    assert (await status(store, "report/1")).state == "finished"
+    page = await text_of(site, "/workflow?id=report/1")
+    assert "finished now; earlier, its worker crashed or stalled 2 times in a row" in page
 
 
 async def test_names_are_text_on_the_management_pages(store, site):

@@ -18,8 +18,9 @@ from opentelemetry.sdk.trace.sampling import ALWAYS_OFF, ALWAYS_ON, ParentBased,
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
+from durable_console._metrics import MAX_NAMES, MAX_STEPS, Instruments
 from durable_console.telemetry import Health, Telemetry, link_to
-from durable_core import Retry, Run, Worker, start
+from durable_core import Retry, Run, Worker, cancel, start
 
 
 @dataclass
@@ -254,3 +255,67 @@ async def test_health_is_progress_and_not_a_connection() -> None:
             assert process.telemetry.health() == Health(
                 False, "a workflow has been due for 300 s, and this worker takes none"
             )
+
+
+def points(process: Process, name: str) -> list:
+    data = process.reader.get_metrics_data()
+    scopes = data.resource_metrics[0].scope_metrics if data else ()
+    found = [one for scope in scopes for one in scope.metrics if one.name == name]
+    return [point for one in found for point in one.data.data_points]
+
+
+async def test_a_cancelled_workflow_has_a_root_span() -> None:
+    process = Process(MemoryDurable())
+    await start(process.store, "payment/42")
+    await cancel(process.store, "payment/42")
+    await Worker(process.store, observer=process.telemetry).settle({"payment": payment})
+    assert (await ended(process, "payment")).parent is None
+
+
+async def test_step_durations_have_useful_buckets_and_labels() -> None:
+    process = Process(MemoryDurable(queue="mail"))
+
+    async def crawl(run: Run) -> None:
+        for number in range(3):
+            await run.step(f"s3 page {number}", charge, "ok")
+
+    await start(process.store, "crawl/1")
+    await Worker(process.store, observer=process.telemetry).settle({"crawl": crawl})
+    (point,) = points(process, "durable.step.duration")
+    assert dict(point.attributes) == {
+        "durable.workflow_name": "crawl",
+        "durable.body": "crawl",
+        "durable.queue": "mail",
+        "durable.step": "s3 page #",
+    }
+    buckets = {sum(bound < took for bound in point.explicit_bounds) for took in (0.002, 0.2, 1.5)}
+    assert len(buckets) == 3
+
+
+def test_labels_are_bounded() -> None:
+    instruments = Instruments(MeterProvider(shutdown_on_exit=False).get_meter("test"))
+    words = ["".join(chr(ord("k") + int(digit)) for digit in str(number)) for number in range(500)]
+    labels = [instruments.labels(f"{word}/1", "default", word) for word in words]
+    assert len({one["durable.workflow_name"] for one in labels}) == MAX_NAMES + 1
+    assert len({one["durable.step"] for one in labels}) == MAX_STEPS + 1
+
+
+@pytest.mark.parametrize("is_paused", [False, True])
+async def test_a_worker_is_judged_by_its_own_queue_unless_that_is_paused(is_paused) -> None:
+    clock = ManualClock()
+    process = Process(MemoryDurable(clock=clock))
+    queue = "default" if is_paused else "gpu"
+    await start(process.store, "payment/42", queue=queue)
+    if is_paused:
+        await process.store.pause_queue(queue)
+    clock.advance(timedelta(minutes=5))
+    now = time.monotonic()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(time, "monotonic", lambda: now + 61)
+        async with process.telemetry.watching():
+            while not points(process, "durable.workflows"):  # noqa: ASYNC110 it looks by itself
+                await asyncio.sleep(0)
+            assert process.telemetry.health().is_well
+            (backlog,) = points(process, "durable.queue.oldest_due")
+            assert (backlog.attributes["durable.queue"], backlog.value) == (queue, 300)
+            assert len(points(process, "durable.workflows")) == 7

@@ -149,11 +149,11 @@ async def _check_backlog(
     """Checks whether workers take what is due. What waits in a paused queue is not late."""
     now = await store.scheduler.now()
     seen = f"{formatting.count(len(workers), 'worker')} seen in the last five minutes"
-    due_count = counts["due"] - sum(report.due for report in reports if report.paused)
+    due_count = sum(one.due for one in reports if not one.paused) if reports else counts["due"]
     due = formatting.count(due_count, "workflow is", "workflows are")
     if (late := await _find_overdue(store, queue, reports, now)) is not None:
         return Finding("bad", f"{late}, and {due} due; {seen}")
-    if due_count > 0 and not workers:
+    if due_count and not workers:
         return Finding("bad", f"{due} due, and no worker runs; {seen}")
     if retrying := counts["retrying"]:
         again = formatting.count(retrying, "workflow is", "workflows are")
@@ -167,7 +167,7 @@ async def _find_overdue(
     store: Store, queue: str, reports: Sequence[queues.QueueReport], now: datetime
 ) -> str | None:
     """Describes what has waited longest for a worker, if that is too long."""
-    if reports and (queue or any(report.paused for report in reports)):
+    if reports and (queue or len(reports) > 1 or reports[0].paused):
         waiting = [
             (one.oldest, f"a workflow of the queue {one.queue}")
             for one in reports

@@ -22,6 +22,7 @@ from durable_core.history import (
     checkpoint_key,
     child_end_key,
     child_failure_kind,
+    crash_count,
     exhausted_key,
     format_1_keys,
     parent_of,
@@ -100,7 +101,8 @@ class Timeline:
     """A workflow's rows and passes in order, its messages, its input and its outcome.
 
     `parent` is the workflow that started it. `cancelled` holds the reason and the time of a request
-    to cancel it. `failed_step` is the one that its last failure came from, or empty.
+    to cancel it. `failed_step` is the one that its last failure came from, or empty. `crashes` is
+    the longest series of passes that lost their worker; the history shows series of two or more.
     """
 
     rows: tuple[Row, ...]
@@ -112,6 +114,7 @@ class Timeline:
     parent: str
     failed_step: str
     ended_in_format_1: bool = False
+    crashes: int = 0
 
     @property
     def was_cancelled(self) -> bool:
@@ -164,7 +167,13 @@ def build_timeline(
         parent=parent_of(reader.values) or "",
         failed_step=failed_step,
         ended_in_format_1=keys.OUTCOME in reader.of_format_1,
+        crashes=_count_crashes(reader.values),
     )
+
+
+def _count_crashes(records: Mapping[str, object]) -> int:
+    notes = (crash_count({key: records[key]}) for key in records if key.startswith(keys.BEGAN))
+    return max((note.lapses for note in notes if note is not None), default=0)
 
 
 def _running_rows(one: Listed, rows: Sequence[Row], now: datetime) -> list[Row]:
@@ -245,8 +254,9 @@ class _RowReader:
     def wait_row(self, wait: Wait) -> Row:
         """Returns the row of something that the workflow waits for now."""
         began = self.written_at(keys.UNTIL + wait.key)
-        kind: Kind = "limit" if activity.is_for_limit(wait) else _KIND_OF_WAIT[wait.kind]
-        return Row(wait.key, kind, began, due=wait.due)
+        if activity.is_for_limit(wait):  # its `due` is only when it asks again
+            return Row(wait.key, "limit")
+        return Row(wait.key, _KIND_OF_WAIT[wait.kind], began, due=wait.due)
 
     def _row(self, key: str, written: Written) -> Row | None:
         """Returns the row that a record stands for, or `None` if it belongs to another row."""

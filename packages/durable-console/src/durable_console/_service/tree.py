@@ -32,6 +32,11 @@ class Node:
     children: list[Node] = field(default_factory=list["Node"])
     omitted: int = 0
 
+    @property
+    def child_ids(self) -> dict[str, str]:
+        """The ids of its children, by the names of their calls."""
+        return {child.call: child.workflow for child in self.children}
+
 
 @dataclass(frozen=True, slots=True)
 class Tree:

@@ -190,6 +190,8 @@ def _summary(one: Listed, timeline: Timeline, now: datetime) -> list[str]:
         lines.append(_with_detail(f"cancellation requested {relative(request.at, now)}", reason))
     if timeline.parent:
         lines.append(f"parent  {one_line(timeline.parent)}")
+    if timeline.crashes and not activity.crash_note(one):
+        lines.append(f"earlier, its worker crashed or stalled {timeline.crashes} times in a row")
     if interrupted := sum(seen.was_cut for seen in timeline.passes):
         passes = count(interrupted, "pass was", "passes were")
         lines.append(f"{passes} interrupted by an error, a worker's crash or shutdown, or a limit")
@@ -303,14 +305,10 @@ def groups(found: Sequence[queries.Group], now: datetime) -> str:
 
 def tree(found: Tree, now: datetime) -> str:
     """Returns a line for each workflow of a tree, and the number of descendants by state."""
-    rows = [
-        (
-            node.state,
-            "  " * node.depth + node.workflow,
-            doing(node.listed, now) if node.listed else "",
-        )
-        for node in found.nodes
-    ]
+    rows = list[tuple[str, ...]]()
+    for node in found.nodes:
+        details = "" if node.listed is None else doing(node.listed, now, node.child_ids)
+        rows.append((node.state, "  " * node.depth + node.workflow, details))
     totals = ", ".join(f"{grouped(number)} {state}" for state, number in found.states)
     return f"{table(('STATE', 'WORKFLOW', ''), rows)}\ndescendants: {totals or 'none'}"
 
