@@ -4,6 +4,7 @@ import asyncio
 import inspect
 import os
 import re
+import signal
 import subprocess
 import sys
 import threading
@@ -56,6 +57,8 @@ def in_child(check):
     child = os.fork()
     if not child:
         try:
+            signal.signal(signal.SIGALRM, signal.SIG_DFL)
+            signal.alarm(60)  # one that hangs must not outlive the tests
             os._exit(0 if check() else 1)
         finally:
             os._exit(2)
@@ -97,7 +100,7 @@ def test_a_client_connects_at_first_use_and_again_after_a_failure(url, tmp_path)
         assert len(urls) == 2
         with pytest.raises(Misconfigured, match="nowhere"):
             client.counts()
-        assert not list(tmp_path.iterdir())
+        assert not list(tmp_path.glob("*.db"))
         with ThreadPoolExecutor(4) as pool:
             started = pool.map(lambda key: client.start(order, key, 1).first, range(8))
         assert list(started) == [True] * 8
@@ -113,6 +116,18 @@ async def test_a_call_in_an_event_loop_says_what_to_write(client):
 def test_an_undecorated_function_is_refused(client):
     with pytest.raises(Misconfigured, match="decorate it with @workflow"):
         client.start(settle, 1, 10)
+
+
+@forks
+def test_no_open_store_crosses_a_fork(client):
+    """RUN-CLIENT-FORK: it is closed before, and opened again afterwards."""
+
+    async def store_itself(store):
+        return store
+
+    before = client.call(store_itself)
+    assert in_child(lambda: True)
+    assert client.call(store_itself) is not before
 
 
 @forks

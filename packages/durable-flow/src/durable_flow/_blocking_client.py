@@ -78,7 +78,8 @@ class BlockingClient(BlockingWrites):
     """
 
     def __init__(self, url: Url | Callable[[], Url], /, **options: object) -> None:
-        if not isinstance(url, (str, os.PathLike)) and not callable(cast("object", url)):
+        given = cast("object", url)  # whatever the annotation says
+        if not isinstance(given, (str, os.PathLike)) and not callable(given):
             raise Misconfigured(
                 f"BlockingClient takes a URL such as sqlite:///shop.db, or a function that returns "
                 f"one, and not {type(url).__name__}"

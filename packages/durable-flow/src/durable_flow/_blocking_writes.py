@@ -198,13 +198,19 @@ def typed_form(
     function: Callable[..., Awaitable[T]], workflow: object, args: tuple[object, ...]
 ) -> Callable[..., Awaitable[T]]:
     """Returns a function of a store and options: `function`, or the workflow's method like it."""
-    if isinstance(workflow, Workflow):
-        method: Callable[..., Awaitable[T]] = getattr(workflow, function.__name__)
-        return lambda store, **options: method(store, *args, **options)
-    if callable(workflow):
+    target = function
+    if hasattr(workflow, "workflow_name"):
+        target = getattr(workflow, function.__name__)
+    elif callable(workflow):
         name = getattr(workflow, "__name__", "function")
         raise Misconfigured(
             f"{function.__name__}() was given the function {name}: decorate it with @workflow, or "
             f"give an id such as '{name}/42'"
         )
-    return lambda store, **options: function(store, workflow, *args, **options)
+    else:
+        args = (workflow, *args)
+
+    def call(store: object, **options: object) -> Awaitable[T]:
+        return target(store, *args, **options)
+
+    return call

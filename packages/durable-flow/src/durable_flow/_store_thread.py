@@ -9,13 +9,13 @@
 
 import asyncio
 import atexit
-import concurrent.futures.thread  # its fork handler takes a lock: ours has to be the later one
 import os
 import threading
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
-from concurrent.futures import Future
+from concurrent.futures import Future, InvalidStateError
 from contextlib import suppress
 from functools import partial
+from importlib import import_module
 from typing import TypeAlias, TypeVar
 from weakref import WeakSet
 
@@ -121,7 +121,7 @@ class _Session:
 
 
 def _settle(set_outcome: Callable[[T], None], outcome: T) -> None:
-    with suppress(concurrent.futures.InvalidStateError):  # the caller has given up
+    with suppress(InvalidStateError):  # the caller has given up
         set_outcome(outcome)
 
 
@@ -262,6 +262,8 @@ def _after_fork_in_child() -> None:
 
 
 if hasattr(os, "register_at_fork"):
+    # Its fork handler takes a lock that closing a store needs, and later handlers run first.
+    import_module("concurrent.futures.thread")
     os.register_at_fork(
         before=_before_fork,
         after_in_parent=_after_fork_in_parent,

@@ -93,7 +93,7 @@ def _as_body(target: str, found: object) -> Body:
             "module"
         )
     name = getattr(found, "__name__", "")
-    is_named_function = inspect.isroutine(found) and name != "<lambda>"
+    is_named_function = name != "<lambda>" and hasattr(found, "__code__")
     layers = (found, inspect.unwrap(found))
     if is_named_function and not any(map(inspect.iscoroutinefunction, layers)):
         raise Misconfigured(

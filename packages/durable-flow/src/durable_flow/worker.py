@@ -275,8 +275,10 @@ async def _choose_store(
 ) -> AbstractAsyncContextManager[Durable[Never]]:
     """Returns the application's store, or the one at the URL with the application's codec."""
     app = await _resolved(app)
-    if app is None or _is_codec(app):
-        return _open(url, options if app is None else {**options, "codec": app})
+    if app is None:
+        return _open(url, options)
+    if _is_codec(app):
+        return _open(url, {**options, "codec": app})
     if not hasattr(app, "__aenter__") and not hasattr(app, "checkpointer"):
         raise Misconfigured(
             f"--app is a {type(app).__name__}: name a codec, a store, or a function that gives one"

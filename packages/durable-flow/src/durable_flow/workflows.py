@@ -11,8 +11,7 @@ import inspect
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
 from datetime import timedelta
 from enum import Enum
-from functools import cached_property, partial, reduce, update_wrapper
-from operator import or_
+from functools import cached_property, partial, update_wrapper
 from types import UnionType
 from typing import (
     Generic,
@@ -375,7 +374,8 @@ def _without_again(annotation: object) -> object:
     is_union = get_origin(annotation) in (Union, UnionType)
     members = get_args(annotation) if is_union else (annotation,)
     results = [one for one in members if (get_origin(one) or one) not in (Again, Never, NoReturn)]
-    return reduce(or_, results) if results else object
+    union = cast("Mapping[object, object]", Union)  # which is subscripted at run time
+    return union[tuple(results)] if results else object
 
 
 def _as_parser(annotation: object) -> Callable[[object], object]:

@@ -144,7 +144,7 @@ def in_thread(function: Callable[P, R], /) -> Callable[P, Awaitable[R]]:
         value = future.result()
         while inspect.isawaitable(value):
             value = await value
-        return value
+        return cast("R", value)  # a function that is typed to return an awaitable is async
 
     return effect
 

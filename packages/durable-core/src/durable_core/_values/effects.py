@@ -33,9 +33,10 @@ def is_async(effect: object) -> bool:
         return False
     if iscoroutinefunction(function) or iscoroutinefunction(unwrap(function)):
         return True
-    if isroutine(function):
-        return False
     call = type(function).__call__
+    is_function = bool(isroutine(function))
+    if is_function:
+        return False
     return is_async(call) if isroutine(call) and not _promises_awaitable(call) else True
 
 
@@ -80,7 +81,7 @@ def _annotated_function(effect: object) -> object:
     # a decorator that is a class, whose `__call__` may pass on whatever it gets
     if hasattr(function, "__wrapped__"):
         with suppress(Misconfigured):
-            returned = returned_by(call)
+            returned = cast("object", returned_by(call))  # it may be no parser
             if returned not in (object, hints.ANY) and not isinstance(returned, TypeVar):
                 return call
         return _annotated_function(getattr(function, "__wrapped__", None))
