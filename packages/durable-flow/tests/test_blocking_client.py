@@ -7,6 +7,7 @@ import re
 import signal
 import subprocess
 import sys
+import tempfile
 import threading
 import typing
 from concurrent.futures import ThreadPoolExecutor
@@ -38,8 +39,9 @@ def order(run: BlockingRun, amount: int) -> int:
 
 
 @pytest.fixture
-def url(tmp_path):
-    return f"sqlite:///{tmp_path}/shop.db"
+def url():
+    with tempfile.TemporaryDirectory() as folder:  # the runs of a mutant share a `tmp_path`
+        yield f"sqlite:///{folder}/shop.db"
 
 
 @pytest.fixture
@@ -93,14 +95,14 @@ def test_a_client_asks_and_starts_many(client):
     assert len(client.workflows()) >= 3
 
 
-def test_a_client_connects_at_first_use_and_again_after_a_failure(url, tmp_path):
+def test_a_client_connects_at_first_use_and_again_after_a_failure(url):
     """RUN-CLIENT: the function for its URL is asked each time."""
     urls = ["nowhere://", url]
     with BlockingClient(lambda: urls.pop(0)) as client:
         assert len(urls) == 2
         with pytest.raises(Misconfigured, match="nowhere"):
             client.counts()
-        assert not list(tmp_path.glob("*.db"))
+        assert not os.path.exists(url.removeprefix("sqlite:///"))
         with ThreadPoolExecutor(4) as pool:
             started = pool.map(lambda key: client.start(order, key, 1).first, range(8))
         assert list(started) == [True] * 8

@@ -262,8 +262,8 @@ def _load_app(app: str | None) -> object:
     if not app:
         return None
     found = import_target(app)
-    is_ready = _is_codec(found) or hasattr(found, "__aenter__")
-    return found() if callable(found) and (inspect.isclass(found) or not is_ready) else found
+    is_ready = not isinstance(found, type) and (_is_codec(found) or hasattr(found, "__aenter__"))
+    return found() if callable(found) and not is_ready else found
 
 
 async def _resolved(found: object) -> object:

@@ -141,10 +141,10 @@ def in_thread(function: Callable[P, R], /) -> Callable[P, Awaitable[R]]:
             if isinstance(late, Coroutine):
                 late.close()
             raise
-        value = future.result()
+        value = cast("object", future.result())  # it may be an awaitable, whatever its type says
         while inspect.isawaitable(value):
             value = await value
-        return cast("R", value)  # a function that is typed to return an awaitable is async
+        return cast("R", value)
 
     return effect
 
