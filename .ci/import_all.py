@@ -6,7 +6,7 @@ import pkgutil
 import sys
 from pathlib import Path
 
-EXTRAS = ("django", "sqlalchemy")  # a module of such a name needs that package
+EXTRAS = {"django", "sqlalchemy"}  # modules of these names need packages that may be missing
 
 
 def import_all(name: str) -> int:
@@ -25,7 +25,7 @@ def import_all(name: str) -> int:
             # An old path may forward to another of our distributions, which need not be installed.
             is_sibling = str(missing.name).startswith("durable_") and "." not in str(missing.name)
             spec = importlib.util.find_spec(module)
-            if missing.name in EXTRAS and missing.name in module.split("."):
+            if EXTRAS & set(module.split(".")):
                 continue
             if not (is_sibling and spec is not None and "_compat" in Path(str(spec.origin)).parts):
                 raise

@@ -194,3 +194,12 @@ async def test_joined_nudge_wakes_takers_of_other_processes(
         await connection.commit()
         durable.nudge()
     assert len(waiting.result()) == 1
+
+
+async def test_joined_works_in_a_two_phase_transaction(durable: PostgresDurable, url: str) -> None:
+    async with await psycopg.AsyncConnection.connect(url) as connection:
+        await connection.tpc_begin("order")
+        await durable.joined(connection).arrive("w", "input", 1)
+        await connection.tpc_prepare()
+        await connection.tpc_commit()
+    assert await durable.checkpointer.load("w") == {"input": 1}

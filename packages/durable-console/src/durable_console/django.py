@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from functools import lru_cache
 
 from django.conf import settings
-from django.contrib.auth.views import redirect_to_login
 from django.core.exceptions import PermissionDenied
 from django.db import connections, transaction
 from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
@@ -37,11 +35,16 @@ def console_urls(*, name: str = "durable", may_write: bool = False) -> list[URLP
         urlpatterns = [path("durable/", include(console_urls(may_write=True)))]
         ```
     """
+    from django.contrib.auth.views import redirect_to_login  # which needs the apps loaded
 
-    @lru_cache(maxsize=1)  # the store is another one after a fork
+    built: tuple[Store, ASGIApp] | None = None
+
     def application(store: Store) -> ASGIApp:
-        # Django has checked the host, against ALLOWED_HOSTS
-        return console(store, name=name, may_write=may_write, hosts=frozenset())
+        nonlocal built
+        if built is None or built[0] is not store:  # it is another one after a fork
+            # Django has checked the host, against ALLOWED_HOSTS
+            built = store, console(store, name=name, may_write=may_write, hosts=frozenset())
+        return built[1]
 
     @csrf_exempt  # the console refuses forms from other sites itself
     def view(request: HttpRequest, page: str) -> HttpResponse:

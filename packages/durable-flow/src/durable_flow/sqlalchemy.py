@@ -79,17 +79,14 @@ def transactional(
         run.step("invoice", invoice, 42)
         ```
     """
-    if not callable(sessions) or (inspect.isfunction(sessions) and _takes_arguments(sessions)):
+    is_step_function = inspect.isfunction(sessions) and inspect.signature(sessions).parameters
+    if is_step_function or not callable(cast("object", sessions)):
         raise Misconfigured("transactional takes a sessionmaker: write @transactional(Session)")
 
     def decorate(function: Callable[Concatenate[S, P], R]) -> Transactional[P, R]:
         return Transactional(sessions, function)
 
     return decorate
-
-
-def _takes_arguments(function: Callable[..., object]) -> bool:
-    return bool(inspect.signature(function).parameters)
 
 
 class Transactional(TransactionalStep, Generic[P, R]):
@@ -149,7 +146,6 @@ class Transactional(TransactionalStep, Generic[P, R]):
         self._refuse_open_transaction(session.sync_session, recorder)
 
         async def work() -> object:
-            await session.connection()
             with _guarded(session.sync_session, self.name):
                 result = await self._started(session, args, kwargs)
                 await session.flush()

@@ -4,7 +4,12 @@ from pathlib import Path
 
 import pytest
 
-from durable_conformance.servers.fixtures import own_postgres, postgres_database, shared_postgres  # noqa: F401
+from durable_conformance.servers.fixtures import (  # noqa: F401
+    own_postgres,
+    own_redis,
+    postgres_database,
+    shared_postgres,
+)
 
 collect_ignore = ["project"]  # test_django.py runs its tests, in processes of their own
 

@@ -1,6 +1,7 @@
 """SQLAlchemy's sessions and connections, on every driver."""
 
 import asyncio
+import functools
 import inspect
 from contextlib import asynccontextmanager
 from datetime import timedelta
@@ -310,3 +311,54 @@ async def test_crash_everywhere_commits_a_step_once_on_the_real_store(database):
     careless = database.step(commits)
     with pytest.raises(Misconfigured, match="tried to end its transaction"):
         await crash_everywhere(body_with(careless), store=database.url)
+
+
+@pytest.mark.parametrize("url", ["pysqlite"], indirect=True)
+async def test_redis_refuses_the_step_by_name(database, own_redis):
+    async with durable_core.open(own_redis.url) as database.store:
+        failed = await database.ending(database.step(add_row))
+    assert "which RedisDurable cannot do" in failed.reason
+    assert database.rows() == []
+    with BlockingClient(own_redis.url) as client, database.observer.begin() as connection:
+        with pytest.raises(Misconfigured, match="RedisDurable cannot write in a transaction"):
+            await asyncio.to_thread(client.joined, connection)
+
+
+def test_the_decorator_needs_a_sessionmaker():
+    with pytest.raises(Misconfigured, match=r"@transactional\(Session\)"):
+        transactional(add_row)
+
+
+@pytest.mark.parametrize("url", ["psycopg", "asyncpg"], indirect=True)
+async def test_after_a_timeout_rows_and_outcome_agree(database):
+    """A thread cannot be stopped, and commits. An async function is cancelled, and rolls back."""
+
+    def slow(session) -> None:
+        add_row(session)
+        session.execute(sa.text("SELECT pg_sleep(:long)"), {"long": 60 if database.is_async else 1})
+
+    async def body(run):
+        timeout = timedelta(seconds=0.5)
+        await run.step("row", database.step(slow), timeout=timeout, failures=(TimeoutError,))
+
+    await start(database.store, "w")
+    await Worker(database.store).settle(body)
+    has_finished = await result(database.store, "w") == Finished(None)
+    assert has_finished != database.is_async
+    assert len(database.rows()) == has_finished
+
+
+@pytest.mark.parametrize("url", ["psycopg", "pysqlite"], indirect=True)
+async def test_each_with_keywords_through_partial(database):
+    @transactional(database.sessions())
+    def insert(session, number: int, *, times: int) -> int:
+        session.add(Row(id=number * times))
+        return number * times
+
+    async def body(run):
+        return await run.each("row", functools.partial(insert, times=10), [1, 2, 3])
+
+    await start(database.store, "w")
+    await Worker(database.store, limit=2).settle(body)
+    assert await result(database.store, "w") == Finished([10, 20, 30])
+    assert sorted(database.rows()) == [10, 20, 30]

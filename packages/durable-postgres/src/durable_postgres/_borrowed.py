@@ -65,6 +65,11 @@ async def borrow(connection: object) -> Borrowed:
     return borrowed
 
 
+def is_two_phase(borrowed: Borrowed) -> bool:
+    """Says whether `tpc_begin` of psycopg 3 has begun the transaction. No public name tells."""
+    return getattr(borrowed.driver, "_tpc", None) is not None
+
+
 def sqlstate_of(error: BaseException) -> str | None:
     """Returns the SQLSTATE of any driver's error."""
     return getattr(error, "sqlstate", None) or getattr(error, "pgcode", None)

@@ -13,7 +13,14 @@ from durable_core.contract import Client, Guest, Pass, Recorded, Starter
 from durable_core.errors import DurableError, Fenced, Misconfigured
 from durable_core.keys import check_key, check_workflow
 from durable_postgres import schema
-from durable_postgres._borrowed import Borrowed, borrow, check_kind, sqlstate_of, table_of
+from durable_postgres._borrowed import (
+    Borrowed,
+    borrow,
+    check_kind,
+    is_two_phase,
+    sqlstate_of,
+    table_of,
+)
 from durable_postgres._client import PostgresClient
 from durable_postgres._coding import span, text
 from durable_postgres._connection import FIRST_PAUSE, LONGEST_PAUSE, NOT_READ_COMMITTED, PATIENCE
@@ -117,9 +124,12 @@ class PostgresGuest:
 
     async def call(self, connection: object, statement: str, params: Sequence[object]) -> Rows:
         """Runs a statement of a client, and has its commit wake the workers."""
+        borrowed = await self._borrow(connection)
+        if is_two_phase(borrowed):  # the server prepares no transaction that has notified
+            return await self._fetch(borrowed, statement, params)
         notifying = _NOTIFYING.replace("{call}", statement)
         hint = self._channel, f"joined {READY}"
-        rows = await self._fetch(await self._borrow(connection), notifying, (*hint, *params))
+        rows = await self._fetch(borrowed, notifying, (*hint, *params))
         return [row[:-1] for row in rows]
 
     async def apply(

@@ -8,7 +8,7 @@ from collections.abc import Callable, Generator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from contextvars import ContextVar
 from functools import partial
-from typing import Generic, ParamSpec, TypeVar
+from typing import Generic, ParamSpec, TypeVar, cast
 
 from django.db import connections, transaction
 
@@ -57,7 +57,7 @@ def atomic(function: Callable[P, R], /) -> Atomic[P, R]:
         run.step("invoice", invoice, 42)
         ```
     """
-    if not callable(function) or inspect.iscoroutinefunction(function):
+    if not callable(cast("object", function)) or inspect.iscoroutinefunction(function):
         raise Misconfigured(
             "@atomic takes a plain function, because Django's transactions do not work in async "
             "code: write `def`. An async workflow can have it as a step all the same"

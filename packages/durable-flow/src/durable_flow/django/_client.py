@@ -73,7 +73,7 @@ class DjangoClient(BlockingClient):
         joined = self._join_transaction()
         if joined is None:
             return super()._write(function)
-        return joined._write(function)
+        return joined._write(function)  # pyright: ignore[reportPrivateUsage]
 
     def _join_transaction(self) -> JoinedClient | None:
         """Returns the client for the open transaction, or `None` outside any."""

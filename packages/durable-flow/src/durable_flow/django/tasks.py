@@ -3,6 +3,8 @@
 Each task is the workflow `django-task/<id>`, with one step for each attempt.
 """
 
+# pyright: reportMissingModuleSource=false
+
 from __future__ import annotations
 
 import itertools
@@ -14,6 +16,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from traceback import format_exception
+from typing import ParamSpec, TypeVar, cast
 
 from django.conf import settings
 from django.tasks import DEFAULT_TASK_QUEUE_NAME
@@ -40,6 +43,9 @@ from durable_flow.django._client import client
 from durable_flow.workflows import workflow
 
 __all__ = ["DurableBackend", "run_task"]
+
+P = ParamSpec("P")
+R = TypeVar("R")
 
 _PER_PRIORITY = timedelta(minutes=1)  # how much earlier a task is queued for each point
 
@@ -87,15 +93,15 @@ class DurableBackend(BaseTaskBackend):
     supports_priority = True
 
     def enqueue(
-        self, task: Task[..., object], args: Sequence[object], kwargs: Mapping[str, object]
-    ) -> TaskResult[..., object]:
+        self, task: Task[P, R], args: Sequence[object], kwargs: Mapping[str, object]
+    ) -> TaskResult[P, R]:
         """Starts the task's workflow."""
         self.validate_task(task)
         now = _now()
         request = _Request(
             path=task.module_path,
-            args=normalize_json(args),
-            kwargs=normalize_json(kwargs),
+            args=[normalize_json(value) for value in args],
+            kwargs={name: normalize_json(value) for name, value in kwargs.items()},
             backend=self.alias,
             queue=task.queue_name,
             priority=task.priority,
@@ -112,7 +118,7 @@ class DurableBackend(BaseTaskBackend):
             ahead=(task.priority - TASK_MIN_PRIORITY) * _PER_PRIORITY,
         )
         task_enqueued.send(type(self), task_result=result)
-        return result
+        return cast("TaskResult[P, R]", result)  # of this task
 
     def get_result(self, result_id: str) -> TaskResult[..., object]:
         """Returns the task's state, as far as it is committed."""
@@ -201,7 +207,7 @@ def _task_of(request: _Request) -> Task[..., object]:
     found: object = import_string(request.path)
     if not isinstance(found, Task):
         raise Misconfigured(f"{request.path} is not a task: decorate it with @task, outermost")
-    return found.using(
+    return cast("Task[..., object]", found).using(
         priority=request.priority,
         queue_name=request.queue,
         run_after=_for_django(request.run_after),

@@ -15,7 +15,7 @@ from contextlib import ExitStack
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from functools import partial
-from typing import Never, ParamSpec, Self, TypeVar, cast
+from typing import NamedTuple, Never, ParamSpec, Self, TypeVar, cast
 
 from django.db import connections
 from django.db.backends.base.base import BaseDatabaseWrapper
@@ -111,7 +111,10 @@ def crash_everywhere(
     Raises:
         AssertionError: It does something else after a crash.
     """
-    crash: Callable[..., Coroutine[object, object, testing.Survived[T]]] = testing.crash_everywhere
+    # it checks the options itself
+    crash = cast(
+        "Callable[..., Coroutine[object, object, testing.Survived[T]]]", testing.crash_everywhere
+    )
     with InMemoryWorker():
         return _run_with_steps_here(crash(workflow, answers or {}, **options))
 
@@ -153,12 +156,18 @@ def _run_with_steps_here(
     return outcome.result()
 
 
+class _Change(NamedTuple):
+    workflow: str
+    queue: str | None
+    state_before: State
+
+
 @dataclass
 class _Call:
     """What one call of the client has changed. It is also that call's `on_commit` hook."""
 
     connection: BaseDatabaseWrapper
-    before: list[tuple[str, str | None, State]] = field(default_factory=list)
+    changes: list[_Change] = field(default_factory=list[_Change])
     is_committed: bool = False
 
     def __call__(self) -> None:
@@ -191,7 +200,7 @@ class _UndoableMemory(Memory):
         self, workflow: str, queue: str | None, step: Callable[[State, datetime], tuple[State, T]]
     ) -> T:
         if (call := self._current.get()) is not None:
-            call.before.append((workflow, queue, self.see(workflow, queue)))
+            call.changes.append(_Change(workflow, queue, self.see(workflow, queue)))
         return super().change(workflow, queue, step)
 
     def run_in_transaction(self, function: Callable[[Client], Awaitable[T]]) -> T:
@@ -209,8 +218,8 @@ class _UndoableMemory(Memory):
     def undo_rolled_back(self) -> None:
         """Takes back the last calls, as far as they were rolled back."""
         while self._calls and self._calls[-1].is_rolled_back:
-            for workflow, its_queue, state in reversed(self._calls.pop().before):
-                super().change(workflow, its_queue, partial(_restore, state))
+            for made in reversed(self._calls.pop().changes):
+                super().change(made.workflow, made.queue, partial(_restore, made.state_before))
 
 
 def _restore(state: State, _current: State, _now: datetime) -> tuple[State, None]:
