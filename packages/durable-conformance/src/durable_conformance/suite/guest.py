@@ -17,6 +17,12 @@ from durable_core.errors import Misconfigured
 T = TypeVar("T")
 
 
+def host_of(bench: Bench) -> Host:
+    """Returns the store, which these cases get only if it is a `Host`."""
+    assert isinstance(bench.durable, Host)
+    return bench.durable
+
+
 async def in_plain_thread(coroutine: Coroutine[object, None, T]) -> T:
     """Runs a coroutine in a thread without an event loop, and asks that it does not suspend."""
 
@@ -46,7 +52,7 @@ async def apply(
         then()
         return [1]
 
-    guest = await bench.as_a(Host).guest()
+    guest = await host_of(bench).guest()
     return await in_plain_thread(guest.apply(application.connection, holder, "k", work))
 
 
@@ -72,7 +78,7 @@ async def supersede(bench: Bench, holder: Pass) -> None:
 async def a_joined_client_needs_no_event_loop(bench: Bench) -> None:
     """A start from a plain thread is there with the commit, and is given out."""
     workflow = bench.workflow()
-    guest = await bench.as_a(Host).guest()
+    guest = await host_of(bench).guest()
     with bench.harness.blocking_application(bench.at) as application:
         client = guest.joined(application.connection)
         arrived = await in_plain_thread(client.arrive(workflow, "input", 1))
@@ -174,7 +180,7 @@ async def it_waits_for_a_commit_under_way(bench: Bench) -> None:
     holder = await bench.claim(bench.workflow())
     with bench.harness.blocking_application(bench.at) as application:
         await apply(bench, application, holder)
-        waiting = asyncio.create_task(bench.as_a(Host).wait_for_guests(holder.workflow))
+        waiting = asyncio.create_task(host_of(bench).wait_for_guests(holder.workflow))
         done, _ = await asyncio.wait([waiting], timeout=0.1)
         application.commit()
         await answers(waiting, "wait_for_guests after the commit")

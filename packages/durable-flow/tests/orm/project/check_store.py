@@ -9,11 +9,13 @@ from django.db import IntegrityError, connection, transaction
 from django.test import Client
 from ledger.models import Entry
 from ledger.workflows import book, write
+from psycopg.conninfo import conninfo_to_dict
 
 from durable_core import Finished
 from durable_core.errors import Misconfigured
 from durable_flow import workflow
 from durable_flow.django import atomic, client, store_url
+from durable_flow.django._settings import _postgres_url
 
 pytestmark = pytest.mark.django_db(transaction=True, databases="__all__")
 
@@ -136,6 +138,26 @@ def test_wrong_settings_are_named(settings):
     settings.DURABLE = {"DATABASE": "other"}
     with pytest.raises(Misconfigured, match="InMemoryWorker"):
         store_url()
+
+
+def test_the_url_of_postgres_keeps_every_setting():
+    database = {
+        "NAME": "a/b?",
+        "USER": "a@b",
+        "PASSWORD": "p:/@%# é",
+        "HOST": "/run/p g",
+        "PORT": 1,
+    }
+    options = {"sslmode": "require", "pool": True, "assume_role": "the app"}
+    assert conninfo_to_dict(_postgres_url(database | {"OPTIONS": options})) == {
+        "dbname": "a/b?",
+        "user": "a@b",
+        "password": "p:/@%# é",
+        "host": "/run/p g",
+        "port": "1",
+        "sslmode": "require",
+        "options": "-c role=the\\ app",
+    }
 
 
 def test_the_console_is_for_staff(django_user_model):

@@ -3,6 +3,7 @@
 import inspect
 from argparse import ArgumentParser
 from collections.abc import Callable
+from importlib import import_module
 
 from django.apps import apps
 from django.conf import settings
@@ -11,7 +12,7 @@ from django.db import connections
 from django.utils.module_loading import module_has_submodule
 
 from durable_core.errors import DurableError
-from durable_flow import worker
+from durable_flow import Workflow, worker
 from durable_flow.django._client import client
 from durable_flow.django._settings import configuration
 
@@ -55,14 +56,21 @@ def _check_tables() -> None:
 
 def _discover() -> list[str]:
     """Returns the `workflows` modules of the installed apps, and the task backend if it is used."""
-    targets = [
+    modules = [
         f"{app.name}.workflows"
         for app in apps.get_app_configs()
         if app.module is not None and module_has_submodule(app.module, "workflows")
     ]
+    # Another app may have a module of this name for something else.
+    targets = [module for module in modules if _has_workflows(module)]
     backends: dict[str, dict[str, str]] = getattr(settings, "TASKS", {})
     if any(backend["BACKEND"].startswith(f"{_TASKS}.") for backend in backends.values()):
         targets.append(_TASKS)
     if not targets:
-        raise CommandError("no installed app has a workflows.py: write one, or name a MODULE")
+        raise CommandError("no installed app has a @workflow in its workflows.py: name a MODULE")
     return targets
+
+
+def _has_workflows(module: str) -> bool:
+    # by `type`: `isinstance` would evaluate a lazy object, such as the settings
+    return any(issubclass(type(one), Workflow) for one in vars(import_module(module)).values())
