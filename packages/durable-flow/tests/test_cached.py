@@ -65,3 +65,30 @@ async def test_a_cached_workflow_gets_the_slot_that_it_waits_for():
             await endings.get()
     assert await result(store, "w/2") == Finished(1)
     assert calls == ["w/1", "w/2"]
+
+
+async def test_a_slot_that_is_freed_during_a_refusal_is_taken_in_the_same_pass(monkeypatch):
+    store, refused, freed = MemoryDurable(), asyncio.Event(), asyncio.Event()
+    acquire, vacate = store.acquire, store.vacate
+
+    async def refuse_slowly(*arguments):
+        standing = await acquire(*arguments)
+        if standing is not None:
+            refused.set()
+            await freed.wait()
+        return standing
+
+    async def vacate_and_tell(*arguments):
+        await vacate(*arguments)
+        freed.set()
+
+    async def step(number: int) -> int:
+        await refused.wait()
+        return number
+
+    monkeypatch.setattr(store, "acquire", refuse_slowly)
+    monkeypatch.setattr(store, "vacate", vacate_and_tell)
+    worker, endings = worker_and_endings(store)
+    async with worker.running(lambda run: run.each("a", step, [0, 1], limit=Limit("x", at_once=1))):
+        await start(store, "w/1")
+        assert (await endings.get()).ending == "completed"

@@ -75,6 +75,7 @@ class Entrance:
         self._first: Call | None = None
         self._first_due = claim.now()
         self._others: deque[Call] = deque()
+        self._freed = 0  # how many slots this pass has freed
 
     async def run(
         self, call: Call, attempt: Callable[[], Awaitable[Recorded]], /
@@ -105,6 +106,7 @@ class Entrance:
     async def _enter(self, call: Call, needs: Needs) -> Wait | None:
         """Takes the slots, or else takes none and returns what the call has to wait for."""
         acquire = partial(self._source.acquire, call, needs)
+        freed = self._freed
         asking = asyncio.create_task(self._claim.insist(call.key, acquire))
         try:
             # A store may go on with what was cancelled, and give the slot after it was freed.
@@ -115,6 +117,8 @@ class Entrance:
             self.stop_waiting(call)
             await self._leave(needs, None)
             raise
+        if after is not None and freed != self._freed:  # the refusal is out of date
+            return _wait(call, self._claim.now())
         if after is not None:
             self._first = call
             self._first_due = self._claim.now() + after
@@ -130,6 +134,7 @@ class Entrance:
             await self._source.release(needs, took)
         except Exception:  # the step has its record, and the slot ends with the pass
             return
+        self._freed += 1
         if self._first is not None:
             self._first.go_on()
         else:
