@@ -12,7 +12,7 @@ from typing import Generic, TypeVar
 
 from durable_core import keys, sizes
 from durable_core._engine.records import Records
-from durable_core.contract import E_contra
+from durable_core.contract import E
 from durable_core.errors import Misconfigured
 
 A = TypeVar("A")
@@ -20,7 +20,7 @@ A = TypeVar("A")
 _WINDOW = 256
 
 
-def items_of(records: Records[E_contra], key: str, items: Iterable[A]) -> list[A]:
+def items_of(records: Records[E], key: str, items: Iterable[A]) -> list[A]:
     """Returns the items of an `each` or a `children` as a list. [RUN-SIZE]
 
     Raises: `Misconfigured` for a set, `TooLarge`.

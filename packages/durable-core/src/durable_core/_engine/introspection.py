@@ -27,7 +27,7 @@ from types import (
     GeneratorType,
     MethodType,
 )
-from typing import TypeAlias, TypeVar
+from typing import TypeAlias, TypeVar, cast
 
 T = TypeVar("T")
 Task: TypeAlias = "asyncio.Task[object]"
@@ -323,7 +323,8 @@ def _managers_of(running: _Running | _Iterating) -> Iterator[object]:
     """Returns the context managers that a coroutine is in, also inside an `asynccontextmanager`."""
     # It refers to the `__aexit__` of each: to the method, or since Python 3.14 to the function and
     # then to its object.
-    for held, following in pairwise([*gc.get_referents(running), None]):
+    referents: list[object] = [*gc.get_referents(running), None]
+    for held, following in pairwise(referents):
         if (
             type(held) not in (MethodType, FunctionType)
             or getattr(held, "__name__", "") != "__aexit__"
@@ -334,7 +335,7 @@ def _managers_of(running: _Running | _Iterating) -> Iterator[object]:
             manager: object = held.__self__ if is_bound else following
             yield manager
             if isinstance(generator := getattr(manager, "gen", None), AsyncGeneratorType):
-                yield from _managers_of(generator)
+                yield from _managers_of(cast("_Running", generator))
 
 
 def _innermost_library_frame(task: Task) -> FrameType | None:

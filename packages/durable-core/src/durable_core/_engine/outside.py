@@ -15,9 +15,11 @@ from durable_core._engine.introspection import (
     blocked_at,
     entered_by,
     is_in_function,
+    line_of,
     timers_in,
 )
 from durable_core._engine.sharing import collect_garbage, shared_among
+from durable_core._failure_report import log
 
 # Seconds to wait at a primitive that seems shared, before it is worth a search of the heap, and a
 # garbage collection.
@@ -40,6 +42,49 @@ class Outside:
     at_shared: Collection[Task] = ()
     timed: Collection[Task] = ()
     is_contended: bool = False
+
+    def log_skipped(self, workflow: str) -> None:
+        """Logs the branches that a replay goes on without."""
+        message = (
+            "workflow %r: its replay goes on without a branch that awaits something outside "
+            "the run, and may diverge: %s"
+        )
+        _log_lines({*self.tasks, *self.at_shared}, message, workflow)
+
+    def log_left_behind(self, workflow: str) -> None:
+        """Logs the branches at a shared primitive, of a body that has returned."""
+        message = (
+            "workflow %r returned, and leaves a branch behind that waits at a shared lock "
+            "or queue: %s"
+        )
+        _log_lines(self.at_shared, message, workflow)
+
+    def log_cut_off(self, workflow: str) -> None:
+        """Logs the branches that the pass has waited for in vain."""
+        message = (
+            "workflow %r: a branch of its body awaited something outside the run for too "
+            "long, and is cut off: %s"
+        )
+        _log_lines(self.tasks, message, workflow)
+
+    def log_suspension(self, workflow: str, retry_in: float) -> None:
+        """Logs the branches of a suspending pass for which no wakeup will come."""
+        message = (
+            "workflow %r suspends inside `asyncio.wait`, whose timeout will never fire: race "
+            "against `run.sleep` at %s"
+        )
+        _log_lines(self.timed, message, workflow)
+        message = (
+            "workflow %r: a branch waits at a lock or queue that other workflows share, and "
+            "tries again in %.0f s: %s"
+        )
+        _log_lines(self.at_shared, message, workflow, retry_in)
+
+
+def _log_lines(tasks: Collection[Task], message: str, *arguments: object) -> None:
+    """Logs a message that ends with the lines at which some tasks wait, if there are any."""
+    if tasks:
+        log.warning(message, *arguments, ", ".join(sorted(set(map(line_of, tasks)))[:5]))
 
 
 class Waiters:

@@ -37,10 +37,9 @@ from durable_core._engine.branches import Task, branches_of, scope
 from durable_core._engine.call import Call as Call
 from durable_core._engine.call import Gate, Keeper, Ordering
 from durable_core._engine.dormant import Dormant
-from durable_core._engine.introspection import awaited_by, line_of, reference_count
+from durable_core._engine.introspection import awaited_by, reference_count
 from durable_core._engine.outside import Outside, Waiters
 from durable_core._engine.timers import in_timeout
-from durable_core._failure_report import log
 from durable_core.contract import Pass, Wait
 from durable_core.errors import (
     Cancelled,
@@ -482,7 +481,7 @@ class Calls:
         if may_move and left > 0 and (branches != before or None in branches.values()):
             self._next_check = self._loop.call_soon(self._check_idle, branches, _QUIET_TURNS)
             return
-        callers: dict[Task, object] = dict.fromkeys(call.task for call in self._calls)
+        callers: dict[Task, object] = {call.task: call for call in self._calls}
         known = ChainMap(branches, callers, self.dormant.tasks)
         order = None if self.is_over else self.order
         is_blocked = order is not None and order.is_blocked() and not self.has_returned
@@ -501,31 +500,17 @@ class Calls:
             self._cancel_tasks()  # the parked calls may not return
         elif order is None or not order.unblock(known, waits_outside=is_waited_for):
             self._handle_idle(branches, outside)
-        elif not self.is_over and (late := {*outside.tasks, *outside.at_shared}):
-            message = (
-                "workflow %r: its replay goes on without a branch that awaits something outside "
-                "the run, and may diverge: %s"
-            )
-            log.warning(message, self._workflow, _lines_of(late))
+        elif not self.is_over:
+            outside.log_skipped(self._workflow)
 
     def _handle_idle(self, branches: Collection[Task], outside: Outside) -> None:
         """Ends or suspends the pass, or cancels a body that hangs."""
         if self.has_returned:
-            if outside.at_shared:
-                message = (
-                    "workflow %r returned, and leaves a branch behind that waits at a shared lock "
-                    "or queue: %s"
-                )
-                log.warning(message, self._workflow, _lines_of(outside.at_shared))
+            outside.log_left_behind(self._workflow)
             if self._over is not None and not self._over.done():
                 self._over.set_result(None)
             return
-        if outside.tasks:
-            message = (
-                "workflow %r: a branch of its body awaited something outside the run for too "
-                "long, and is cut off: %s"
-            )
-            log.warning(message, self._workflow, _lines_of(outside.tasks))
+        outside.log_cut_off(self._workflow)
         if self._is_ending() or not (self._calls or self.dormant.calls):
             self._idle_since = None
             self._cancel_tasks()
@@ -591,18 +576,8 @@ class Calls:
         """Makes the waits of the pass final, and raises the suspension in each."""
         self.suspended = tuple(waits.values())
         self.is_over = True
-        if outside.timed:
-            message = (
-                "workflow %r suspends inside `asyncio.wait`, whose timeout will never fire: race "
-                "against `run.sleep` at %s"
-            )
-            log.warning(message, self._workflow, _lines_of(outside.timed))
+        outside.log_suspension(self._workflow, self._patience)
         if outside.at_shared:  # no wakeup comes when it is free [RUN-SUSPEND-SHARED]
-            message = (
-                "workflow %r: a branch waits at a lock or queue that other workflows share, and "
-                "tries again in %.0f s: %s"
-            )
-            log.warning(message, self._workflow, self._patience, _lines_of(outside.at_shared))
             retry_at = self._clock() + timedelta(seconds=self._patience)
             self.suspended += (Wait("time", _SHARED, retry_at),)
         if self.order is not None:
@@ -610,10 +585,6 @@ class Calls:
         for call, wait in waits.items():
             call.go_on(suspension(self._workflow, wait))
         self._check_soon()
-
-
-def _lines_of(tasks: Collection[Task]) -> str:
-    return ", ".join(sorted(set(map(line_of, tasks)))[:5])
 
 
 def _retrieve_error(task: Task) -> None:
