@@ -189,7 +189,8 @@ async def test_costs_of_each_transition(
         print(f"{name:20} {cost}")
     for name in ("bare insert", "start", "begin", "step", "renew", "finish"):
         assert (table[name].statements, table[name].commits) == (1, 1), name
-        assert table[name].trips <= 1 + 1 / TIMES, name  # the driver prepares each statement once
+        # each statement is prepared once, and a step has two
+        assert table[name].trips <= 1 + (2 if name == "step" else 1) / TIMES, name
     assert (int(table["transact"].trips), table["transact"].commits) == (3, 1)
     assert table["begin, of a batch"].trips == 1 / TIMES
     assert table["step"].bytes <= 1.4 * table["bare insert"].bytes
