@@ -422,7 +422,7 @@ async def test_a_group_goes_in_one_statement(
     calls = b"""
         SELECT coalesce(sum(calls) FILTER (WHERE query LIKE '%jsonb_array%'), 0)::int,
                coalesce(sum(calls) FILTER (WHERE query NOT LIKE '%jsonb_array%'
-                   AND query LIKE '%workflow_record_v1(%'), 0)::int
+                   AND query LIKE '%workflow_record%_v1(%'), 0)::int
         FROM pg_stat_statements JOIN pg_database d ON d.oid = dbid
         WHERE datname = current_database() AND toplevel
     """

@@ -106,7 +106,7 @@ class Batcher:
 
     def _set_apart(self, call: _Waiting) -> None:
         self._apart[call.params[0]] += 1
-        self._sender.spawn(self._send_apart(call))
+        _ = self._sender.spawn(self._send_apart(call))
 
     async def _send_apart(self, call: _Waiting) -> None:
         try:

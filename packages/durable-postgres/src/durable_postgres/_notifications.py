@@ -12,6 +12,7 @@ import hashlib
 import json
 import secrets
 import time
+from contextvars import Context
 from typing import NamedTuple, Self
 
 import psycopg
@@ -147,7 +148,8 @@ class Notifier:
         else:
             self._probes[sleeper] = probe
             if self._polling is None or self._polling.done():
-                self._polling = loop.create_task(self._poll_probes())
+                # it serves all callers, and must not keep the context of the first one alive
+                self._polling = loop.create_task(self._poll_probes(), context=Context())
         timer = loop.call_later(seconds, _rouse, sleeper)
         try:
             await sleeper
