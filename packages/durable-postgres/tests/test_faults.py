@@ -420,9 +420,8 @@ async def test_a_group_goes_in_one_statement(
     holders = [await claimed(durable, f"w{number}") for number in range(4)]
     operator.execute("CREATE EXTENSION IF NOT EXISTS pg_stat_statements")
     calls = b"""
-        SELECT coalesce(sum(calls) FILTER (WHERE query LIKE '%jsonb_array%'), 0)::int,
-               coalesce(sum(calls) FILTER (WHERE query NOT LIKE '%jsonb_array%'
-                   AND query LIKE '%workflow_record%_v1(%'), 0)::int
+        SELECT coalesce(sum(calls) FILTER (WHERE query LIKE 'SELECT%workflow_record_all_v1(%'), 0),
+               coalesce(sum(calls) FILTER (WHERE query LIKE 'SELECT%workflow_record_v1(%'), 0)
         FROM pg_stat_statements JOIN pg_database d ON d.oid = dbid
         WHERE datname = current_database() AND toplevel
     """

@@ -409,3 +409,15 @@ async def test_prepare_at_once_on_connections_that_have_migrated_before(
             await asyncio.gather(
                 *(opened(PostgresDurable.on(pool, schema=schema)) for pool in (one, other))
             )
+
+
+async def test_the_take_of_the_last_release_respects_a_pause(
+    durable: PostgresDurable, operator: psycopg.Connection[TupleRow]
+) -> None:
+    """[QUE-PAUSE] Its answer has a row without a workflow only if it has no other."""
+    take = "SELECT workflow FROM workflow_begin_v1('default', '1 h', '1 h', 5, 0, '', false)"
+    await durable.arrive("w", "input", 1)
+    await durable.pause_queue("default")
+    assert operator.execute(take).fetchall() == [(None,)]
+    await durable.resume_queue("default")
+    assert operator.execute(take).fetchall() == [("w",)]
