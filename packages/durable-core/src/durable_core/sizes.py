@@ -95,8 +95,7 @@ def least_size(value: object) -> int:
     """
     if type(value) is str:
         return len(value) + 2
-    is_container = isinstance(value, _CONTAINERS)
-    return _least_size(cast("object", value), {}, MAX_DEPTH) if is_container else 1
+    return _least_size(value, {}, MAX_DEPTH) if issubclass(type(value), _CONTAINERS) else 1
 
 
 def _least_size(container: object, known: dict[int, int], depth: int) -> int:

@@ -330,9 +330,8 @@ def _managers_of(running: _Running | _Iterating) -> Iterator[object]:
             or getattr(held, "__name__", "") != "__aexit__"
         ):
             continue
-        is_bound = isinstance(held, MethodType)
-        if is_bound or getattr(type(following), "__aexit__", None) is held:
-            manager: object = held.__self__ if is_bound else following
+        if isinstance(held, MethodType) or getattr(type(following), "__aexit__", None) is held:
+            manager = held.__self__ if isinstance(held, MethodType) else following
             yield manager
             if isinstance(generator := getattr(manager, "gen", None), AsyncGeneratorType):
                 yield from _managers_of(cast("_Running", generator))
