@@ -185,6 +185,7 @@ def test_a_workflow_is_started_and_answered_as_typed(durable):
     assert durable("start", "label/c", "-5", "--delay", "1h30m").exit_code == 0
     durable.run(busy_shop.BODIES, {})
     assert durable.ids("--tag", "a=1", "--asking") == ["label/b"]
+    assert "label/c" in durable.ids()
     assert durable.json("show", "label/c")[0]["history"]["input"]["value"] == -5
     assert durable("answer", "label/b", "weight", "-1.5").output == "answered\n"
     durable.run(busy_shop.BODIES, {})

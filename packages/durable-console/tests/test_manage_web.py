@@ -16,6 +16,7 @@ from durable_console._service.bulk import BulkJob
 from durable_console._service.search import WorkflowFilter
 from durable_console.doctor import Finding, examined
 from durable_core import Worker, revive, start, status
+from durable_flow.limit import Limit
 
 HOSTILE = "<script>alert(1)</script>\u202e"
 
@@ -117,6 +118,15 @@ async def test_a_slow_step_and_its_limit(store, site, clock):
             site, "/workflow?id=video/2"
         )
         assert "1 slot taken video/1step render 1 waiting video/2" in await text_of(site, "/limits")
+
+
+async def test_a_rate_limit_names_its_holders_and_no_step(store, site):
+    async def ping(run):
+        await run.step("ping", lambda: 1, returns=int, limit=Limit("api", per_minute=1))
+
+    await start(store, "ping/1")
+    await Worker(store).settle({"ping": ping})
+    assert "1 slot taken ping/1 0 waiting" in await text_of(site, "/limits")
 
 
 async def test_a_crash_in_the_first_step_is_shown(store, site, clock):

@@ -8,7 +8,7 @@ from datetime import datetime
 from typing import cast
 
 from durable_core import NotParsed, Store, status
-from durable_core.contract import Failure, Listed, State, Written
+from durable_core.contract import Failure, Listed, Written
 from durable_core.sealing import CODEC_NOTE, Sealer, is_sealed, label_of
 
 ADVICE = "pass the application's codec or store with --app module:attribute"

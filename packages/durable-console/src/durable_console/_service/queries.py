@@ -120,7 +120,8 @@ async def latest(
     moved = list(await store.recent(before=before, limit=limit))
     if before is not None or len(moved) == limit:
         return moved
-    new = [one for one in await store.workflows(state="due", limit=limit) if one.moved is None]
+    everything = await store.workflows(limit=len(moved) + limit)
+    new = [one for one in everything if one.moved is None]
     return [*new, *moved][:limit]
 
 

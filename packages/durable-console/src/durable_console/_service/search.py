@@ -7,6 +7,7 @@ from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass, field, replace
 from datetime import datetime
+from typing import cast
 
 from durable_console._service import queries
 from durable_console._service.formatting import STATES
@@ -91,12 +92,30 @@ class WorkflowFilter:
         if self.is_by_time:
             cursor = None if self.before is None else (self.before, after or "")
             return Page.of(await queries.latest(store, before=cursor, limit=limit + 1), limit)
+        if (lately := await self._finished_lately(store)) is not None:
+            return Page.of([one for one in lately if one.workflow > (after or "")], limit)
         found: list[Listed] = []
         for state in self._scans(STATES):
             found += await _take(self._scan(store, state, after, limit + 1), limit + 1)
         if len(self._scans(STATES)) > 1:
             found.sort(key=lambda one: one.workflow)
         return Page.of(found, limit)
+
+    async def _finished_lately(self, store: Store) -> list[Listed] | None:
+        """Returns what has finished `since`, if little has changed since then.
+
+        To find so few in the order of ids, all finished workflows would have to be read.
+        """
+        if self.state != "finished" or self.since is None or self.tags or self.asking:
+            return None
+        recent = await store.recent(limit=_LARGEST_READ)
+        oldest = recent[-1].moved if len(recent) == _LARGEST_READ else None
+        if oldest is not None and oldest >= self.since:
+            return None
+        found = [
+            one for one in recent if one.workflow.startswith(self.prefix) and self.matches(one)
+        ]
+        return sorted(found, key=lambda one: one.workflow)
 
     async def all(self, store: Store, among: Sequence[State] = STATES) -> list[Listed]:
         """Returns every matching workflow that is in one of some states."""
@@ -129,7 +148,7 @@ class WorkflowFilter:
         If there are more than `limit`, the four kinds take turns. A workflow that waits for a
         child is left out: only the child may need attention.
         """
-        states = [state for state in queries.STUCK if state in self.states]
+        states: list[State] = [state for state in queries.STUCK if state in self.states]
         async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(self._stuck_in(store, one, limit + 1)) for one in states]
         kinds = [task.result() for task in tasks]
@@ -148,7 +167,7 @@ class WorkflowFilter:
 
     def _scans(self, among: Sequence[State]) -> Sequence[State | None]:
         """Returns the states to read one after the other; `None` stands for all of them."""
-        states = [state for state in self.states if state in among]
+        states: list[State] = [state for state in self.states if state in among]
         return (None,) if len(states) == len(STATES) else states
 
     async def _scan(
@@ -172,8 +191,9 @@ class WorkflowFilter:
     async def _read(
         self, store: Store, state: State | None, after: str | None, limit: int
     ) -> Sequence[Listed]:
-        if isinstance(store, Tags) and (self.tags or self.contains):
-            return await store.workflows(
+        tagged = cast("object", store)  # or its type would be that of both protocols
+        if isinstance(tagged, Tags) and (self.tags or self.contains):
+            return await tagged.workflows(
                 prefix=self.prefix,
                 state=state,
                 after=after,

@@ -53,7 +53,7 @@ async def limits(store: Store, limit: int, as_json: bool) -> None:
 def _describe(one: LimitSeen, now: datetime) -> Iterator[str]:
     yield f"{one.name}: {grouped(one.taken)} taken, {grouped(one.waiting)} waiting"
     for workflow, step in one.holders:
-        yield f"  holds  {workflow}, in step {step}"
+        yield f"  holds  {workflow}, in step {step}" if step else f"  holds  {workflow}"
     if one.taken > len(one.holders):
         yield f"  and {grouped(one.taken - len(one.holders))} more holders"
     for workflow, since in one.waiters:

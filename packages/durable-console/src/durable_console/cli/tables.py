@@ -315,7 +315,7 @@ def tree(found: Tree, now: datetime) -> str:
 
 def state_counts(by_state: Mapping[State, int]) -> str:
     """Returns how many workflows are in each state."""
-    states = [state for state in STATES if state in by_state]
+    states: list[State] = [state for state in STATES if state in by_state]
     return "\n".join(f"{grouped(by_state[state]):>10}  {state}" for state in states)
 
 

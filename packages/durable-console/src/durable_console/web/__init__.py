@@ -309,6 +309,8 @@ def _next_page(selection: WorkflowFilter, fields: Mapping[str, str], last: Liste
     query = {**fields, "after": last.workflow}
     if selection.is_by_time and last.moved:
         query["before"] = last.moved.isoformat()
+    elif selection.is_by_time:  # the page is full of workflows that have not run, in id order
+        query["state"] = last.state
     return f"list?{urlencode(query)}"
 
 

@@ -35,7 +35,7 @@ class _Wanted:
     @property
     def is_text(self) -> bool:
         kinds = self.kinds - {"null"}
-        return kinds == {"str"} or (not kinds and bool(self.texts))
+        return kinds == frozenset({"str"}) or (not kinds and bool(self.texts))
 
 
 def parse_answer(text: str, wait_type: str = "", /) -> object:
