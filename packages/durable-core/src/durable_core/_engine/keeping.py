@@ -166,17 +166,19 @@ class Keeping(Generic[E_contra]):
         if records.deadline is not None and records.deadline <= holder.at:
             return None
         known = len(records.loaded)
+        is_next_claim = holder.token == records.claim.holder.token + 1
         if given is None:
             checkpointer = records.checkpointer
             # the first writer wins, so this reads the id without a load of the whole history
             history_id = (await checkpointer.record(holder, keys.CACHED, holder.token)).value
-            news = await checkpointer.load(holder.workflow, skip=known)
+            news = {key: records[key] for key in records.refreshed} if is_next_claim else {}
+            news |= await checkpointer.load(holder.workflow, skip=known + len(news))
         else:
             history_id = given.get(keys.CACHED)
             news = {key: given[key] for key in list(given)[known:]}
         if history_id != records[keys.CACHED] or not news.keys() >= records.since.keys():
             return None
-        if holder.token != records.claim.holder.token + 1 and not self._has_own_values(news):
+        if not is_next_claim and not self._has_own_values(news):
             return None
         if keys.CANCEL in news or not all(map(self._is_expected, news)):
             return None

@@ -6,7 +6,7 @@ from bisect import bisect_right, insort
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import datetime, timedelta
 from functools import cached_property, partial
-from itertools import chain, takewhile
+from itertools import chain, islice, takewhile
 from typing import TYPE_CHECKING, Generic, TypeAlias
 
 from durable_core import history, sizes
@@ -93,6 +93,7 @@ class Records(Generic[E_contra]):
         has_format_1 = FORMAT in loaded or hasattr(checkpointer, "has_plain_names")
         self._of_format_1 = frozenset(takewhile(FORMAT.__ne__, loaded) if has_format_1 else ())
         self._count = len(loaded)
+        self.refreshed: list[str] = []  # the keys after the loaded ones, in the store's order
         self.stream: Stream[E_contra] = Stream(checkpointer, claim.holder)
         self._refreshed_at = claim.monotonic()
         self._stale_after = claim.alive.total_seconds() / 20
@@ -125,6 +126,7 @@ class Records(Generic[E_contra]):
         self.loaded.added.update(news)
         self._since.clear()
         self.written.clear()
+        self.refreshed.clear()
         self._add_entries(unknown)
         self._count = len(self.loaded)
         self._refreshed_at = self.claim.monotonic()
@@ -329,6 +331,7 @@ class Records(Generic[E_contra]):
                 self._since[key] = value
                 self.has_failures = self.has_failures or key.startswith((FAILED, AGAIN))
                 self._add_entries((key,))
+        self.refreshed.extend(islice(found, self._count - skip, None))
         self._count = max(self._count, skip + len(found))
 
     def _add_entries(self, keys: Iterable[str]) -> None:
