@@ -162,7 +162,10 @@ def make_redis(
             "the port is chosen when the server is started, and kept: see `Server.port`"
         )
     settings = {**_CONFIG, "port": str(port), **config}
-    flags = [flag for name, value in settings.items() for flag in (f"--{name}", value)]
+    flags = list[str]()
+    for name, value in settings.items():
+        # Redis 6 takes the host and the port only as two arguments
+        flags += [f"--{name}", *(value.split() if name == "replicaof" else [value])]
     unit = _unit(keeper, program, flags, folder, env)
     return RedisServer(program.kind, f"redis://127.0.0.1:{port}/0", program.origin, unit, config)
 
