@@ -53,8 +53,7 @@ def test_every_clause_of_the_engine_has_a_mutant() -> None:
 
 
 def test_every_reason_is_that_of_a_clause() -> None:
-    """The headings of the page of reasons name them."""
     page = (ROOT / "docs" / "explanation" / "why-the-clauses.md").read_text()
-    assert {
-        line.removeprefix("### Why ") for line in page.splitlines() if line.startswith("### Why ")
-    } <= CLAUSES.keys()
+    explained = {line.split("**")[1] for line in page.splitlines() if line.startswith("- **")}
+    assert explained
+    assert explained <= CLAUSES.keys()

@@ -1,0 +1,52 @@
+"""The manual's generated pages, menu, API reference and install lines agree with the code."""
+
+import re
+import tomllib
+from pathlib import Path
+
+import durable_core
+from conformance.repository import settings_reference
+
+ROOT = Path(__file__).parents[2]
+DOCS = ROOT / "docs"
+PAGES = sorted(DOCS.rglob("*.md"))
+
+
+def test_the_references_of_options_and_limits_are_up_to_date():
+    for path, text in settings_reference.pages().items():
+        assert path.read_text() == text, "run `python -m conformance.repository.settings_reference`"
+
+
+def test_every_page_is_in_the_menu_once():
+    menu = re.findall(r": (\S+\.md)$", (ROOT / "mkdocs.yml").read_text(), re.MULTILINE)
+    assert sorted(DOCS / page for page in menu) == PAGES
+
+
+def test_every_name_of_core_is_in_the_reference():
+    text = "".join(page.read_text() for page in (DOCS / "reference").glob("*.md"))
+    included = set(re.findall(r"^::: (\S+)\n(?!    options:\n      members: false)", text, re.M))
+    missing = []
+    for name in durable_core.__all__:
+        module = getattr(durable_core, name).__module__
+        if not included & {f"durable_core.{name}", f"{module}.{name}", module}:
+            missing.append(name)
+    assert missing == ["Outcome"]  # a union of the three results of `resume`, which are there
+
+
+def needs(package):
+    project = tomllib.loads((ROOT / "packages" / package / "pyproject.toml").read_text())["project"]
+    return set(re.findall(r"durable-[a-z]+", " ".join(project["dependencies"])))
+
+
+def test_no_install_line_asks_an_index_for_our_packages():
+    """Somebody else may own those names there."""
+    readmes = [*ROOT.glob("*.md"), *ROOT.glob("packages/*/README.md"), ROOT / "examples/README.md"]
+    for page in [*PAGES, *readmes, DOCS / "llms.txt"]:
+        text = page.read_text()
+        commands = re.findall(r"(?:pip install|uv add) [^`\n]*", text)
+        requirements = re.findall(r"(?:^durable-\S+ @ .*\n)+", text, re.MULTILINE)
+        for command in commands:
+            assert not re.search(r"""[ '"]durable([-\[ ]|$)""", command), (page, command)
+        for lines in commands + requirements:
+            named = set(re.findall(r"packages/(durable-[a-z]+)", lines))
+            assert all(needs(package) <= named for package in named), (page, lines)
