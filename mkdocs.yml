@@ -7,9 +7,14 @@ strict: true
 
 nav:
   - Start: index.md
+  - Installation: installation.md
   - First workflow: tutorial/first-workflow.md
+  - Core concepts: concepts.md
   - Guide:
       - Steps and retries: how-to/steps.md
+      - Idempotency: how-to/idempotency.md
+      - Exactly-once steps: how-to/transactions.md
+      - Sagas and compensation: how-to/sagas.md
       - Typed workflows: how-to/typed-workflows.md
       - Synchronous code: how-to/synchronous.md
       - Long steps: how-to/long-steps.md
@@ -42,6 +47,7 @@ nav:
       - CLI and web console: how-to/night-shift.md
       - OpenTelemetry and Prometheus: how-to/telemetry.md
       - Management API: how-to/operate.md
+      - Troubleshooting: how-to/troubleshooting.md
   - Migrating:
       - Coming from Celery: how-to/from-celery.md
       - Coming from Temporal: how-to/from-temporal.md
@@ -57,6 +63,7 @@ nav:
       - Compared with others: explanation/comparison.md
       - How it works, and why: explanation/how-it-works.md
       - Reliability: reference/reliability.md
+      - Benchmarks: benchmarks.md
       - Why each rule is as it is: explanation/why-the-clauses.md
       - Architecture: explanation/architecture.md
       - Glossary: glossary.md
@@ -68,7 +75,11 @@ nav:
       - Typed workflows and synchronous code: reference/blocking.md
       - Django and SQLAlchemy: reference/orm.md
       - Schedules, limits, graphs and forks: reference/flow.md
+      - Client and context: reference/client.md
+      - Agent integrations: reference/ai.md
       - CLI: reference/cli.md
+      - Configuration: reference/configuration.md
+      - Limits and defaults: reference/limits.md
       - Console, telemetry and typed input: reference/console.md
       - The record format: reference/history.md
       - Stores: reference/stores.md
@@ -101,7 +112,7 @@ plugins:
   - mkdocstrings:
       handlers:
         python:
-          paths: [packages/durable-core/src, packages/durable-sqlite/src, packages/durable-postgres/src, packages/durable-redis/src, packages/durable-split/src, packages/durable-flow/src, packages/durable-conformance/src, packages/durable-console/src]
+          paths: [packages/durable-core/src, packages/durable-sqlite/src, packages/durable-postgres/src, packages/durable-redis/src, packages/durable-split/src, packages/durable-flow/src, packages/durable-conformance/src, packages/durable-console/src, packages/durable-ai/src]
           options:
             extensions: [.ci/clauses.py]
             docstring_style: google

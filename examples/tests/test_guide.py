@@ -101,6 +101,17 @@ async def test_a_step_is_tried_five_times(
     assert (await result(durable, "scan", str) == Finished("text")) is (failures < calls)
 
 
+async def test_a_saga_compensates_in_reverse_order(capsys):
+    page = Page("sagas")
+    store = MemoryDurable()
+    await start(store, "trip/1", ["flight", "hotel", "car"])
+    await Worker(store).settle(page["trip"])
+    cancelled = re.findall(r"cancelled the (\w+)", capsys.readouterr().out)
+    assert cancelled == ["car", "hotel", "flight"]
+    survived = await crash_everywhere(page["trip"], value=["flight", "car"])
+    assert survived.value == "not booked: no car is left"
+
+
 async def test_many_at_once(durable: MemoryDurable, clock: ManualClock) -> None:
     page, flaky = Page("many-at-once"), Flaky(2)
     assert (await crash_everywhere(page.workflow("document"), value=["a b", "c"])).value == 3
