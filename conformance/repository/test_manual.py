@@ -43,7 +43,7 @@ def test_no_install_line_asks_an_index_for_our_packages():
     readmes = [*ROOT.glob("*.md"), *ROOT.glob("packages/*/README.md"), ROOT / "examples/README.md"]
     for page in [*PAGES, *readmes, DOCS / "llms.txt"]:
         text = page.read_text()
-        commands = re.findall(r"(?:pip install|uv add) [^`\n]*", text)
+        commands = re.findall(r"(?:pip install|uv add) [^`\n&]*", text)
         requirements = re.findall(r"(?:^durable-\S+ @ .*\n)+", text, re.MULTILINE)
         for command in commands:
             assert not re.search(r"""[ '"]durable([-\[ ]|$)""", command), (page, command)

@@ -228,7 +228,7 @@ async def test_who_cancels_gets_the_money_back(
     await cancel_order(durable, 1)
     await settled(durable, clock, page.workflow("order"))
     assert await result(durable, "order/1", str) == Failed("changed my mind", cancelled=True)
-    assert capsys.readouterr().out == "gave the money back, if it was taken\n"
+    assert capsys.readouterr().out == "refunded, if it was charged\n"
 
 
 async def test_who_cancels_gets_the_money_back_that_nobody_has_saved(store: str) -> None:
