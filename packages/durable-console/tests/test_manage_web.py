@@ -121,8 +121,11 @@ async def test_a_slow_step_and_its_limit(store, site, clock):
 
 
 async def test_a_rate_limit_names_its_holders_and_no_step(store, site):
+    async def call() -> None:
+        pass
+
     async def ping(run):
-        await run.step("ping", lambda: 1, returns=int, limit=Limit("api", per_minute=1))
+        await run.step("ping", call, limit=Limit("api", per_minute=1))
 
     await start(store, "ping/1")
     await Worker(store).settle({"ping": ping})
