@@ -20,7 +20,7 @@ from psycopg.pq.abc import PGconn
 from psycopg.rows import AsyncRowFactory, TupleRow, tuple_row
 from psycopg_pool import AsyncConnectionPool
 
-from durable_core.contract import Start, Turn, Wait
+from durable_core.contract import Slot, Start, Turn, Wait
 from durable_postgres import PostgresDurable, sql
 
 NOW = timedelta(0)
@@ -202,6 +202,11 @@ async def walked_turn(durable: PostgresDurable, plans: Plans, turn: Turn) -> Non
     assert await cp.enter(holder, "ocr", "s", most=1) is None
     await cp.leave(holder, "ocr", "s")
     plans.check("enter, leave")
+    slots = [Slot("ocr", "s", 1)]
+    assert await durable.acquire(holder, slots, LONG) is None
+    plans.check("acquire")
+    await durable.vacate(holder, slots, LONG)
+    plans.check("vacate")
     last = await cp.publish(holder, "s", [1, 2])
     assert [one.number for one in await cp.published(holder.workflow)] == [last - 1, last]
     plans.check("publish, published")
@@ -308,7 +313,7 @@ def unseen(plans: Plans) -> list[str]:
     }
     beside |= {"FORMAT1", "PARTITIONS", "LISTENERS", "DIAGNOSIS", "STANDBYS", "EXPOSED"}
     # these count everything: see the how-to for their times
-    beside |= {"COUNTS", "RECENT", "DUE", "ENDED", "WORKERS", "QUEUES"}
+    beside |= {"COUNTS", "RECENT", "DUE", "ENDED", "WORKERS", "QUEUES", "LIMITS"}
     texts = {
         name: text
         for name, text in vars(sql).items()

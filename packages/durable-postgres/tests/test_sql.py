@@ -11,7 +11,7 @@ from durable_postgres import PostgresDurable, sql
 from durable_postgres.schema import made, migrations
 
 TABLES = re.compile(r"workflow_(checkpoint|claim|queue|tag|priority)\b(?! %ROWTYPE)")
-NAMED = re.compile(r"workflow = |\(workflow, |g\.id = |workflow_guard|name = name_|name_, w")
+NAMED = re.compile(r"workflow = |\(workflow, |g\.id = |workflow_guard|name = name_|\(name, \w+, ")
 SCANNING = {
     "workflow_begin_v2": 6,
     "workflow_find_v1": 2,
@@ -20,6 +20,7 @@ SCANNING = {
     "workflow_sweep_v1": 1,
     "workflow_page_v1": 0,
     "workflow_recent_v1": 1,
+    "workflow_vacancy_v1": 1,
 }  # functions that look for work, or are for operators, and with how many statements
 
 
@@ -107,6 +108,10 @@ def test_every_function_that_writes_asks_for_the_isolation() -> None:
         "workflow_changed_v1",
         "workflow_exists_v1",
         "workflow_begin_v1",
+        "workflow_lock_slots_v1",
+        "workflow_vacancy_v1",
+        "workflow_bring_forward_v1",
+        "workflow_advance_v1",
     }  # called by the others only, or reading
     for name, body in functions().items():
         assert name in relying or re.search(
