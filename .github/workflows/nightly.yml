@@ -83,17 +83,3 @@ jobs:
             uv run --locked --no-default-groups --group test --group docker pytest -m slow conformance/settings/test_redis.py::TestValkey
           fi
           uv run --locked --no-default-groups --group test --group docker pytest -m slow conformance/compatibility/test_stored.py
-
-  citus: # not known to hold: what fails here is what stands in the way of it, see docs/how-to/citus.md
-    runs-on: ubuntu-latest
-    timeout-minutes: 60
-    continue-on-error: true
-    env:
-      DURABLE_TEST_SERVERS: docker
-      DURABLE_TEST_POSTGRES_IMAGE: citusdata/citus:13.0
-    steps:
-      - uses: actions/checkout@v7.0.1
-      - uses: astral-sh/setup-uv@v8.2.0
-        with:
-          python-version: "3.13"
-      - run: uv run --locked --no-default-groups --group test --group docker pytest -m slow conformance/settings/test_postgres.py -k Citus

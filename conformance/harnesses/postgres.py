@@ -333,28 +333,6 @@ class PartitionedHarness(PreparedHarness):
         return printed(SCHEMA, partitions=8)
 
 
-class CitusHarness(PreparedHarness):
-    """Records and claims sharded by workflow on a Citus node, wakeups on the coordinator."""
-
-    name = "Postgres, Citus"
-    settings: ClassVar[dict[str, str]] = {
-        **PostgresHarness.settings,
-        "shared_preload_libraries": "citus,pg_stat_statements",
-        "citus.shard_count": "4",
-    }
-
-    def schema(self) -> str:
-        self.server.query("CREATE EXTENSION citus")
-        return f"""
-            {printed(SCHEMA)}
-            SET search_path = of_a_case;
-            SELECT create_distributed_table('workflow_checkpoint', 'workflow');
-            SELECT create_distributed_table(
-                'workflow_claim', 'workflow', colocate_with => 'workflow_checkpoint'
-            );
-        """
-
-
 class RepeatableReadHarness(PostgresHarness):
     """A database whose default isolation is REPEATABLE READ, and pools without autocommit."""
 

@@ -1,6 +1,5 @@
 """The Postgres store in every setting that it is for, held to the contract: with `-m slow`."""
 
-import os
 from pathlib import Path
 
 import pytest
@@ -40,13 +39,4 @@ class TestPoolOfOne(Conformance):
 
 class TestPgBouncer(Conformance):
     harness = postgres.PgBouncerHarness
-    gaps = GAPS
-
-
-@pytest.mark.skipif(
-    "citus" not in os.environ.get("DURABLE_TEST_POSTGRES_IMAGE", ""),
-    reason="needs an image of Citus, and Docker",
-)
-class TestCitus(Conformance):
-    harness = postgres.CitusHarness
     gaps = GAPS
