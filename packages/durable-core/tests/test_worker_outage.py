@@ -409,7 +409,7 @@ async def test_work_unknown_leaves_the_reason_of_a_failure() -> None:
     ("point", "says"),
     [
         ("nights:made", ""),
-        ("", "schedules need the package durable-flow: pip install durable-flow"),
+        ("", "schedules need the package durable-flow: install it where this worker runs"),
         (
             "lost:made",
             "schedules are left to other workers, because lost:made cannot be imported: "

@@ -18,7 +18,7 @@ def needs(old: str, new: str) -> Generator[None]:
     except ModuleNotFoundError as missing:
         if missing.name != package:
             raise
-        advice = f"{old} has moved to {new}: pip install {package.replace('_', '-')}"
+        advice = f"{old} has moved to {new}: install the package {package.replace('_', '-')}"
         raise ModuleNotFoundError(advice, name=package) from None
 
 
