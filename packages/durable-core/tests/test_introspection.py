@@ -179,6 +179,13 @@ async def test_until_done_outlasts_a_cancellation_and_raises_it_afterwards():
         assert task.cancelled()
 
 
+def test_a_newer_python_is_refused_only_if_it_lacks_a_detail(monkeypatch):
+    introspection.require_internals((3, 99))
+    monkeypatch.delattr(asyncio.tasks, "_wait")
+    with pytest.raises(ImportError, match=r"asyncio\.tasks\._wait, which Python 3\.99 lacks"):
+        introspection.require_internals((3, 99))
+
+
 def test_objects_without_the_details_get_the_safe_answers(monkeypatch):
     plain = SimpleNamespace(get_coro=lambda: None, get_name=lambda: "task")
     assert introspection.ready_callbacks(plain) is None

@@ -4,7 +4,8 @@ asyncio does not say when a task comes to rest, what it waits for, or which time
 A sandbox would know, but workflows run on the application's own event loop. So the engine looks,
 and only here. Each function says why it is needed, and what it answers on a Python that lacks the
 detail. Those answers are safe: the engine waits longer than needed, or reports less.
-`test_introspection.py` fails when a detail changes.
+`test_introspection.py` fails when a detail changes. On a Python newer than the tested ones, the
+import fails if asyncio lacks a detail that suspension or the order of a replay depends on.
 """
 
 from __future__ import annotations
@@ -40,6 +41,32 @@ _WRAPPERS = frozenset({"async_generator_asend", "coroutine_wrapper", "Unawaited"
 _PRIMITIVES = frozenset({"Queue", "Lock", "Semaphore", "Event", "Condition"})
 # The modules whose own cleanup the application does not notice.
 _TRANSPARENT = ("asyncio.", "durable_core.")
+
+_NEWEST_TESTED = (3, 14)
+_REQUIRED = (
+    "Task._fut_waiter",
+    "Future._callbacks",
+    "Future._log_traceback",
+    "Handle._context",
+    "tasks._wait",
+)
+
+
+def require_internals(version: tuple[int, int]) -> None:
+    """Raises `ImportError` if an untested version of Python lacks a required part of asyncio."""
+    if version <= _NEWEST_TESTED:
+        return
+    for name in _REQUIRED:
+        try:
+            attrgetter(name)(asyncio)
+        except AttributeError:
+            raise ImportError(
+                f"durable-core needs asyncio.{name}, which Python {version[0]}.{version[1]} lacks: "
+                f"upgrade durable-core, or use Python {_NEWEST_TESTED[0]}.{_NEWEST_TESTED[1]}"
+            ) from None
+
+
+require_internals(sys.version_info[:2])
 
 
 # References: they tell what belongs to one pass without a search of all tasks
