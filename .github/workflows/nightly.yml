@@ -56,7 +56,6 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - { kind: POSTGRES, image: "postgres:14" }
           - { kind: POSTGRES, image: "postgres:15" }
           - { kind: POSTGRES, image: "postgres:16" }
           - { kind: POSTGRES, image: "postgres:17" }
