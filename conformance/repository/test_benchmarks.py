@@ -69,3 +69,13 @@ def test_the_benchmark_of_waiting_workflows_prints_its_figures(store) -> None:
     found = subprocess.check_output(command, text=True)
     assert found.startswith("waiting: 30\n")
     assert (found.count(" MB"), found.count(" ms")) == (2, 2)
+
+
+@pytest.mark.slow
+def test_the_benchmark_of_applications_prints_its_ratios() -> None:
+    options = ["--rounds=2", "--calls=3"]
+    command = [sys.executable, "-m", "conformance.benchmarks.applications", *options]
+    found = subprocess.check_output(command, text=True)
+    assert found.count("times the async step") == 2
+    assert found.count("times the async `start`") == 1
+    assert "times the plain ORM transaction" in found.partition("\n| ORM step | ")[2]

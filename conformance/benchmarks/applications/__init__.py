@@ -1,0 +1,1 @@
+"""What blocking code and ORM steps cost on Postgres."""
