@@ -203,3 +203,14 @@ async def test_joined_works_in_a_two_phase_transaction(durable: PostgresDurable,
         await connection.tpc_prepare()
         await connection.tpc_commit()
     assert await durable.checkpointer.load("w") == {"input": 1}
+
+
+async def test_joined_leaves_a_transaction_that_can_be_prepared_with_sql(
+    durable: PostgresDurable, connection: Connection
+) -> None:
+    await connection.set_autocommit(True)
+    await connection.execute("BEGIN")
+    await durable.joined(connection).arrive("w", "input", 1)
+    await connection.execute("PREPARE TRANSACTION 'raw order'")
+    await connection.execute("COMMIT PREPARED 'raw order'")
+    assert await durable.checkpointer.load("w") == {"input": 1}

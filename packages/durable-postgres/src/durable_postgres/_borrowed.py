@@ -65,9 +65,14 @@ async def borrow(connection: object) -> Borrowed:
     return borrowed
 
 
-def is_two_phase(borrowed: Borrowed) -> bool:
-    """Says whether `tpc_begin` of psycopg 3 has begun the transaction. No public name tells."""
-    return getattr(borrowed.driver, "_tpc", None) is not None
+def may_notify(connection: object, borrowed: Borrowed) -> bool:
+    """Says whether the transaction may send a NOTIFY, after which the server cannot prepare it.
+
+    One on a plain `AsyncConnection` may not: its owner can end it with PREPARE TRANSACTION, and
+    calls `nudge`.
+    """
+    is_two_phase = getattr(borrowed.driver, "_tpc", None) is not None  # set by psycopg's tpc_begin
+    return not is_two_phase and not isinstance(connection, psycopg.AsyncConnection)
 
 
 def sqlstate_of(error: BaseException) -> str | None:

@@ -17,7 +17,7 @@ from durable_postgres._borrowed import (
     Borrowed,
     borrow,
     check_kind,
-    is_two_phase,
+    may_notify,
     sqlstate_of,
     table_of,
 )
@@ -123,9 +123,9 @@ class PostgresGuest:
         return JoinedClient(connection, self._checkpointer, self._queue, itself)
 
     async def call(self, connection: object, statement: str, params: Sequence[object]) -> Rows:
-        """Runs a statement of a client, and has its commit wake the workers."""
+        """Runs a statement of a client, and has its commit wake the workers if it may."""
         borrowed = await self._borrow(connection)
-        if is_two_phase(borrowed):  # the server prepares no transaction that has notified
+        if not may_notify(connection, borrowed):
             return await self._fetch(borrowed, statement, params)
         notifying = _NOTIFYING.replace("{call}", statement)
         hint = self._channel, f"joined {READY}"
