@@ -4,6 +4,7 @@ import asyncio
 import logging
 import re
 from datetime import timedelta
+from urllib.parse import urlencode
 
 import busy_shop
 import pytest
@@ -15,7 +16,7 @@ from durable_console import console
 from durable_console._service.bulk import BulkJob
 from durable_console._service.search import WorkflowFilter
 from durable_console.doctor import Finding, examined
-from durable_core import Worker, revive, start, status
+from durable_core import Worker, delete, revive, start, status
 from durable_flow.limit import Limit
 
 HOSTILE = "<script>alert(1)</script>\u202e"
@@ -101,6 +102,31 @@ async def test_a_bulk_action_changes_no_more_than_was_confirmed(store, site):
     while "Done: deleted 3 workflows" not in await text_of(site, "/jobs"):  # noqa: ASYNC110
         await asyncio.sleep(0)
     assert (await store.counts())["failed"] == 0
+
+
+async def form_of_preview(site, form):
+    preview = await ask(site, f"/bulk?{urlencode(form)}")
+    return dict(re.findall(r'type="hidden" name="(\w+)" value="([^"]*)"', preview.text))
+
+
+async def test_a_bulk_action_refuses_a_workflow_that_took_the_place_of_another(store, site):
+    form = await form_of_preview(site, {"action": "delete", "prefix": "mail/"})
+    await delete(store, "mail/1")
+    await start(store, "mail/new", 1)
+    refused = await ask(site, "/bulk", form)
+    assert (refused.status, "not those that you confirmed" in refused.text) == (400, True)
+
+    await delete(store, "mail/new")  # fewer than were shown are accepted
+    assert (await ask(site, "/bulk", form)).headers["location"] == "jobs"
+    while "Done: deleted 2 workflows" not in await text_of(site, "/jobs"):  # noqa: ASYNC110
+        await asyncio.sleep(0)
+
+
+async def test_another_process_accepts_the_confirmation_of_a_bulk_action(store, site):
+    form = await form_of_preview(console(store, may_write=True), {"action": "retry"})
+    assert (await ask(site, "/bulk", form)).headers["location"] == "jobs"
+    while "Done: retried 3 workflows" not in await text_of(site, "/jobs"):  # noqa: ASYNC110
+        await asyncio.sleep(0)
 
 
 async def test_what_has_ceased_to_match_is_not_deleted(store):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import hashlib
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -73,6 +74,12 @@ class BulkJob:
         states = Counter(one.state for one in self.workflows).most_common()
         by_state = ", ".join(f"{grouped(number)} {state}" for state, number in states)
         return f"{count(len(self.workflows), 'workflow')} ({by_state})"
+
+    @property
+    def digest(self) -> str:
+        """Identifies the set of workflows that it is for."""
+        ids = sorted(one.workflow for one in self.workflows)
+        return hashlib.sha256(ascii(ids).encode()).hexdigest()
 
     @property
     def summary(self) -> str:

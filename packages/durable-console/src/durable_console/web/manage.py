@@ -26,6 +26,7 @@ View: TypeAlias = Callable[[QueryParams], Awaitable[Mapping[str, object]]]
 _MOST_DESCENDANTS = 2_000
 _MOST_LIMITS = 100
 _KEPT_JOBS = 20  # that have ended
+_KEPT_PREVIEWS = 5
 _BATCH = 20
 
 
@@ -38,6 +39,7 @@ class Management:
     def __init__(self, store: Store) -> None:
         self._store = store
         self._jobs: list[BulkJob] = []
+        self._previews: dict[str, frozenset[str]] = {}  # the ids that were shown, by their digest
         self._tasks: set[asyncio.Task[None]] = set()
         self.views: Mapping[str, View] = {
             "start": self._show_start,
@@ -98,7 +100,25 @@ class Management:
         return await BulkJob.plan(self._store, action, selection)
 
     async def _show_bulk(self, query: QueryParams) -> Mapping[str, object]:
-        return {"job": await self._plan(query), "fields": filter_fields(query)}
+        job = await self._plan(query)
+        digest = job.digest
+        self._previews.pop(digest, None)
+        self._previews[digest] = frozenset(one.workflow for one in job.workflows)
+        if len(self._previews) > _KEPT_PREVIEWS:
+            del self._previews[next(iter(self._previews))]
+        return {"job": job, "digest": digest, "fields": filter_fields(query)}
+
+    def _check_was_shown(self, job: BulkJob, digest: str) -> None:
+        """Refuses a job with a workflow that its preview did not count.
+
+        If another process showed the preview, only the very same workflows are accepted.
+        """
+        shown = self._previews.get(digest, frozenset())
+        if job.digest != digest and any(one.workflow not in shown for one in job.workflows):
+            raise ValueError(
+                "nothing was changed: the workflows that match are not those that you confirmed. "
+                "Go back and reload the page, or narrow the filter with a time"
+            )
 
     async def _start_job(self, form: FormData) -> str:
         confirmed = required(form, "count")
@@ -108,6 +128,8 @@ class Management:
                 f"nothing was changed: you confirmed {confirmed}, and {len(job.workflows)} match "
                 "now. Go back and reload the page, or narrow the filter with a time"
             )
+        if digest := form.get("shown"):
+            self._check_was_shown(job, str(digest))
         await job.check(self._store)
         ended = [one for one in self._jobs if not one.is_running]
         self._jobs = [job, *(one for one in self._jobs if one.is_running), *ended[:_KEPT_JOBS]]
