@@ -80,6 +80,7 @@ def test_filters_combine(durable):
     assert durable.ids("--tag", "customer=Ann Lee", "--reason", "address") == ["mail/0"]
     assert durable.ids("--contains", "l/a") == ["label/a", "parcel/a"]
     assert durable.ids("--contains", "l/a", "--asking") == ["label/a"]
+    assert durable.ids("--asking", "--since", "1h") == ["label/a"]
     assert durable.ids("--stuck", "--contains", "/a") == ["label/a"]
     assert durable.ids("parcel/", "--state", "finished", "--since", "1 hour") == ["parcel/b"]
     assert durable.ids("mail/", "--older", "yesterday") == []
@@ -116,6 +117,12 @@ def test_a_reason_selects_retrying_workflows_too(empty):
         ("delete --older tomorrow --yes", "in the future"),
         ("delete --queue gpu --yes", "pass --all"),
         ("delete mail/0 --state finished --yes", "not both"),
+        ("delete --state finished --older= --yes", "--older is empty"),
+        ("delete --state failed --prefix= --yes", "--prefix is empty"),
+        ("delete --state failed --reason= --yes", "--error is empty"),
+        ("cancel --all --contains= --yes", "--contains is empty"),
+        ("cancel parcel/b --dry-run", "has ended already"),
+        ("delete --all --queue mail --option queue=gpu --yes", "different queues"),
         ("list --failed --state due", "contradicts"),
         ("list --tag customer", "name=value"),
         ("list --state finished --queue gpu", "belongs to no queue"),
@@ -138,6 +145,12 @@ def test_a_command_without_an_id_takes_the_store_as_its_argument(filled, command
     for default, address in (None, str(filled)), ("sqlite:///no.db", f"SQLITE:///{filled} "):
         printed = Cli(default)(command, address)
         assert (printed.stderr, bool(printed.stdout)) == ("", True)
+
+
+def test_a_tag_may_begin_like_a_negative_number(filled, tmp_path):
+    durable = Cli(f"sqlite:///{shutil.copy(filled, tmp_path)}")
+    assert durable("start", "order/9", "-5", "--tag", "-5=x").exit_code == 0
+    assert durable.ids("--tag", "-5=x") == ["order/9"]
 
 
 def test_sweep_shows_a_count_first(durable):

@@ -43,7 +43,8 @@ class WorkflowFilter:
         state: Their state.
         queue: Their queue, which the store must be opened for. A finished workflow has none.
         reason: A part of the reason of their last failure.
-        since: The earliest time of their last failure or, in another `state`, their last change.
+        since: The earliest time of their last failure if it `is_about_failures`, or else of their
+            last change.
         before: The latest time of their last change.
         asking: Whether they wait for a signal.
     """
@@ -71,6 +72,8 @@ class WorkflowFilter:
     @property
     def is_about_failures(self) -> bool:
         """Whether it selects failed and retrying workflows by their last failure."""
+        if self.asking and self.state is None and not self.reason:
+            return False
         return bool(self.since or self.reason) and self.state in (None, *queries.FAILING)
 
     @property

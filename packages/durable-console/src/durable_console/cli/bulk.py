@@ -52,6 +52,17 @@ def _selects(command: F) -> F:
     return click.option("--prefix", default="", metavar="TEXT", help=prefix)(command)
 
 
+def _refuse_empty_filters(options: _Selecting) -> None:
+    """Refuses a filter without a value, as from an unset shell variable: it would match all."""
+    context = click.get_current_context()
+    for option in context.command.params:
+        name = option.name or ""
+        is_typed = context.get_parameter_source(name) is click.core.ParameterSource.COMMANDLINE
+        if is_typed and options.get(name) == "":
+            flags = " / ".join(option.opts)
+            raise click.UsageError(f"{flags} is empty: give it a value, or leave it out")
+
+
 @dataclass(frozen=True, slots=True)
 class _Request:
     """What a command was asked to do to the workflow that it names, or to those that match."""
@@ -61,11 +72,15 @@ class _Request:
     options: _Selecting
 
     def __post_init__(self) -> None:
-        selects = any(value for name, value in self.options.items() if name not in ("dry_run", "yes"))
+        selects = any(
+            value for name, value in self.options.items() if name not in ("dry_run", "yes")
+        )
         if self.workflow is None and not selects:
             raise click.UsageError("name a workflow, select some with a filter, or pass --all")
         if self.workflow is not None and selects:
             raise click.UsageError("name a workflow or select some with filters, but not both")
+        if self.action != "retry":
+            _refuse_empty_filters(self.options)
 
     def approve(self, what: str) -> None:
         """Says what is about to happen, and ends the command unless it may."""
@@ -120,11 +135,11 @@ async def cancel_(
         return
     handle = await WorkflowHandle.open(store, workflow)
     one = await known(store, workflow)
+    if one.state == "finished":
+        raise Trouble(f"{workflow} has ended already")
     request.approve(one_line(workflow))
     has_failed_in_cleanup = await handle.has_failed_in_cleanup()
     await handle.cancel(reason)
-    if one.state == "finished":  # `cancel` takes a repeat
-        raise Trouble(f"{workflow} has ended already")
     soon = "as soon as a worker is free"
     if has_failed_in_cleanup:
         click.echo(f"it was cancelled before, and its cleanup failed: that is retried {soon}")

@@ -30,7 +30,11 @@ def takes_filters(*error_flags: str) -> Callable[[F], F]:
     options = [
         click.option("--contains", default="", metavar="TEXT", help="The id contains this text."),
         click.option(
-            "--tag", "tags", metavar="NAME=VALUE", multiple=True, help="It has this tag. Repeatable."
+            "--tag",
+            "tags",
+            metavar="NAME=VALUE",
+            multiple=True,
+            help="It has this tag. Repeatable.",
         ),
         click.option(
             "--state",
@@ -49,7 +53,7 @@ def takes_filters(*error_flags: str) -> Callable[[F], F]:
             "--since",
             metavar="TIME",
             help="It last failed at this time or later: 14:00, 2h, yesterday. With a --state other "
-            "than failed or retrying: it last changed then or later.",
+            "than failed or retrying, or with `list --asking`: it last changed then or later.",
         ),
         click.option("--older", metavar="TIME", help="It last changed before this time: 30d."),
     ]

@@ -165,6 +165,9 @@ class ValueCommand(click.Command):
         for name, value in ctx.params.items():
             if isinstance(value, str):
                 ctx.params[name] = value.removeprefix(self._MARK)
+            elif isinstance(value, tuple):  # of a repeatable option
+                texts = cast("tuple[str, ...]", value)
+                ctx.params[name] = tuple(text.removeprefix(self._MARK) for text in texts)
         return rest
 
 
@@ -219,6 +222,8 @@ def _store_options(queue: str | None, own: Sequence[str]) -> dict[str, object]:
         name, equals, text = option.partition("=")
         if not equals:
             raise ValueError(f"--option takes NAME=VALUE, and {name[:80]!r} has no value")
+        if name == "queue" and queue not in (None, text):
+            raise ValueError("--queue and --option queue= name different queues")
         try:
             found[name] = parse_duration(text) if name in _DURATIONS else parse_answer(text)
         except ValueError:
