@@ -1,90 +1,92 @@
 # The documentation as a site: `.ci/docs` builds it into `site/`, and fails on a broken link or an unknown name.
 site_name: durable
-site_description: Durable workflows for Python, in the database that you have.
+site_description: Durable execution for Python, in your existing database.
 docs_dir: docs
 site_dir: site
 strict: true
 
 nav:
-  - Start: index.md
-  - Installation: installation.md
-  - First workflow: tutorial/first-workflow.md
-  - Core concepts: concepts.md
-  - Guide:
-      - Steps and retries: how-to/steps.md
-      - Idempotency: how-to/idempotency.md
-      - Exactly-once steps: how-to/transactions.md
-      - Sagas and compensation: how-to/sagas.md
-      - Typed workflows: how-to/typed-workflows.md
-      - Synchronous code: how-to/synchronous.md
-      - Long steps: how-to/long-steps.md
-      - Start options: how-to/starting.md
-      - Many at once: how-to/many-at-once.md
-      - Determinism: how-to/determinism.md
-      - Waiting and approvals: how-to/waiting.md
-      - Requests, actors and debounce: how-to/requests.md
-      - Status and troubleshooting: how-to/status.md
-      - Cancelling: how-to/cancelling.md
-      - Children and endless loops: how-to/children.md
-      - Schedules: how-to/schedules.md
-      - Progress and streams: how-to/watch-a-workflow.md
-      - Limits: how-to/limits.md
-      - Typed values and pydantic: how-to/typed-values.md
-      - Django: how-to/django.md
-      - SQLAlchemy, Flask and Alembic: how-to/sqlalchemy.md
-      - FastAPI: how-to/fastapi.md
-      - Graphs: how-to/run-a-graph.md
-      - Agents: how-to/agents.md
-      - Testing: how-to/test-a-body.md
-      - Size limits and long histories: how-to/sizes.md
-      - Deploying: how-to/deploying.md
-      - The worker command: how-to/worker.md
-      - Versioning workflows: how-to/versioning.md
-      - Retention: how-to/retention.md
-      - Encryption: how-to/encryption.md
-      - Upgrading: how-to/upgrading.md
-      - Your own queue: how-to/own-queue.md
-      - CLI and web console: how-to/night-shift.md
-      - OpenTelemetry and Prometheus: how-to/telemetry.md
-      - Management API: how-to/operate.md
-      - Troubleshooting: how-to/troubleshooting.md
-  - Migrating:
+  - Getting started:
+      - Overview: index.md
+      - Installation: installation.md
+      - Tutorial: tutorial/first-workflow.md
+      - Core concepts: concepts.md
       - Coming from Celery: how-to/from-celery.md
       - Coming from Temporal: how-to/from-temporal.md
       - Coming from DBOS: how-to/from-dbos.md
-  - Databases:
+  - Writing workflows:
+      - Steps, retries and timeouts: how-to/steps.md
+      - Idempotency: how-to/idempotency.md
+      - Exactly-once steps and transactional start: how-to/transactions.md
+      - Typed workflows: how-to/typed-workflows.md
+      - Synchronous code: how-to/synchronous.md
+      - Start options: how-to/starting.md
+      - Parallel steps and fan-out: how-to/many-at-once.md
+      - Long steps: how-to/long-steps.md
+      - Determinism: how-to/determinism.md
+      - Signals, approvals and timers: how-to/waiting.md
+      - Requests, actors and debounce: how-to/requests.md
+      - Cancellation: how-to/cancelling.md
+      - Sagas and compensation: how-to/sagas.md
+      - Child workflows and continue-as-new: how-to/children.md
+      - Cron schedules: how-to/schedules.md
+      - Rate limits, concurrency limits and priority: how-to/limits.md
+      - Streaming progress: how-to/watch-a-workflow.md
+      - Serialization and pydantic: how-to/typed-values.md
+      - DAGs of steps: how-to/run-a-graph.md
+      - Size limits and long histories: how-to/sizes.md
+      - Testing: how-to/test-a-body.md
+  - Integrations:
+      - Django: how-to/django.md
+      - SQLAlchemy, Flask and Alembic: how-to/sqlalchemy.md
+      - FastAPI: how-to/fastapi.md
+      - AI agents: how-to/agents.md
+      - OpenTelemetry, Prometheus and health checks: how-to/telemetry.md
+      - Run workflows from your own queue: how-to/own-queue.md
+  - Operations:
+      - Deployment and graceful shutdown: how-to/deploying.md
+      - The worker command: how-to/worker.md
+      - Versioning workflows: how-to/versioning.md
+      - CLI and web console: how-to/night-shift.md
+      - Workflow status: how-to/status.md
+      - Management API: how-to/operate.md
+      - Retention: how-to/retention.md
+      - Encrypting stored values: how-to/encryption.md
+      - Upgrading: how-to/upgrading.md
+      - Troubleshooting: how-to/troubleshooting.md
+  - Stores:
       - SQLite: how-to/sqlite.md
       - Postgres: how-to/postgres.md
-      - Past one Postgres: how-to/citus.md
+      - Scaling Postgres: how-to/citus.md
       - Redis and Valkey: how-to/redis.md
-      - Your own store: how-to/hold-a-store-to-the-contract.md
-      - Servers for tests: how-to/test-servers.md
-  - Background:
-      - Compared with others: explanation/comparison.md
-      - How it works, and why: explanation/how-it-works.md
-      - Reliability: reference/reliability.md
-      - Benchmarks: benchmarks.md
-      - Why each rule is as it is: explanation/why-the-clauses.md
-      - Architecture: explanation/architecture.md
-      - Glossary: glossary.md
+      - Writing a store: how-to/hold-a-store-to-the-contract.md
+      - Test servers: how-to/test-servers.md
   - Reference:
       - Workflows: reference/workflows.md
+      - Client and context API: reference/client.md
       - Workers and events: reference/worker.md
-      - Errors: reference/errors.md
-      - Testing: reference/testing.md
       - Typed workflows and synchronous code: reference/blocking.md
-      - Django and SQLAlchemy: reference/orm.md
       - Schedules, limits, graphs and forks: reference/flow.md
-      - Client and context: reference/client.md
-      - Agent integrations: reference/ai.md
-      - CLI: reference/cli.md
+      - Django and SQLAlchemy: reference/orm.md
+      - Agent integrations API: reference/ai.md
+      - Console, telemetry and typed input: reference/console.md
+      - Testing: reference/testing.md
+      - Stores: reference/stores.md
+      - The record format: reference/history.md
+      - Errors: reference/errors.md
+      - CLI reference: reference/cli.md
       - Configuration: reference/configuration.md
       - Limits and defaults: reference/limits.md
-      - Console, telemetry and typed input: reference/console.md
-      - The record format: reference/history.md
-      - Stores: reference/stores.md
+      - Glossary: glossary.md
+  - Design:
+      - How it works: explanation/how-it-works.md
+      - Comparison with DBOS, Temporal and Celery: explanation/comparison.md
+      - Reliability: reference/reliability.md
+      - Benchmarks: benchmarks.md
+      - Store contract: reference/contract.md
       - Guarantees of the engine: reference/guarantees.md
-      - The contract: reference/contract.md
+      - Design rationale: explanation/why-the-clauses.md
+      - Architecture: explanation/architecture.md
 
 theme:
   name: material
