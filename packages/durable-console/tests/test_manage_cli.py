@@ -191,6 +191,17 @@ def test_a_tree_has_the_state_of_each_descendant(durable):
     assert "descendants: 2 waiting, 1 finished" in shown
 
 
+def test_a_deadline_before_the_workflow_begins_is_refused(durable):
+    past = durable("start", "label/b", "--deadline", "yesterday")
+    assert past.exit_code == 1
+    assert "must be in the future" in past.output
+    during_delay = durable("start", "label/b", "--delay", "10min", "--deadline", "5min")
+    assert during_delay.exit_code == 1
+    assert "after the end of its delay" in during_delay.output
+    assert durable("start", "label/b").output == "label/b started\n"
+    assert durable("start", "label/b", "--deadline", "yesterday").exit_code == 0  # a repeat
+
+
 def test_a_workflow_is_started_and_answered_as_typed(durable):
     command = ("start", "label/b", "{'to': 'Oslo',}", "--tag", "a=1", "--deadline", "2 hours")
     assert durable(*command).output == "label/b started\n"

@@ -96,11 +96,19 @@ async def start(
 ) -> bool:
     """Starts a workflow, and returns whether it is new.
 
-    Raises: `ValueError` if it exists with another input, or the codec is not the application's.
+    Raises: `ValueError` if it exists with another input, its deadline would pass before it
+    begins, or the codec is not the application's.
     """
     keys.check_workflow(workflow)
     await check_codec(store, workflow)
     is_new = keys.INPUT not in await store.checkpointer.load(workflow)
+    if is_new and isinstance(deadline, datetime):
+        begins = await store.scheduler.now() + (delay or timedelta())
+        if deadline <= begins:
+            raise ValueError(
+                f"{workflow} would be cancelled before it begins: its deadline must be "
+                f"{'after the end of its delay' if delay else 'in the future'}"
+            )
     recorded = await durable_core.start(
         store, workflow, value, delay=delay, deadline=deadline, queue=queue, tags=tags or None
     )
