@@ -70,6 +70,11 @@ async def test_a_wrong_input_is_refused_before_anything_is_written():
     assert not await store.workflows()
 
 
+async def test_a_missing_input_is_called_missing():
+    with pytest.raises(Misconfigured, match="it needs one, and none was given"):
+        await renamed.start(MemoryDurable(), 1)
+
+
 @pytest.mark.parametrize("key", [None, True, 1.5, CART, ""])
 def test_a_key_is_a_number_a_text_or_a_uuid(key):
     with pytest.raises((TypeError, ValueError), match="the key of a workflow 'order'"):

@@ -87,7 +87,7 @@ def add_arguments(parser: argparse.ArgumentParser, *, needs_targets: bool = True
         metavar="DURATION",
         help="how long running steps may take after SIGTERM or Ctrl+C (default: %(default)s)",
     )
-    add("--name", help="the name that operators see; by default host and process id")
+    add("--name", help="the name that operators see; by default host, process id and version")
     add("-l", "--log-level", type=str.lower, choices=_LEVELS, default="info")
 
 

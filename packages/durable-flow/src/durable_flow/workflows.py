@@ -188,8 +188,9 @@ class Workflow(Generic[Input_contra, Result_co]):
         try:
             parsed(workflow, keys.INPUT, self._input_type, stored)
         except NotParsed as refused:
+            reason = "it needs one, and none was given" if value is None else refused.reason
             raise Misconfigured(
-                f"workflow {workflow!r} cannot be started with this input: {refused.reason}"
+                f"workflow {workflow!r} cannot be started with this input: {reason}"
             ) from None
 
     @overload
