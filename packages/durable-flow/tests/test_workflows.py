@@ -6,6 +6,7 @@ import subprocess
 import sys
 from dataclasses import dataclass
 from datetime import date, timedelta
+from functools import partial, wraps
 from pathlib import Path
 from uuid import UUID
 
@@ -122,6 +123,38 @@ async def test_a_client_answers_signals_sends_and_asks_by_key():
 
 async def test_crash_everywhere_returns_the_typed_result():
     assert (await crash_everywhere(renamed, {"delay": 2}, value=CART)).value == RECEIPT
+
+
+async def ship(days: int, run: Run, cart: Cart) -> Receipt:
+    return Receipt(cart.day + timedelta(days=days))
+
+
+@wraps(ship)
+def logged_ship(*args):
+    return ship(*args)
+
+
+class Shipper:
+    async def __call__(self, run: Run, cart: Cart) -> Receipt:
+        return await ship(2, run, cart)
+
+
+class BlockingShipper:
+    def __call__(self, run: BlockingRun, cart: Cart) -> Receipt:
+        return run.call(Shipper(), cart)
+
+
+@pytest.mark.parametrize(
+    "function", [partial(ship, 2), partial(logged_ship, 2), Shipper(), BlockingShipper()]
+)
+async def test_a_partial_or_a_callable_object_keeps_its_types(function):
+    store = MemoryDurable()
+    shipping = workflow(name="shipping")(function)
+    with pytest.raises(Misconfigured, match="cannot be started with this input"):
+        await shipping.start(store, 1, "no cart")
+    await shipping.start(store, 1, CART)
+    await Worker(store).settle(shipping)
+    assert await shipping.result(store, 1) == Finished(RECEIPT)
 
 
 def generator(run):

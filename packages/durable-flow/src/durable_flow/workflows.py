@@ -81,7 +81,8 @@ class Workflow(Generic[Input_contra, Result_co]):
     def __init__(self, function: Callable[..., object], name: str | None = None) -> None:
         self._parameter = _input_parameter(function)
         self._function = function
-        layers = (function, inspect.unwrap(function))
+        layers = _layers_of(function)
+        self._annotated = layers[-1]
         self._is_async = any(map(inspect.iscoroutinefunction, layers))
         update_wrapper(self, function, updated=())
         self.__name__ = _check_name(getattr(function, "__name__", "") if name is None else name)
@@ -145,7 +146,7 @@ class Workflow(Generic[Input_contra, Result_co]):
 
     def _annotation(self, parameter: str) -> object:
         try:
-            return annotation_of(inspect.unwrap(self._function), parameter)
+            return annotation_of(self._annotated, parameter)
         except KeyError:
             return object
         except NameError as unknown:
@@ -333,6 +334,17 @@ class Workflow(Generic[Input_contra, Result_co]):
     async def status(self, store: Catalog, key: Key, /) -> Listed | None:
         """Returns the workflow's state, and what it waits for. See `durable_core.status`."""
         return await client.status(store, self.id(key))
+
+
+def _layers_of(function: Callable[..., object]) -> list[object]:
+    """Returns a callable and what it calls in turn, down to the function with the annotations."""
+    unwrapped = inspect.unwrap(function)
+    if unwrapped is not function:
+        return [function, *_layers_of(unwrapped)]
+    if isinstance(function, partial):
+        return [function, *_layers_of(function.func)]
+    call = type(function).__call__
+    return [function, *_layers_of(call)] if inspect.isfunction(call) else [function]
 
 
 def _input_parameter(function: Callable[..., object]) -> inspect.Parameter | None:
