@@ -195,6 +195,7 @@ def _guarded(session: Session, name: str) -> Generator[None]:
     refusals: list[Misconfigured] = []
     begin = session.begin
     own_connection = session.connection()
+    own_transaction = session.get_transaction()
 
     def refuse(what: str) -> Never:
         refusals.append(Misconfigured(f"{name} is undone, because it {what}"))
@@ -217,11 +218,14 @@ def _guarded(session: Session, name: str) -> Generator[None]:
 
     guards = {"commit": refuse_end, "rollback": refuse_end, "close": refuse_end}
     vars(session).update(guards, begin=begin_savepoint)
+    # If the store refused this commit, the pool would get its connection back without a rollback.
+    vars(own_transaction)["commit"] = refuse_end
     event.listen(session, "after_begin", check_connection)
     try:
         yield
     finally:
         event.remove(session, "after_begin", check_connection)
+        del vars(own_transaction)["commit"]
         for method in (*guards, "begin"):
             del vars(session)[method]
     if refusals:

@@ -216,6 +216,7 @@ MISTAKES = {
     "rollback": (lambda session: session.rollback(), "tried to end its transaction"),
     "SQL commit": (lambda session: session.execute(sa.text("COMMIT")), "tried to end its"),
     "connection commit": (lambda session: session.connection().commit(), "tried to end its"),
+    "transaction commit": (lambda session: session.get_transaction().commit(), "tried to end its"),
     "begin": (lambda session: session.begin(), "use begin_nested()"),
     "second database": (uses_another_database, "used a second database"),
 }
@@ -232,6 +233,25 @@ async def test_wrong_use_commits_nothing(database, mistake):
 
     failed = await database.ending(database.step(insert))
     assert database.rows() == []
+    assert advice in failed.reason
+
+
+@pytest.mark.parametrize("url", ["pysqlite"], indirect=True)
+@pytest.mark.parametrize("mistake", MISTAKES)
+async def test_wrong_use_leaves_no_transaction_in_the_pool(database, mistake):
+    make_mistake, advice = MISTAKES[mistake]
+    engine = sa.create_engine(database.url)
+
+    @transactional(sessionmaker(engine))
+    def insert(session) -> None:
+        add_row(session)
+        session.flush()
+        make_mistake(session)
+
+    failed = await database.ending(insert)
+    with engine.connect() as connection:
+        assert not connection.connection.driver_connection.in_transaction
+    engine.dispose()
     assert advice in failed.reason
 
 
