@@ -100,6 +100,8 @@ class Transactional(TransactionalStep, Generic[P, R]):
         self, sessions: Callable[[], Session | AsyncSession], function: Callable[..., R]
     ) -> None:
         super().__init__(function)
+        if inspect.iscoroutinefunction(inspect.unwrap(function)):  # beneath a plain decorator
+            self.blocks = False
         self.function: Callable[..., R] = function
         self._sessions = sessions
 

@@ -269,6 +269,19 @@ async def test_function_and_session_must_be_of_one_kind(database):
     assert "sessionmaker" in failed.reason
 
 
+@pytest.mark.parametrize("url", ["aiosqlite"], indirect=True)
+async def test_an_async_function_may_have_a_plain_decorator(database):
+    async def insert(session) -> None:
+        add_row(session)
+
+    @functools.wraps(insert)
+    def logged(session):
+        return insert(session)
+
+    assert await database.ending(transactional(database.sessions())(logged)) == Finished(None)
+    assert len(database.rows()) == 1
+
+
 @pytest.mark.parametrize("url", ["psycopg"], indirect=True)
 async def test_a_session_in_an_outer_transaction_is_refused(database):
     with database.observer.begin() as outer:
