@@ -181,3 +181,26 @@ async def test_a_message_that_looks_like_an_envelope_stays_as_it_is():
     await send(shop.store, "w", message)
     await shop.settle(body)
     assert await shop.result("w") == Finished(message)
+
+
+@pytest.mark.parametrize("is_cancelled", [False, True])
+async def test_the_first_message_with_start_is_kept_as_a_plain_run_ends(is_cancelled, monkeypatch):
+    """RUN-SEND-UNREAD: the run was not started by a message, and has not read its inbox."""
+    shop = Shop()
+    finish = shop.store.finish
+
+    async def finish_after_a_message(turn, value, *, seen=None):
+        await send(shop.store, "actor", "late", start=2, once="late")
+        return await finish(turn, value, seen=seen)
+
+    async def actor(run: Run):
+        if await run.input(int) == 1:
+            return await run.step("note", shop.note, "first run")
+        return [entry.value for entry in await run.receive("read", str, after=None)]
+
+    monkeypatch.setattr(shop.store, "finish", finish_after_a_message)
+    await start(shop.store, "actor", 1)
+    if is_cancelled:
+        await cancel(shop.store, "actor")
+    await shop.settle(actor)
+    assert await shop.result("actor") == Finished(["late"])

@@ -73,17 +73,32 @@ class Finalizer(Generic[E]):
             return await self._finish_or_run_again(finish, records)
         if finish.has_unread:
             self._log_unread()
+            # without another check, or a steady sender would keep the workflow from ending
             finish = replace(finish, seen=None, has_unread=False)
-        if not self._parent.is_waiting and not records.children():
+            await self._end_family_if_any(finish, records)
             return finish
-        if finish.seen is not None and self._pass is not None:
-            await records.refresh()
-            if records.entries(finish.seen or None):
-                raise Unread(self._workflow)
-            # should this worker die now, the next pass reads no more than this one
+        await self._end_family_if_any(finish, records)
+        if finish.seen is None and self._can_start_by_message:
+            # a message with `start=` may have come since the records were loaded [RUN-SEND-UNREAD]
+            return replace(finish, seen=_last_entry(records))
+        return finish
+
+    @property
+    def _can_start_by_message(self) -> bool:
+        # `isinstance` with a protocol is too slow for every turn
+        return hasattr(self._settings.durable, "deliver_or_start")
+
+    async def _end_family_if_any(self, finish: Finish, records: Records[E]) -> None:
+        if not self._parent.is_waiting and not records.children():
+            return
+        if self._pass is not None:
+            if finish.seen is not None:
+                await records.refresh()
+                if records.entries(finish.seen or None):
+                    raise Unread(self._workflow)
+            # should this pass be repeated, the next one reads no more than this one
             await self._pass.record_empty_reads()
         await self._end_family(finish, records)
-        return finish
 
     async def _end_family(self, finish: Finish, records: Records[E]) -> None:
         reason = "the workflow that started it has ended"
@@ -109,8 +124,7 @@ class Finalizer(Generic[E]):
         if unread:
             self._log_unread()
         if following is None:
-            inbox = (key for key in records if key.startswith(INBOX))
-            return replace(finish, seen=max(inbox, default=""), has_unread=False)
+            return replace(finish, seen=_last_entry(records), has_unread=False)
         if CANCEL in records and CANCELLED not in records:  # or the next run would be cancelled
             await records.note(CANCELLED, None)
         after = (
@@ -183,3 +197,8 @@ class Finalizer(Generic[E]):
                 self._workflow,
                 type(error).__name__,
             )
+
+
+def _last_entry(records: Records[E]) -> str:
+    """Returns the key of the last message or signal that the records have, or an empty text."""
+    return max((key for key in records if key.startswith(INBOX)), default="")
