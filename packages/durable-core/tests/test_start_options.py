@@ -143,6 +143,25 @@ async def test_a_child_has_the_priority_of_its_parent():
     assert shop.log[:3] == ["urgent 2", "urgent 1", "urgent 0"]
 
 
+async def test_a_repeated_start_moves_a_queued_workflow_ahead():
+    """RUN-START-OPTIONS: but it ends no delay, and wakes nothing that has finished."""
+    shop = Shop()
+
+    async def body(run: Run):
+        await run.step("note", shop.note, run.workflow)
+
+    await start(shop.store, "delayed", delay=HOUR)
+    for workflow in "abc":
+        await start(shop.store, workflow)
+        shop.clock.advance(10 * SECOND)
+    for workflow in "c", "delayed":
+        assert (await start(shop.store, workflow, ahead=HOUR)).first
+    await shop.settle(body, limit=1)
+    assert shop.log == ["c", "a", "b"]
+    await start(shop.store, "c", ahead=HOUR)
+    assert await shop.store.sweep(shop.clock.now() + HOUR) == 3
+
+
 @pytest.mark.parametrize(
     ("options", "named"),
     [

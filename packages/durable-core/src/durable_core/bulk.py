@@ -31,7 +31,8 @@ async def start_many(
 ) -> list[Recorded]:
     """Starts many workflows, with far fewer commits than a loop around `start`.
 
-    They are not one transaction. If the call is interrupted, repeat it.
+    They are not one transaction. If the call is interrupted, repeat it. To move a workflow that
+    exists ahead, use `start`.
 
     Args:
         client: A store, or a client from `joined`.

@@ -55,6 +55,7 @@ from durable_core.contract import (
     Published,
     Recorded,
     Reviver,
+    Starter,
     T,
 )
 from durable_core.deprecation import accepts_former_name, current_store, former_names
@@ -88,7 +89,8 @@ async def start(
     """Starts a workflow, which reads `value` with `run.input`.
 
     Starting the same id again with the same input changes nothing, so the call is safe to repeat.
-    The workflow keeps the options of its first start.
+    The workflow keeps the options of its first start. A repeat with `ahead` and no `delay` moves a
+    workflow that waits in the queue ahead, once.
 
     Args:
         client: A store, or a client from `joined`.
@@ -118,8 +120,22 @@ async def start(
         written = await current_store(client).arrive(workflow, keys.INPUT, value, ahead=ahead)
     else:
         options = StartOptions(ahead=ahead, delay=delay, deadline=deadline, queue=queue, tags=tags)
-        (written,) = await write_starts(client, [describe_start(workflow, value, options)], options)
+        described = describe_start(workflow, value, options)
+        must_move = bool(ahead) and delay is None and await _may_be_queued(client, workflow)
+        (written,) = await write_starts(client, [described], options)
+        if must_move:
+            await client.arrive(workflow, keys.INPUT, value, ahead=ahead)
     return compare_input(client, workflow, value, written)
+
+
+async def _may_be_queued(client: Client, workflow: str) -> bool:
+    """Returns whether a workflow may wait in a queue, where `start_many` leaves it. [STA-ONCE]"""
+    if not isinstance(client, Starter):  # its starts are `arrive`, which moves the workflow
+        return False
+    if not isinstance(client, Catalog):  # a joined client cannot read
+        return True
+    listed = await status(client, workflow)
+    return listed is not None and listed.state in ("due", "retrying")
 
 
 async def answer(client: Client, workflow: str, key: str, value: object, /) -> Recorded:

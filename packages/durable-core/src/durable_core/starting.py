@@ -1,7 +1,8 @@
 """The options of a start, and the record in which a workflow keeps them.
 
 [RUN-START-OPTIONS] A workflow keeps the options of its first start, also across `Again`. Invalid
-    ones, and those that the store cannot honour, are refused before anything is written.
+    ones, and those that the store cannot honour, are refused before anything is written. A
+    repeated `start` with `ahead` moves a workflow that waits in the queue, and ends no delay.
 [RUN-START-AHEAD] A child has the priority of its parent.
 """
 
