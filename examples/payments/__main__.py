@@ -9,8 +9,8 @@ import sys
 import tempfile
 from pathlib import Path
 
-from examples.payments.batch import WORKERS, Batch, ran
-from examples.payments.report import reported, shown
+from examples.payments.batch import Batch, ran
+from examples.payments.report import announce, reported, shown
 from examples.payments.stock import SCHEMES
 
 
@@ -34,12 +34,15 @@ def main(arguments: list[str]) -> int:
         parser.error(
             f"there is a stock for {', '.join(SCHEMES)} so far, and none for {options.store}"
         )
-    with tempfile.TemporaryDirectory(prefix="payments-") as room:
-        # A file of ours stays, so that one can look at it afterwards.
-        store = options.store or f"sqlite:///{Path(tempfile.mkdtemp(prefix='shop-'), 'shop.db')}"
-        batch = Batch(store, Path(room, "gateway.db"), options.orders, options.seed)
-        print(f"{batch.orders} orders, {WORKERS} workers, seed {batch.seed}")
-        print(f"See them, now or later: uv run durable console {store}", flush=True)
+    # The log and a store of ours stay, so that one can look at them afterwards.
+    kept = Path(tempfile.mkdtemp(prefix="shop-"))
+    store = options.store or f"sqlite:///{kept / 'shop.db'}"
+    with (
+        tempfile.TemporaryDirectory(prefix="payments-") as room,
+        (kept / "shop.log").open("ab") as log,
+    ):
+        batch = Batch(store, Path(room, "gateway.db"), options.orders, options.seed, log)
+        announce(batch)
         try:
             return 0 if reported(asyncio.run(ran(batch, shown(batch)))) else 1
         except KeyboardInterrupt:

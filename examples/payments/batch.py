@@ -11,7 +11,7 @@ from datetime import timedelta
 from functools import partial
 from pathlib import Path
 from random import Random
-from typing import Final
+from typing import BinaryIO, Final
 
 import durable_core
 from durable_core import Durable, Failed, Finished, result, start
@@ -39,13 +39,14 @@ CLOSED: Final = timedelta(seconds=10)
 class Batch:
     """What to do: so many orders on the store at a URL, with the gateway's ledger in a file.
 
-    The seed names the batch.
+    The seed names the batch. The standard error of all its processes goes to `log`.
     """
 
     store: str
     ledger: Path
     orders: int
     seed: int
+    log: BinaryIO
 
     @property
     def name(self) -> str:
@@ -71,11 +72,15 @@ async def ran(batch: Batch, progress: Callable[[dict[str, str], Fleet], object])
     began = time.monotonic()
     plans = planned(batch.name, batch.orders, batch.seed)
     async with (
-        program("examples.payments.gateway", str(batch.ledger), str(batch.seed)) as gateway,
+        program(
+            "examples.payments.gateway", str(batch.ledger), str(batch.seed), log=batch.log
+        ) as gateway,
         durable_core.open(batch.store, **options(batch.store)) as durable,
     ):
         port = await line_of(gateway)
-        async with fleet(WORKERS, "--store", batch.store, "--gateway", port) as workers:
+        async with fleet(
+            WORKERS, "--store", batch.store, "--gateway", port, log=batch.log
+        ) as workers:
             await opened(durable, Bank(int(port)), batch.name, plans)
             outcomes = await settled(durable, batch, plans, workers, progress)
             books = await closed(durable, batch, plans, outcomes)
@@ -105,7 +110,10 @@ async def settled(
     some and kill workers.
     """
     arguments = (batch.store, batch.name, str(batch.orders), str(batch.seed))
-    async with program("examples.payments.approver", *arguments), asyncio.TaskGroup() as group:
+    async with (
+        program("examples.payments.approver", *arguments, log=batch.log),
+        asyncio.TaskGroup() as group,
+    ):
         killing = group.create_task(workers.kill(Random(batch.seed), KILLS))
         for plan in plans:
             await insisted(partial(start, durable, plan.order.id, plan.order.stored()))

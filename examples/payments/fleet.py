@@ -13,7 +13,7 @@ from collections.abc import AsyncGenerator, Sequence
 from contextlib import asynccontextmanager
 from random import Random
 from signal import SIGTERM
-from typing import Final
+from typing import BinaryIO, Final
 
 KILLED: Final = -9
 GRACE: Final = 10.0
@@ -24,10 +24,12 @@ dozen.
 
 
 @asynccontextmanager
-async def program(module: str, *arguments: str) -> AsyncGenerator[Process, None]:
-    """Run a module as a process, and end it."""
+async def program(
+    module: str, *arguments: str, log: BinaryIO | None = None
+) -> AsyncGenerator[Process, None]:
+    """Run a module as a process, and end it. Its standard error goes to `log`, if there is one."""
     process = await asyncio.create_subprocess_exec(
-        sys.executable, "-m", module, *arguments, stdout=PIPE
+        sys.executable, "-m", module, *arguments, stdout=PIPE, stderr=log
     )
     try:
         yield process
@@ -64,17 +66,20 @@ async def line_of(process: Process) -> str:
 class Fleet:
     """Workers. `events` counts what they say: a word a line."""
 
-    def __init__(self, arguments: Sequence[str]) -> None:
+    def __init__(self, arguments: Sequence[str], log: BinaryIO) -> None:
         self.kills = 0
         self.events: Counter[str] = Counter()
         self._arguments = arguments
+        self._log = log
         self._at_work: list[Process] = []
         self._heard = asyncio.Event()
 
     async def keep(self) -> None:
         """Keep one worker running, until cancelled: start the next one when it is killed."""
         while True:
-            async with program("examples.payments.worker", *self._arguments) as process:
+            async with program(
+                "examples.payments.worker", *self._arguments, log=self._log
+            ) as process:
                 word = await line_of(process)
                 if word:
                     self._at_work.append(process)
@@ -83,7 +88,9 @@ class Fleet:
                     self._heard.set()
                     word = await line_of(process)
                 if await process.wait() != KILLED:
-                    raise RuntimeError(f"a worker ended by itself, with {process.returncode}")
+                    raise RuntimeError(
+                        f"a worker ended by itself, with {process.returncode}: see {self._log.name}"
+                    )
 
     async def kill(self, chance: Random, limit: int) -> None:
         """Kill workers with SIGKILL: nothing that they could notice or clean up after.
@@ -107,10 +114,10 @@ class Fleet:
 
 
 @asynccontextmanager
-async def fleet(size: int, *arguments: str) -> AsyncGenerator[Fleet, None]:
+async def fleet(size: int, *arguments: str, log: BinaryIO) -> AsyncGenerator[Fleet, None]:
     """Keep so many workers running, and let them finish what they are doing at the end."""
     async with asyncio.TaskGroup() as group:
-        workers = Fleet(arguments)
+        workers = Fleet(arguments, log)
         keepers = [group.create_task(workers.keep()) for _ in range(size)]
         try:
             yield workers

@@ -23,6 +23,8 @@ def test_the_example_runs_and_its_books_balance(store: str) -> None:
     ran = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
     assert ran.returncode == 0, ran.stdout + ran.stderr
     assert ran.stdout.endswith("The books balance.\n")
+    assert "Traceback" not in ran.stderr
+    assert "shop.log" in ran.stdout
     again = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
     assert again.returncode == 1
     assert "take another seed" in again.stderr
