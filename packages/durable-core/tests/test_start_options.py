@@ -203,6 +203,8 @@ async def test_a_store_without_the_protocols_says_so():
         await send(old, "w", 1, start=None)
     with pytest.raises(Misconfigured, match="tags"):
         await workflows(old, tags={"a": 1})
+    with pytest.raises(Misconfigured, match="Catalog"):
+        await workflows(shop.store.checkpointer)
     await start(old, "a", ahead=HOUR)
     await start_many(old, [("b", 1)])
     assert [listed.workflow for listed in await workflows(old)] == ["a", "b"]

@@ -13,7 +13,7 @@ from durable_core._store_calls import plain_form_in
 from durable_core._values.classes import is_sequence
 from durable_core.contract import Catalog, Client, Durable, Listed, Recorded, State
 from durable_core.deprecation import current_store
-from durable_core.errors import shortened
+from durable_core.errors import Misconfigured, shortened
 from durable_core.sealing import Sealer
 from durable_core.starting import StartOptions, describe_start
 from durable_core.tagging import TagValue, tags_as_text, tags_in
@@ -104,7 +104,7 @@ async def workflows(
         limit: The size of a page.
 
     Raises:
-        Misconfigured: `tags` or `contains` is given, and the store has no tags.
+        Misconfigured: The store has no catalog, or has no tags and `tags` or `contains` is given.
 
     Example:
         ```python
@@ -116,6 +116,11 @@ async def workflows(
     if texts or contains != "":
         page = await tags_in(store).workflows(
             prefix=prefix, state=state, after=after, limit=limit, tags=texts, contains=contains
+        )
+    elif not hasattr(store, "workflows"):
+        raise Misconfigured(
+            f"{type(store).__name__} cannot list workflows: that needs a store with the protocol "
+            "durable_core.contract.Catalog"
         )
     else:
         catalog = current_store(store)
