@@ -23,7 +23,8 @@ P = ParamSpec("P")
 R = TypeVar("R")
 
 _WRITE = re.compile(
-    r"\s*(WITH\b.*\W)?(INSERT|(?<!FOR )UPDATE|DELETE|MERGE|REPLACE|TRUNCATE|CREATE|ALTER|DROP)\s",
+    r"(\s|--[^\n]*|/\*.*?\*/)*+"  # tracing tools put a comment first
+    r"(WITH\b.*\W)?(INSERT|(?<!FOR )UPDATE|DELETE|MERGE|REPLACE|TRUNCATE|CREATE|ALTER|DROP)\s",
     re.IGNORECASE | re.DOTALL,
 )
 _is_in_step: ContextVar[bool] = ContextVar("durable_atomic_step", default=False)

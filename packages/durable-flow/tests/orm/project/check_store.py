@@ -5,7 +5,7 @@ import logging
 import pytest
 from asgiref.sync import async_to_sync
 from django.core.management import call_command
-from django.db import IntegrityError, connection, transaction
+from django.db import IntegrityError, connection, connections, transaction
 from django.test import Client
 from ledger.models import Entry
 from ledger.workflows import book, write
@@ -98,12 +98,18 @@ def hides_an_error():
         Entry.objects.create(text="a")
 
 
+def writes_elsewhere_after_comments():
+    with connections["other"].cursor() as cursor:
+        cursor.execute(f"/* a */ -- b\nDELETE FROM {Entry._meta.db_table}")
+
+
 MISTAKES = {
     "commit": (transaction.commit, "tried to end its transaction"),
     "SQL commit": (lambda: connection.cursor().execute("COMMIT"), "tried to end its transaction"),
     "set_rollback": (lambda: transaction.set_rollback(True), "tried to end its transaction"),
     "hidden error": (hides_an_error, "catch errors around"),
     "other alias": (lambda: Entry.objects.using("other").create(), "the database 'other'"),
+    "other alias after comments": (writes_elsewhere_after_comments, "the database 'other'"),
 }
 
 
