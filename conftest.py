@@ -4,6 +4,7 @@ every time.
 
 import gc
 import os
+import re
 import shutil
 import signal
 import sys
@@ -53,6 +54,9 @@ SLOW = [
         "examples/tests/test_agent.py",
     )
 ]
+
+# Random programs and histories run by default on SQLite, and are slow on the other stores.
+RANDOM_CASES = re.compile(r"_in_turn_are_as_the_reference_has_them$|_histories_of_\w+_explained$")
 
 # Each process that runs cases of a store starts a server for them: so a few processes share them.
 # The largest shares begin.
@@ -140,6 +144,13 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     if hasattr(config, "workerinput"):
         items.sort(key=lambda item: item.path)
     for item in items:
+        is_of_other_store = item.path.name in (
+            "test_memory.py",
+            "test_postgres.py",
+            "test_redis.py",
+        )
+        if is_of_other_store and RANDOM_CASES.search(item.name):
+            item.add_marker(pytest.mark.slow)
         if " at 0x" in item.nodeid:
             raise pytest.UsageError(
                 f"{item.nodeid}: an address in memory is no name; leave out `ids`, or give names"

@@ -361,7 +361,9 @@ class Telemetry:
         if blocked > _LONG:
             return Health(False, f"the event loop has been blocked for {blocked:.0f} s")
         if self._store_lost is not None and now - self._store_lost > _LONG:
-            return Health(False, f"the store has been unavailable for {now - self._store_lost:.0f} s")
+            return Health(
+                False, f"the store has been unavailable for {now - self._store_lost:.0f} s"
+            )
         is_idle = not self._passes and now - self._last_progress > _LONG
         if self._oldest_wait > _LONG and is_idle:
             overdue = f"a workflow has been due for {self._oldest_wait:.0f} s"

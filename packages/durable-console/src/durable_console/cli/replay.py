@@ -44,9 +44,7 @@ class Functions:
     "--finished", is_flag=True, help="Also check finished workflows, and compare their results."
 )
 @click.option("--limit", type=click.IntRange(1), help="Check at most this many workflows.")
-@click.option(
-    "--json", "as_json", is_flag=True, help="Print one JSON object per checked workflow."
-)
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object per checked workflow.")
 @with_store
 async def replay(
     store: Store, code: str, prefix: str, finished: bool, limit: int | None, as_json: bool

@@ -19,7 +19,10 @@ _LOCAL = ("127.0.0.1", "localhost", "::1")
 @click.argument("address", metavar="[URL]", required=False)
 @click.option("--write", is_flag=True, help="Allow changes, and log each of them.")
 @click.option(
-    "--host", default="127.0.0.1", show_default=True, help="Other hosts than this machine need the printed token."
+    "--host",
+    default="127.0.0.1",
+    show_default=True,
+    help="Other hosts than this machine need the printed token.",
 )
 @click.option("--port", default=8090, show_default=True, help="0 chooses a free port.")
 @click.option("--open", "opens", is_flag=True, help="Open it in the browser.")
