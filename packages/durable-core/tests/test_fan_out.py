@@ -89,6 +89,18 @@ async def test_a_failed_child_stops_no_other_and_is_revived_with_its_parent(most
     assert sorted(shop.log) == list(range(7))
 
 
+async def test_a_text_is_not_taken_for_a_list_of_items():
+    shop = Squares()
+
+    async def parent(run):
+        return await run.children("squares", "square", "123", returns=int)
+
+    await start(shop.store, "parent")
+    await shop.settle({"parent": parent}, HOUR)
+    assert "pass a list" in (await shop.result("parent")).reason
+    assert await workflows(shop.store, prefix="square/") == []
+
+
 async def test_failures_can_be_returned(most):
     shop = Squares(return_failures=True)
     shop.bad = {1, 4}

@@ -56,7 +56,7 @@ class Topic:
         self._name = name
         self._topics = topics
         self._users = 0
-        self.notifications = 0
+        self.notifications: int = 0
         self.sleepers: set[asyncio.Future[None]] = set()
 
     def __enter__(self) -> Self:

@@ -77,7 +77,8 @@ class Database:
         *,
         writes: bool = False,
     ) -> None:
-        self.path, self._store_file = store_file.path, store_file
+        self.path: str = store_file.path
+        self._store_file = store_file
         self._synchronous, self._patience, self._create = synchronous, patience, create
         self._clock, self._alive, self._writes = clock, Alive(store_file.path), writes
         self._tx: Tx | None = None

@@ -46,6 +46,8 @@ class Alive:
     empty where nothing can be proven: then a claim ends with its lease.
     """
 
+    name: str
+
     def __init__(self, path: str) -> None:
         self._path = path
         self._descriptor: int | None = None

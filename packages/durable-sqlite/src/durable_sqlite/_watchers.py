@@ -90,7 +90,7 @@ class Watchers:
         self._poll_timer: asyncio.TimerHandle | None = None
         self._is_polling = self._is_querying = self._should_query = self._is_closed = False
         self._no_result: _NoResult | None = None
-        self.events = 0  # counts what may have woken a watcher
+        self.events: int = 0  # counts what may have woken a watcher
 
     def __repr__(self) -> str:
         return f"<Watchers of {self._count()} workflows>"

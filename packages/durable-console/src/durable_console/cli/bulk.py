@@ -200,7 +200,7 @@ async def revive(store: Store, workflow: str | None, **options: Unpack[_Selectin
     click.echo(job.summary)
 
 
-retry = copy.copy(revive)
+retry: click.Command = copy.copy(revive)
 retry.name = "retry"
 retry.help = "Another name for `revive`."
 

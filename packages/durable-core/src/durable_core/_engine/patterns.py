@@ -60,6 +60,11 @@ class Patterns(Generic[E_contra]):
                 f"run.children({key!r}, ...) was given a set, which has another order in each "
                 "process: write sorted(items)"
             )
+        if isinstance(items, (str, bytes)):
+            raise Misconfigured(
+                f"run.children({key!r}, ...) was given one text, and would start a child for each "
+                "character: pass a list of items"
+            )
         listed = items_of(self._records, key, items)
         name, returns = resolve_children(key, workflow, listed, returns)
         check_parser(returns)
