@@ -6,6 +6,9 @@ Instants and durations are microseconds.
 import json
 import os
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from durable_core.deprecation import former_names
 
 
 def listed(workflows: Sequence[str]) -> str:
@@ -624,3 +627,7 @@ WHERE key = 'outcome:' AND (at, workflow) > (?, ?) AND at < ?
 ORDER BY at, workflow LIMIT ?
 """
 SWEEP_BUSY = "SELECT 1 FROM workflow_queue WHERE workflow = ?"
+
+
+if not TYPE_CHECKING:  # or type checkers would accept any name
+    __getattr__ = former_names(__name__, "durable_sqlite._compat.statements")

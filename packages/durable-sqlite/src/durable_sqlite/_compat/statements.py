@@ -1,0 +1,22 @@
+"""Statements that `durable_sqlite.sql` had in the last release, and the store does not use."""
+
+PLACES_KEPT = "SELECT count(*), min(until) FROM workflow_place WHERE name = ? AND until > 0"
+NEXT_TURNS = """
+SELECT workflow, due, attempt, lapses, receipt,
+       EXISTS (SELECT 1 FROM workflow_checkpoint AS outcome
+           WHERE outcome.workflow = queue.workflow AND key = 'outcome:'),
+       (SELECT min(seen + alive, until) FROM workflow_claim AS claim
+           WHERE claim.workflow = queue.workflow AND held = 1)
+FROM workflow_queue AS queue WHERE queue = ? AND look <= ? AND reason IS NULL ORDER BY look LIMIT ?
+"""
+RESULT = """
+SELECT (SELECT value FROM workflow_checkpoint WHERE workflow = ? AND key = 'outcome:'),
+       (SELECT max(reason) FROM workflow_queue WHERE workflow = ?)
+"""
+
+FORMER = {
+    "durable_sqlite.sql": {
+        name: (f"{__name__}:{name}", "the methods of the store")
+        for name in ("NEXT_TURNS", "PLACES_KEPT", "RESULT")
+    }
+}
