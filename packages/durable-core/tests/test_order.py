@@ -407,6 +407,30 @@ async def test_a_timer_that_won_stays_the_winner_when_the_clock_goes_back(probe)
     assert done == ["release"]
 
 
+async def test_a_sleep_that_won_before_any_order_stays_over_when_the_clock_goes_back(probe):
+    """RUN-ORDER, RUN-ORDER-OLD: it was over when the second pass came to it, so it returned
+    inline.
+    """
+    winners, quoted = [], asyncio.Event()
+
+    async def body(run):
+        quote = asyncio.create_task(run.step("quote", quoted.wait, returns=object))
+        timer = asyncio.create_task(run.sleep("deadline", HOUR))
+        await asyncio.wait([quote, timer], return_when=asyncio.FIRST_COMPLETED)
+        winners.append("quote" if quote.done() else "timer")
+        quoted.set()
+        await quote
+        await timer
+        await run.awaiting("paid", bool)
+
+    holder = await probe.take()
+    await probe.record(holder, "sleep:deadline", (holder.at - HOUR).isoformat())
+    await probe.advance(body, holder=holder)
+    holder = await probe.take()
+    await probe.advance(body, holder=replace(holder, at=holder.at - 2 * HOUR))
+    assert winners == ["timer", "timer"]
+
+
 async def test_a_transaction_that_ends_late_was_not_cancelled_by_a_timer(probe, caplog):
     """RUN-ORDER-CHANGED: a sibling's failure cancelled it, and the retry runs it."""
     charge, began = Effect(ConnectionError("away"), "charged"), asyncio.Event()

@@ -70,6 +70,7 @@ class OrderLog(Generic[E_contra]):
         self._entries: list[Entry] = []
         self._position = 0
         self._pending: dict[Event, int] = {}  # how often each event is still to come
+        self._inline: set[Event] = set()  # those loaded ones that pass before their call asks
         self._notes = 0  # how many records there are
         self._unsent: list[object] = []
         self._changes = 0  # how many this pass has made
@@ -112,7 +113,8 @@ class OrderLog(Generic[E_contra]):
 
         It is over then, whatever the clock says.
         """
-        return self.ends_sleeps and Event("returned", key) in self._pending
+        event = Event("returned", key)
+        return self.ends_sleeps and (event in self._pending or event in self._inline)
 
     def find(self, event: Event) -> Entry | None:
         """Returns the next occurrence of an event, if it is still to come."""
@@ -272,6 +274,7 @@ class OrderLog(Generic[E_contra]):
                     workflow, key, shortened(stored), "it is no record of the order of calls"
                 ) from None
         self._pending = dict(Counter(entry.event for entry in self._entries))
+        self._inline = {entry.event for entry in self._entries if entry.is_inline}
 
     def _apply(self, change: object) -> None:
         index = len(self._entries)
