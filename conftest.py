@@ -55,8 +55,9 @@ SLOW = [
     )
 ]
 
-# Random programs and histories run by default on SQLite, and are slow on the other stores.
-RANDOM_CASES = re.compile(r"_in_turn_are_as_the_reference_has_them$|_histories_of_\w+_explained$")
+# Random programs, histories, deep queues and cases with several processes run by default on
+# SQLite, and are slow on the other stores.
+LONG_CASES = re.compile(r"_as_the_reference_has_them$|_histories_of_|process|_DEEP_|_OLDEST_")
 
 # Each process that runs cases of a store starts a server for them: so a few processes share them.
 # The largest shares begin.
@@ -149,7 +150,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
             "test_postgres.py",
             "test_redis.py",
         )
-        if is_of_other_store and RANDOM_CASES.search(item.name):
+        if is_of_other_store and LONG_CASES.search(item.name):
             item.add_marker(pytest.mark.slow)
         if " at 0x" in item.nodeid:
             raise pytest.UsageError(

@@ -45,9 +45,9 @@ def started() -> Iterator[Started]:
         yield Started(exits)
 
 
-@pytest.fixture(  # Postgres, the slowest, has the contract suite in the default run
+@pytest.fixture(  # the servers have the contract suite in the default run
     params=[
-        pytest.param(name, marks=[pytest.mark.slow] if name == "postgres" else [])
+        pytest.param(name, marks=[pytest.mark.slow] if name in ("postgres", "redis") else [])
         for name in HARNESSES
     ]
 )

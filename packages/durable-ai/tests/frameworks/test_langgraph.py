@@ -68,6 +68,7 @@ def jokes() -> StateGraph[Jokes]:
     return builder
 
 
+@pytest.mark.slow
 async def test_nodes_at_the_same_time_and_questions_survive_every_crash() -> None:
     """Each node runs once for each answer; the names are pinned here for good."""
     graph = jokes().compile(name="jokes")

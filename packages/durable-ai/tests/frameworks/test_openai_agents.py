@@ -149,6 +149,7 @@ async def answered(run: Run) -> str:
     return str((await Runner.run(support, await run.input(str))).final_output)
 
 
+@pytest.mark.slow
 async def test_an_agent_with_parallel_tools_and_an_approval_survives_every_crash() -> None:
     """Each model call and each tool call happens once, wherever the process dies; the names are
     pinned here for good.

@@ -83,6 +83,7 @@ def support() -> Agent[None, str]:
     return agent
 
 
+@pytest.mark.slow
 async def test_an_agent_with_parallel_tools_and_an_approval_survives_every_crash() -> None:
     """Each model call and each tool call happens once, wherever the process dies; the names are
     pinned here for good.
