@@ -231,11 +231,22 @@ class SqliteDurable(ClientHalf, Opened):
 
         if self._retention is None:
             return await self._take(taking, wait)
+        was_open = not self._connection.is_closed
+        try:
+            return await self._take_between_expiries(self._retention, taking, wait)
+        except Misconfigured:
+            if was_open and self._connection.is_closed:  # closing ends a wait without an error
+                return []
+            raise
+
+    async def _take_between_expiries(
+        self, retention: Retention, taking: _turns.Taking, wait: timedelta
+    ) -> list[Turn]:
         deadline = time.monotonic() + wait.total_seconds()
         while True:
-            until = min(deadline, await self._retention.expire())
+            until = min(deadline, await retention.expire())
             turns = await self._take(taking, timedelta(seconds=max(until - time.monotonic(), 0)))
-            if turns or time.monotonic() >= deadline or self._connection.is_closed:
+            if turns or time.monotonic() >= deadline:
                 return turns
 
     async def _take(self, taking: _turns.Taking, wait: timedelta) -> list[Turn]:
