@@ -61,7 +61,7 @@ def durable(tmp_path, monkeypatch):
         (["replayed_shop:current", "--finished"], 0, "3 replayed, 0 incompatible"),
         (["replayed_shop:broken"], 1, "order/10: it makes the call 'charge card'"),
         (["replayed_shop:renamed", "order/1"], 1, "1 replayed, 1 incompatible"),
-        (["replayed_shop:changed", "--finished"], 1, "order/done: it returns something else"),
+        (["replayed_shop:changed", "--finished"], 1, "order/done: it returns a different result"),
         (["replayed_shop:order", "--limit", "1"], 0, "there are more"),
         (["replayed_shop:renamed"], 1, "nothing was checked"),
         (["replayed_shop:order", "ordre/"], 1, "no workflow whose id begins with ordre/"),

@@ -108,7 +108,7 @@ async def test_a_step_cannot_be_both_cancellable_and_at_most_once():
 
     await start(shop.store, "w")
     await shop.settle(body)
-    assert "Leave one of them out" in (await shop.result("w")).reason
+    assert "Remove one of the two options" in (await shop.result("w")).reason
 
 
 @pytest.mark.parametrize("blocks", [False, True])
@@ -203,7 +203,7 @@ async def test_a_workflow_cannot_take_a_checkpoint_itself():
     shop = Shop()
     await start(shop.store, "w")
     await shop.settle(body)
-    assert "function of a step" in (await shop.result("w")).reason
+    assert "only for step functions" in (await shop.result("w")).reason
 
 
 async def test_all_cancellable_steps_stop_beside_other_branches():

@@ -258,7 +258,7 @@ async def test_a_signal_wins_against_a_timeout_that_is_not_recorded_yet(world):
 async def test_a_message_cannot_pose_as_a_signal(world):
     """RUN-SIGNAL: `send` often carries what a user typed."""
     await start(world.store, "w")
-    with pytest.raises(NotEncodable, match="kept for signals"):
+    with pytest.raises(NotEncodable, match="reserved for signals"):
         await send(world.store, "w", {"durable:signal": "approved", "value": True, "has_id": False})
 
 

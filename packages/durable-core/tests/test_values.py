@@ -284,7 +284,7 @@ def test_many_notes_take_little_room():
 
 
 def test_damaged_notes_are_an_error_and_other_white_space_is_none():
-    with pytest.raises(ValueError, match="notes that are damaged"):
+    with pytest.raises(ValueError, match="metadata that is corrupt"):
         JsonCodec().decode(JsonCodec().encode(NINE)[:-9])
     assert JsonCodec().decode('"a" \t ') == JsonCodec().decode('"a"\n') == "a"
 
@@ -546,7 +546,7 @@ async def test_an_undeclared_type_keeps_its_plain_form_with_one_warning(
         ]
     (warning,) = caplog.messages
     assert warning.startswith(f"'step' of workflow 'untyped {name}/0'")
-    assert "declare the type in place of Any or object" in warning
+    assert "declare the type instead of Any or object" in warning
 
 
 async def test_a_zone_without_a_name_keeps_its_offset_with_a_warning(caplog):

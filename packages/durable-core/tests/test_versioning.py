@@ -136,7 +136,7 @@ async def test_replay_reports_what_a_change_would_do_and_does_nothing(
     ("change", "said"),
     [
         ({}, "ok"),
-        ({"returned": "sent"}, "returns something else"),
+        ({"returned": "sent"}, "returns a different result"),
         ({"guard": "step"}, "run.patched"),
     ],
 )
@@ -193,4 +193,4 @@ async def test_replay_has_a_time_limit_and_refuses_an_unknown_id(shop):
     replayed = await replay(
         shop.store, "order/1", lambda run: asyncio.sleep(3600), timeout=timedelta(seconds=0.01)
     )
-    assert "did not come to an end" in str(replayed)
+    assert "did not finish" in str(replayed)

@@ -188,7 +188,7 @@ async def test_the_timeout_of_a_blocking_step_is_logged_while_it_blocks(caplog):
 
     await start(store, "report/1")
     settling = asyncio.create_task(Worker(store).settle(report))
-    warning = "report/1: step 'download' has passed its timeout"
+    warning = "report/1: step 'download' has exceeded its timeout"
     while warning not in caplog.text and not settling.done():  # noqa: ASYNC110
         await asyncio.sleep(0.005)
     release.set()

@@ -216,7 +216,7 @@ async def test_a_stuck_schedule_recovers_with_a_valid_call(plan, has_failed):
             ("report", "@daily"),
             {"missed": "all"},
             ValueError,
-            "schedule:report is refused: missed='all' is none of 'each'",
+            "schedule:report is refused: missed='all' must be 'each'",
         ),
         (
             ("report", timedelta(hours=1)),

@@ -69,7 +69,7 @@ def test_the_command_runs_all_targets_until_a_signal(folder, monkeypatch):
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        ("command_flows:order", "which store?"),
+        ("command_flows:order", "no store was given"),
         ("absent.flows", "there is no module 'absent.flows'"),
         ("command_flows.py", "without a path or .py"),
         ("command_flows:odrer", "no attribute 'odrer'; its workflows are: order"),

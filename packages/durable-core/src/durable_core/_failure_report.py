@@ -266,7 +266,7 @@ def log_timer(workflow: str, key: str) -> None:
             "against `run.sleep`"
         )
         log.warning(
-            "%s: %r was cancelled by a timer of asyncio or by something else outside the run, %s",
+            "%s: %r was cancelled by an asyncio timer or by something else outside the run, %s",
             workflow,
             key,
             advice,

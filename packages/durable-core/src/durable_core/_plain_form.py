@@ -56,7 +56,7 @@ def plain(value: object, converted: list[object] | None = None) -> object:
 def _plain(value: object, depth: int, converted: list[object]) -> object:
     if type(value) is str:
         if not value.isascii() and _HALF_CHARACTER.search(value):
-            raise NotEncodable("is text with a lone surrogate")
+            raise NotEncodable("is a string with a lone surrogate")
         return value
     if type(value) is int:
         if abs(value) >= _FIRST_TOO_LONG:
@@ -64,7 +64,7 @@ def _plain(value: object, depth: int, converted: list[object]) -> object:
         return value
     if type(value) is float:
         if not math.isfinite(value):
-            raise NotEncodable(f"is {value}, which JSON does not have")
+            raise NotEncodable(f"is {value}, which JSON cannot represent")
         return value
     if value is None or type(value) is bool:
         return value

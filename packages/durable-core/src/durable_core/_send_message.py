@@ -20,13 +20,13 @@ async def deliver(
     """Adds a message to an inbox, wrapped only if it has to be, and returns its entry."""
     message = envelope.message
     if is_signal(message):
-        reason = "a dict with the key 'durable:signal' or 'durable:signals' is kept for signals"
+        reason = "a dict with the key 'durable:signal' or 'durable:signals' is reserved for signals"
         raise NotEncodable(reason, workflow, keys.INBOX)
     if options.get("deadline") is not None:
         # a run that begins for an unread message would have the deadline of the run before it
         raise TypeError(
-            f"the message to workflow {workflow!r} was given deadline=, which cannot hold for each "
-            "run that messages start: give run.receive() a timeout"
+            f"the message to workflow {workflow!r} was given deadline=, which cannot apply to "
+            "each run that a message starts: give run.receive() a timeout"
         )
     await check_inbox(client, workflow)
     if envelope.start is not NO_START:

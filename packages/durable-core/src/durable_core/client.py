@@ -1,28 +1,30 @@
-"""What an application does with workflows from outside: start, inspect, answer and manage them.
+"""The client API: start, inspect, signal and manage workflows.
 
 [RUN-START] It is `arrive` under the key `input`, for which `run.input` waits; `first` is false when
     the id was started with another one.
-[RUN-CANCEL] From then on no effect and no wait begins, and running calls finish. When no branch can
-    go on, one call raises `Cancelled`. It is the same call on every pass, even if its answer has
-    come since. What the body does then runs as usual. If the body lets the exception through, the
-    workflow ends as cancelled, and `result` says so. If the body returns, the workflow has
-    finished. A running pass checks for a cancellation at its next call, if it has not checked for a
-    twentieth of its liveness window. An `at_most_once` step whose outcome is unknown raises
-    `OutcomeUnknown` instead.
-[RUN-CANCEL-FAILED] A failed workflow is revived to be told, and so are its failed children. A body
-    that fails because a call has failed, or gave what it cannot parse, is told at that call. One
-    that fails otherwise before it is told ends as cancelled without cleanup, which is logged, and
-    its children are cancelled. While the body does not ask for all saved results, it first has five
-    attempts: another version may know more. Only a cleanup that fails leaves a failed workflow.
+[RUN-CANCEL] From then on no step function and no wait begins, and running calls finish. When no
+    branch can proceed, one call raises `Cancelled`. It is the same call on every pass, even if its
+    answer has come since. What the workflow function does next runs as usual. If it lets the
+    exception propagate, the workflow ends as cancelled, and `result` reports that. If it returns,
+    the workflow has finished. A running pass checks for a cancellation at its next call, if it has
+    not checked for a twentieth of its lease duration. An `at_most_once` step whose outcome is
+    unknown raises `OutcomeUnknown` instead.
+[RUN-CANCEL-FAILED] A failed workflow is retried so that it receives the cancellation, and so are
+    its failed children. A workflow function that fails because a call has failed, or returned a
+    value that it cannot parse, receives the cancellation at that call. One that fails in another
+    way before it receives the cancellation ends as cancelled without cleanup, which is logged, and
+    its children are cancelled. If the function does not read all recorded results, it first gets
+    five attempts, because another version of the code may be able to. Only a cleanup that fails
+    leaves a failed workflow.
 [RUN-ANY-QUEUE] `result`, `told` and `revive` agree with `status`, whatever queue the caller's store
     has. With a store that cannot revive in another queue, `revive` raises an error that names the
     queue.
-[RUN-DELETE] A workflow that waits for the result of this one, because it started it, is told:
-    `StepFailed`, with the kind "Deleted". `durable.delete` alone tells nobody.
-[RUN-TOLD] Every entry after that number comes once, in order, no matter why the reader asks again.
-    It ends when the workflow has an outcome or has failed, and everything was read. A workflow that
-    is yet to be started is waited for. If it is deleted after the reader has seen it, or the reader
-    continues after a number, the reading ends within seconds.
+[RUN-DELETE] A workflow that waits for the result of this one, because it started it, receives
+    `StepFailed`, with the kind "Deleted". `durable.delete` alone notifies nobody.
+[RUN-TOLD] Every entry after that number is delivered once, in order, no matter why the reader asks
+    again. It ends when the workflow has an outcome or has failed, and everything was read. A
+    workflow that is yet to be started is waited for. If it is deleted after the reader has seen it,
+    or the reader continues after a number, the reading ends within seconds.
 """
 
 import asyncio
@@ -107,7 +109,7 @@ async def start(
         The stored input. Its `first` is false if the id was started with another input before.
 
     Raises:
-        NotEncodable: The store's codec cannot carry the value.
+        NotEncodable: The store's codec cannot encode the value.
         Misconfigured: `client` is not a store, or does not support an option.
 
     Example:
@@ -155,7 +157,7 @@ async def answer(client: Client, workflow: str, key: str, value: object, /) -> R
     Raises:
         NotAsked: The workflow does not wait under this key, or waits for another type. The error
             says what it waits for. Nothing was changed.
-        NotEncodable: The store's codec cannot carry the value.
+        NotEncodable: The store's codec cannot encode the value.
         Misconfigured: The store cannot know what the workflow waits for.
 
     Example:
@@ -201,7 +203,7 @@ async def signal(
     Raises:
         NotAsked: The workflow is unknown or has finished, or it waits for another type. Nothing was
             changed.
-        NotEncodable: The store's codec cannot carry the value.
+        NotEncodable: The store's codec cannot encode the value.
 
     Example:
         ```python
@@ -247,9 +249,9 @@ async def send(
 
     Raises:
         NotAsked: The workflow has failed or, without `start`, is unknown or has finished.
-        NotEncodable: The store's codec cannot carry the message, or it is a dict with a key that
+        NotEncodable: The store's codec cannot encode the message, or it is a dict with a key that
             marks a signal, such as "durable:signal".
-        TooLarge: The message or the inbox is past a size limit.
+        TooLarge: The message or the inbox exceeds a size limit.
 
     Example:
         ```python
@@ -260,10 +262,10 @@ async def send(
 
 
 async def cancel(client: Client, workflow: str, reason: str = "", /) -> None:
-    """Asks a workflow to end.
+    """Requests the cancellation of a workflow.
 
     Running steps finish, and no new one begins. One call of the workflow then raises `Cancelled`,
-    so that it can clean up. If it lets the exception through, `result` returns a `Failed` whose
+    so that it can clean up. If it lets the exception propagate, `result` returns a `Failed` whose
     `cancelled` is true. This also works on a failed workflow.
 
     Args:
@@ -317,11 +319,11 @@ async def result(
         workflow: The id of the workflow.
         parse: The type of the result, or a function that parses it. By default the result is
             returned in its stored form.
-        wait: How long to wait for the end, at most.
+        wait: The maximum time to wait for the workflow to end.
 
     Returns:
         `Finished` with the result, `Failed` if the workflow failed permanently or was cancelled, or
-        `None` if it has not ended or is unknown. `status` says more about that.
+        `None` if it has not ended or is unknown. `status` has the details.
 
     Raises:
         NotParsed: `parse` refuses the result.
@@ -379,7 +381,7 @@ async def _interpret_outcome(
 ) -> Finished[object] | Failed:
     """Returns what a stored outcome means.
 
-    In data format 1 a body could return what marks a cancellation today.
+    In data format 1 a workflow could return the value that marks a cancellation.
     """
     ended = read_outcome(stored.value)
     if isinstance(ended, Failed):
@@ -598,7 +600,7 @@ def joined(durable: Durable[E], connection: object, /) -> Client:
 
 
 class Store(Durable, Catalog, Protocol):
-    """A store that was opened by its URL: for workflows, and for those who look at them."""
+    """A store that was opened by its URL: it runs workflows and has a catalog of them."""
 
 
 def open(url: str | os.PathLike[str], /, **options: object) -> AbstractAsyncContextManager[Store]:
@@ -636,7 +638,7 @@ def open(url: str | os.PathLike[str], /, **options: object) -> AbstractAsyncCont
         if scheme in urls.STORES:
             what = f"install durable-{urls.STORES[scheme]}"
         else:
-            what = f"the ones we know are {', '.join(urls.STORES)}"
+            what = f"the known schemes are {', '.join(urls.STORES)}"
         raise Misconfigured(f"no store for {scheme}:// is installed: {what}")
     if len(found) > 1:
         raise Misconfigured(

@@ -157,7 +157,7 @@ class Coding(Generic[Encoded]):
         if not isinstance(encoded, self._held):
             wanted = " or ".join(one.__name__ for one in self._held)
             raise NotEncodable(
-                f"the codec gave {type(encoded).__name__}, and this store holds {wanted}"
+                f"the codec gave {type(encoded).__name__}, but this store needs {wanted}"
             )
         try:
             return encoded, self.codec.decode(encoded)

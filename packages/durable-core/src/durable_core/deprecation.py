@@ -81,7 +81,7 @@ def rename_argument(arguments: dict[str, object], old: str, new: str) -> None:
     Raises: `TypeError` if the call has both.
     """
     if new in arguments:
-        raise TypeError(f"{old}= is the deprecated name of {new}=: give only one of them")
+        raise TypeError(f"{old}= is the deprecated name of {new}=: pass only one of them")
     warn(f"{old}=", f"{new}=")
     arguments[new] = arguments.pop(old)
 

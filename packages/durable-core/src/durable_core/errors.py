@@ -80,8 +80,8 @@ class Fenced(_WithAttributes, Interruption):
         what = "" if self.key is None else f", writing {self.key!r}"
         if self.reason is not None:
             return (
-                f"workflow {self.workflow!r} could not go on{what}: the store did not answer, or "
-                f"refused: {self.reason}"
+                f"workflow {self.workflow!r} could not continue{what}: the store did not answer, "
+                f"or refused: {self.reason}"
             )
         return f"the pass with token {self.token} no longer holds workflow {self.workflow!r}{what}"
 
@@ -136,7 +136,7 @@ class Cancelled(_AtKey):
 
     def __str__(self) -> str:
         return (
-            f"workflow {self.workflow!r} was cancelled when it came to {self.key!r}: "
+            f"workflow {self.workflow!r} was cancelled at {self.key!r}: "
             f"{self.reason or 'no reason was given'}"
         )
 
@@ -153,7 +153,7 @@ class Unread(_WithAttributes, DurableError):
 
     workflow: str
 
-    _text = "workflow {workflow!r} cannot finish yet: a message came that this pass has not seen"
+    _text = "workflow {workflow!r} cannot finish yet: a message arrived that this pass has not seen"
 
 
 class NotAsked(_WithAttributes, DurableError):
@@ -195,7 +195,7 @@ class NotAsked(_WithAttributes, DurableError):
             why = "there is none" if self.state is None else f"its state is {self.state}"
             return f"workflow {self.workflow!r} cannot be cancelled: {why}"
         if self.state is None:
-            return f"nobody waits for {what}: there is no workflow {self.workflow!r}"
+            return f"nothing is waiting for {what}: there is no workflow {self.workflow!r}"
         names = "" if self.state == "failed" else ", ".join(repr(key) for key in self.waiting)
         waits = f", and it waits for {names}" if names else ""
         return (
@@ -225,21 +225,18 @@ class Swallowed(_WithAttributes, DurableError):
     def __str__(self) -> str:
         names = ", ".join(map(repr, self.keys))
         advice = (
-            "let `Suspended` through, also out of `asyncio.wait` and "
+            "let `Suspended` propagate, also out of `asyncio.wait` and "
             "`gather(return_exceptions=True)`"
         )
-        return (
-            f"the body of workflow {self.workflow!r} returned and hid {self.hidden} {names}: "
-            f"{advice}"
-        )
+        return f"workflow {self.workflow!r} returned and swallowed {self.hidden} {names}: {advice}"
 
 
 class DuplicateStep(_AtKey, DurableError):
     """One name was used twice in a pass. [RUN-STEP-NAME]"""
 
     _text = (
-        "workflow {workflow!r} uses the name {key!r} for two calls: give each its own, for "
-        "instance with a number in a loop. To repeat a call after a failure, pass the same "
+        "workflow {workflow!r} uses the name {key!r} for two calls: give each a unique name, for "
+        "example with the index in a loop. To repeat a call after a failure, pass the same "
         "function and equal arguments, and no lambda"
     )
 
@@ -254,7 +251,7 @@ class ReservedKey(_AtKey, DurableError, ValueError):
         )
         if self.key == "input":
             why = "it is what the workflow was started with, and `await run.input(...)` gives it"
-        return f"{self.key!r} of workflow {self.workflow!r} is reserved: {why}. Take another name"
+        return f"{self.key!r} of workflow {self.workflow!r} is reserved: {why}. Use another name"
 
 
 class NotEncodable(_WithAttributes, DurableError):
@@ -324,10 +321,10 @@ class OutcomeUnknown(_AtKey, DurableError):
     """An `at_most_once` step began and left neither value nor failure. [RUN-STEP-MAYBE]"""
 
     _text = (
-        "step {key!r} of workflow {workflow!r} began and nobody knows how it ended. Find out. If "
-        "it was done, write down its result with `store.checkpointer.supply({workflow!r}, "
-        "{key!r}, result)` and call `revive`, or use `durable supply`. If it was not, fork the "
-        "workflow before this step"
+        "step {key!r} of workflow {workflow!r} started, and its outcome is unknown. Check "
+        "whether it took effect. If it did, record its result with "
+        "`store.checkpointer.supply({workflow!r}, {key!r}, result)` and call `revive`, or use "
+        "`durable supply`. If it did not, fork the workflow before this step"
     )
 
 
@@ -337,8 +334,8 @@ class EffectTorn(_AtKey, DurableError):
     reason: str
 
     _text = (
-        "the effect {key!r} of workflow {workflow!r} is torn: {reason}: find out what it did, "
-        "then mend or discard"
+        "transactional step {key!r} of workflow {workflow!r} is torn: {reason}: check which "
+        "writes were applied, then repair them or discard the workflow"
     )
 
 
@@ -351,10 +348,10 @@ class Nondeterministic(_AtKey, DurableError):
     reason: str
 
     _text = (
-        "workflow {workflow!r} cannot take the same path as before at {key!r}: {reason}. Let only "
-        "calls of the run decide: write `timeout=` at the call, or race it against `run.sleep`. "
-        "For this workflow, restore the code that it ran with, fork it before that call, or "
-        "cancel it"
+        "workflow {workflow!r} cannot take the same path as before at {key!r}: {reason}. "
+        "Workflow code must be deterministic, so branch only on calls of the run: write "
+        "`timeout=` at the call, or race it against `run.sleep`. For this workflow, restore the "
+        "code that it ran with, fork it before that call, or cancel it"
     )
 
 

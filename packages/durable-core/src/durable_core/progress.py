@@ -151,7 +151,7 @@ def _running_step(call: str) -> tuple[ActivePass[Never], str] | None:
     step = scope.get()
     if not isinstance(step, str):
         raise Misconfigured(
-            f"workflow {run.workflow!r} calls {call}() itself, which is for the function of a step"
+            f"workflow {run.workflow!r} calls {call}() directly, but it is only for step functions"
         )
     return run._pass, step  # pyright: ignore[reportPrivateUsage]
 

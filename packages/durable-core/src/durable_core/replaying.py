@@ -129,7 +129,7 @@ async def replay(
         pass
     except Exception as error:
         if deadline.expired():
-            problems.append(f"it did not come to an end within {timeout}")
+            problems.append(f"it did not finish within {timeout}")
         elif outcome is not None or not all(
             isinstance(leaf, _DECIDED_BY_HISTORY) for leaf in leaves(error)
         ):
@@ -156,11 +156,11 @@ def _differences_from(outcome: Written, ending: object, checkpointer: Checkpoint
     if not isinstance(ending, Finished):
         waits = cast("tuple[Wait, ...]", ending or ())  # as `PassResult.outcome` says
         names = _listed(tuple(wait.key for wait in waits))
-        return [f"the workflow has finished, and this function goes on to {names}"]
+        return [f"the workflow has finished, and this function continues to {names}"]
     value = cast("Finished[object]", ending).value
     recorded = Recorded(outcome.value, False)
     if isinstance(value, Again) or not first_by_value(checkpointer, value, recorded).first:
-        return ["it returns something else than the workflow did"]
+        return ["it returns a different result from the recorded one"]
     return []
 
 

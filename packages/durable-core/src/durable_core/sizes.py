@@ -22,10 +22,12 @@ LARGE_VALUE = 2_000_000  # bytes
 LONG_HISTORY = 10_000  # records
 FULL_INBOX = 1_000  # unread messages
 
-VALUE_REMEDY = "Keep the data in a file or an object store, and pass on its name"
+VALUE_REMEDY = "Keep the data in a file or an object store, and pass a reference to it"
 ITEMS_REMEDY = "Give each step a batch of items, or split them among child workflows"
-HISTORY_REMEDY = "Return `Again` to go on with an empty history, or move work into child workflows"
-INBOX_REMEDY = "Send less, or let the workflow read several messages at once"
+HISTORY_REMEDY = (
+    "Return `Again` (continue-as-new) to start an empty history, or move work into child workflows"
+)
+INBOX_REMEDY = "Send less, or let the workflow read messages in batches"
 
 _MOST_WARNINGS = 1_000  # ids without a slash would each count as a function
 _CONTAINERS = (list, tuple, dict)

@@ -104,7 +104,7 @@ def describe_start(
     keys.check_workflow(workflow)
     if unknown := sorted(options.keys() - StartOptions.__annotations__.keys()):
         raise TypeError(
-            f"{unknown[0]!r} is no option for the start of workflow {workflow[:80]!r}: there are "
+            f"{unknown[0]!r} is not a start option of workflow {workflow[:80]!r}: the options are "
             f"{', '.join(StartOptions.__annotations__)}"
         )
     delay = options.get("delay")

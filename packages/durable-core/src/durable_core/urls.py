@@ -59,7 +59,7 @@ def normalize(url: str | os.PathLike[str], /) -> str:
         return _url_of_file(_expand_home(os.fspath(url)))
     if not isinstance(url, str):  # pyright: ignore[reportUnnecessaryIsInstance]
         raise Misconfigured(
-            f"a store is opened by a URL as text, such as {_EXAMPLES}, not by {type(url).__name__}"
+            f"a store's URL must be a str, such as {_EXAMPLES}, not {type(url).__name__}"
         )
     text = _trim(url)
     typed_scheme, separator, rest = text.partition("://")

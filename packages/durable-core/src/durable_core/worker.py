@@ -2,10 +2,10 @@
 
 [RUN-WORK-BESIDE] When the worker ends because of an error, the block is cancelled, and the error is
     raised in its place.
-[RUN-SERVE] Each body serves the ids that begin with its name, as in `order/42`; a single one also
-    serves every id without a slash, such as a UUID. What begins with another name is left alone: it
-    may belong to another program. Ctrl+C ends the program without a traceback. The options are
-    those of `open`.
+[RUN-SERVE] Each workflow function serves the ids that begin with its name, as in `order/42`; a
+    single one also serves every id without a slash, such as a UUID. What begins with another name
+    is left alone: it may belong to another program. Ctrl+C ends the program without a traceback.
+    The options are those of `open`.
 """
 
 import asyncio
@@ -50,13 +50,14 @@ class Worker(Generic[E]):
 
     Args:
         durable: The store.
-        limit: How many passes run concurrently, at most.
+        limit: The maximum number of concurrent passes.
         budget: How long a pass may hold its workflow between two steps. At least the store's lease.
         retry: The backoff and the number of attempts for a workflow that raises.
         observer: Is called in the event loop with the events of `durable_core.events`.
         give_up_on: Exceptions that fail a workflow permanently. `GiveUp` always does, and so do the
             errors that every pass would raise.
-        crashes: How often in a row a workflow may kill its process before it fails permanently.
+        crashes: How many consecutive times a workflow may crash its process before it fails
+            permanently.
         grace: How long running passes may continue once a shutdown has begun. Zero is allowed.
         name: What operators see. By default the host, the process id and the version.
         log_messages: With `False`, the log names only the types of errors, because messages may
@@ -103,9 +104,7 @@ class Worker(Generic[E]):
                 f"lease of {self.lease}"
             )
         if check_wait(self.grace, "grace") != self.grace:
-            raise ValueError(
-                f"grace must be between zero and a thousand years, and is {self.grace}"
-            )
+            raise ValueError(f"grace must be between zero and a thousand years, got {self.grace}")
         self._unrouted = Unrouted()
         self.unknown: set[str] = self._unrouted.names
         self.put_off: dict[str, Postponement] = self._unrouted.workflows
@@ -207,7 +206,9 @@ class Worker(Generic[E]):
 
     async def _work(self, bodies: Bodies[E], signals: Sequence[Signals], *, settling: bool) -> None:
         if self._loop is not None:
-            raise Misconfigured("this worker runs already: one `run` or `settle` at a time")
+            raise Misconfigured(
+                "this worker is already running: use one `run` or `settle` at a time"
+            )
         router = Router(self, bodies, self._unrouted)
         loop = self._loop = Loop(self, router, settling=settling)
         try:

@@ -222,7 +222,7 @@ class BodyThread:
         if lines:
             log.warning(
                 "%s: its pass is over and its function has not ended, so its thread is left behind "
-                "at %s. Move what blocks into a step, and let `BaseException`s through",
+                "at %s. Move blocking calls into a step, and let `BaseException`s propagate",
                 self._workflow,
                 " > ".join(reversed(lines)),
             )

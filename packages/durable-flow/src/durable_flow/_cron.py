@@ -121,9 +121,7 @@ def times_after(cron: str, zone: str, after: datetime) -> Iterator[datetime]:
     try:
         clocks = ZoneInfo(zone)
     except (LookupError, ValueError, OSError):
-        raise ValueError(
-            "there is no such time zone: write an IANA name, such as 'Europe/Berlin'"
-        ) from None
+        raise ValueError("unknown time zone: write an IANA name, such as 'Europe/Berlin'") from None
     expression = normalize(cron)
     local = after.astimezone(clocks)
     try:

@@ -34,9 +34,9 @@ def times(plan: Plan, after: datetime) -> Iterator[datetime]:
 def problem_with(plan: Plan, now: datetime) -> str | None:
     """Returns why a plan cannot be followed, or `None` if it can."""
     if plan.missed not in get_args(Missed):
-        return f"missed={plan.missed!r} is none of 'each', 'last' and 'none'"
+        return f"missed={plan.missed!r} must be 'each', 'last' or 'none'"
     if plan.overlap not in get_args(Overlap):
-        return f"overlap={plan.overlap!r} is none of 'allow', 'skip', 'queue' and 'cancel'"
+        return f"overlap={plan.overlap!r} must be 'allow', 'skip', 'queue' or 'cancel'"
     try:
         problem = None if next(times(plan, now), None) else "it is never due"
     except ValueError as refused:

@@ -34,8 +34,8 @@ E = TypeVar("E")
 _MOST_AT_ONCE = 101
 _REMINDER = timedelta(hours=1)  # how often a schedule without a valid plan says so
 _CAUSES = {
-    "last": 'no worker came in time, and missed="last" starts only the latest',
-    "none": 'no worker came within five minutes, and missed="none"',
+    "last": 'no worker was available in time, and missed="last" starts only the latest',
+    "none": 'no worker was available within five minutes, and missed="none"',
 }
 
 

@@ -64,8 +64,8 @@ def source_for(claim: Claim, checkpointer: object) -> Source:
     if isinstance(checkpointer, Places):
         return ByPolling(claim, checkpointer)
     raise Misconfigured(
-        f"{type(checkpointer).__name__} has no places for limits, so `limit=` cannot be used with "
-        "it"
+        f"{type(checkpointer).__name__} has no places (slots) for concurrency and rate limits, so "
+        "`limit=` cannot be used with it"
     )
 
 

@@ -193,7 +193,7 @@ class StoreThread:
         if url.startswith("sqlite") and any(session.url == url for session in self._inherited):
             raise DurableError(
                 "this process was forked during a write to the SQLite store, and could corrupt the "
-                "file: fork when no call is under way, or start processes with `spawn`"
+                "file: fork when no call is in flight, or start processes with `spawn`"
             )
 
     def close(self, *, repeat_reads: bool = False) -> None:
@@ -232,7 +232,7 @@ def refuse_event_loop() -> None:
     except RuntimeError:
         return
     raise Misconfigured(
-        "a blocking client was called in a running event loop, which it would stop: write `await "
+        "a blocking client was called in a running event loop, which it would block: write `await "
         "asyncio.to_thread(client.start, ...)`, or use the async functions of durable_core"
     )
 

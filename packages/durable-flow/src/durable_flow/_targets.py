@@ -30,7 +30,7 @@ def import_target(target: str) -> object:
     name, _, attribute = target.partition(":")
     if name.endswith(".py") or not all(part.isidentifier() for part in name.split(".")):
         raise Misconfigured(
-            f"{target!r} is not the name of a module: write shop.flows or shop.flows:order, "
+            f"{target!r} is not a module name: write shop.flows or shop.flows:order, "
             "without a path or .py"
         )
     try:

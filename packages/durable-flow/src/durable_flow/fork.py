@@ -73,19 +73,16 @@ async def fork(durable: Durable[E], source: str, new: str, /, *, before: str) ->
     held = list(await checkpointer.load(new))
     if held != list(copied)[: len(held)]:
         raise ValueError(
-            f"{new!r} holds records that this fork does not begin with: fork into an id of its own"
+            f"{new!r} holds records that this fork does not begin with: fork into an unused id"
         )
     for key, value in copied.items():
         supplied = await checkpointer.supply(new, key, value)
         if not first_by_value(checkpointer, value, supplied).first:
             raise ValueError(
-                f"{new!r} holds another value under {key!r} than {source!r}: fork into an id of "
-                "its own"
+                f"{new!r} holds another value under {key!r} than {source!r}: fork into an unused id"
             )
     if list(await checkpointer.load(new)) != list(copied):
-        raise ValueError(
-            f"{new!r} was written by somebody else meanwhile: fork into an id of its own"
-        )
+        raise ValueError(f"{new!r} was written by somebody else meanwhile: fork into an unused id")
     await _copy_tags(durable, source, new)
     await durable.scheduler.make_due(new)
 

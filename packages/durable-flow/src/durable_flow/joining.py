@@ -47,7 +47,8 @@ class Joiner:
         if inspect.iscoroutinefunction(getattr(connection, "close", None)):
             raise Misconfigured(
                 f"a blocking client cannot write on {name_of_type(connection)}, which is async: "
-                "write `await start(joined(store, connection), ...)` with those of durable_core"
+                "write `await start(joined(store, connection), ...)` with the async functions of "
+                "durable_core"
             )
         return JoinedClient(self._guest().joined(connection))
 

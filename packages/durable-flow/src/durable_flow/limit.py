@@ -51,7 +51,8 @@ class Limit:
         check_name(self.name, "the name of a limit", 900)
         if self.at_once is None and self.per_minute is None:
             raise ValueError(
-                f"Limit({self.name!r}) limits nothing: give it at_once, per_minute or both"
+                f"Limit({self.name!r}) sets no limit: pass at_once (concurrency), per_minute "
+                "(rate) or both"
             )
         for what in "at_once", "per_minute":
             if (most := getattr(self, what)) is not None:

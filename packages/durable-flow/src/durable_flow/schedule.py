@@ -91,7 +91,7 @@ async def schedule(
     plan = replace(plan, cron=normalize(cron))
     await durable.arrive(workflow, INPUT, State(plan, next(times(plan, now))))
     if await revive(durable, workflow):
-        log.warning("%s had failed, and is tried again", workflow)
+        log.warning("%s had failed, and is retried", workflow)
     try:
         # also if the input has this plan: another change may be pending
         await send(durable, workflow, Change(plan=plan))
@@ -192,13 +192,13 @@ async def backfill(durable: Durable[E], name: str, /, since: datetime, until: da
         await backfill(store, "report", since=now - timedelta(days=7), until=now)
     """
     workflow = _id_of(name)
-    _check_moment(since, f"since of the backfill of {workflow}")
-    _check_moment(until, f"until of the backfill of {workflow}")
+    _check_moment(since, f"`since` of the backfill of {workflow}")
+    _check_moment(until, f"`until` of the backfill of {workflow}")
     until = min(until, await durable.scheduler.now())
     if not _EARLIEST <= since <= until:
         raise ValueError(
-            f"since of the backfill of {workflow} is {since.isoformat()}: it must be between 1970 "
-            f"and the end of the period, {until.isoformat()}"
+            f"`since` of the backfill of {workflow} is {since.isoformat()}: it must be between "
+            f"1970 and the end of the period, {until.isoformat()}"
         )
     await send(durable, workflow, Change(backfill=(since.astimezone(UTC), until.astimezone(UTC))))
 

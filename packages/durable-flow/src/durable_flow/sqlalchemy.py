@@ -200,7 +200,7 @@ def _guarded(session: Session, name: str) -> Generator[None]:
     own_transaction = session.get_transaction()
 
     def refuse(what: str) -> Never:
-        refusals.append(Misconfigured(f"{name} is undone, because it {what}"))
+        refusals.append(Misconfigured(f"{name} was rolled back, because it {what}"))
         raise refusals[0]
 
     def refuse_end() -> Never:

@@ -54,14 +54,14 @@ def add_arguments(parser: argparse.ArgumentParser, *, needs_targets: bool = True
     add(
         "--store",
         metavar="URL",
-        help="sqlite:///shop.db, postgresql://… or redis://…; by default Django's database where "
-        "its settings are named, or else DURABLE_URL",
+        help="the store's URL: sqlite:///shop.db, postgresql://… or redis://… (default: Django's "
+        "database if its settings module is set, otherwise DURABLE_URL)",
     )
     add(
         "--app",
         metavar="MODULE:ATTRIBUTE",
-        help="the application's codec or store, or a function that returns one; by default "
-        "DURABLE_APP",
+        help="the application's codec or store, or a function that returns one (default: "
+        "DURABLE_APP)",
     )
     add("-Q", "--queue", help="the queue to take workflows from")
     add(
@@ -70,7 +70,7 @@ def add_arguments(parser: argparse.ArgumentParser, *, needs_targets: bool = True
         action="append",
         default=[],
         metavar="NAME=VALUE",
-        help="an option of the store, such as schema=workflows, or lease=30s",
+        help="a store option, such as schema=workflows or lease=30s",
     )
     add(
         "-c",
@@ -78,16 +78,16 @@ def add_arguments(parser: argparse.ArgumentParser, *, needs_targets: bool = True
         type=int,
         default=_CONCURRENCY,
         metavar="N",
-        help="how many workflows run at once (default: %(default)s)",
+        help="the maximum number of workflows that run concurrently (default: %(default)s)",
     )
     add(
         "--grace",
         type=_seconds,
         default=_GRACE,
         metavar="DURATION",
-        help="how long running steps may take after SIGTERM or Ctrl+C (default: %(default)s)",
+        help="the grace period for running steps after SIGTERM or Ctrl+C (default: %(default)s)",
     )
-    add("--name", help="the name that operators see; by default host, process id and version")
+    add("--name", help="the worker name that operators see (default: host, process id and version)")
     add("-l", "--log-level", type=str.lower, choices=_LEVELS, default="info")
 
 
@@ -103,7 +103,9 @@ def main(argv: Sequence[str] | None = None, *, prog: str = "python -m durable_fl
     """
     parser = argparse.ArgumentParser(prog, description="Run workflows until Ctrl+C or SIGTERM.")
     add_arguments(parser)
-    parser.add_argument("--settings", metavar="MODULE", help=f"Django's; by default {_SETTINGS}")
+    parser.add_argument(
+        "--settings", metavar="MODULE", help=f"the Django settings module (default: {_SETTINGS})"
+    )
     arguments = vars(parser.parse_intermixed_args(argv))
     if settings := arguments.pop("settings"):
         os.environ[_SETTINGS] = settings
@@ -150,9 +152,9 @@ def run(
         Misconfigured: An argument is wrong, or the store cannot be opened.
     """
     if concurrency < 1:
-        raise Misconfigured(f"--concurrency must be at least 1, and is {concurrency}")
+        raise Misconfigured(f"--concurrency must be at least 1, got {concurrency}")
     if not 0 <= grace <= timedelta(days=365).total_seconds():
-        raise Misconfigured(f"--grace must be between 0 seconds and a year, and is {grace}")
+        raise Misconfigured(f"--grace must be between 0 seconds and a year, got {grace}")
     store_options = dict(map(_parse_option, options))
     if queue is not None:
         store_options["queue"] = queue
@@ -281,12 +283,12 @@ async def _choose_store(
         return _open(url, {**options, "codec": app})
     if not hasattr(app, "__aenter__") and not hasattr(app, "checkpointer"):
         raise Misconfigured(
-            f"--app is a {type(app).__name__}: name a codec, a store, or a function that gives one"
+            f"--app is a {type(app).__name__}: name a codec, a store, or a function that returns "
+            "one"
         )
     if options or is_url_given:
         raise Misconfigured(
-            "--app is a store with its own address and options: leave out --store, --queue and "
-            "--option"
+            "--app is a store with its own address and options: omit --store, --queue and --option"
         )
     opening = app if hasattr(app, "__aenter__") else nullcontext(app)
     return cast("AbstractAsyncContextManager[Durable[Never]]", opening)  # by those attributes
@@ -297,7 +299,7 @@ async def _open(url: str | None, options: Mapping[str, object]) -> AsyncGenerato
     """Opens the store. What its driver raises meanwhile becomes one sentence."""
     if not url:
         raise Misconfigured(
-            "which store? Name it with --store sqlite:///shop.db, or set DURABLE_URL"
+            "no store was given: pass --store sqlite:///shop.db, or set DURABLE_URL"
         )
     async with AsyncExitStack() as stack:
         try:

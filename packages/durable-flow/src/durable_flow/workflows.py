@@ -377,7 +377,9 @@ def _check_name(name: str) -> str:
             "@workflow(name='order')"
         )
     if name.startswith(keys.SCHEDULE):
-        raise Misconfigured(f"the workflow name {name!r} is kept for schedules: take another one")
+        raise Misconfigured(
+            f"the workflow name {name!r} is reserved for schedules: use another name"
+        )
     keys.check_workflow(name)
     return name
 

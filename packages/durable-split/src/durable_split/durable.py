@@ -147,8 +147,8 @@ class SplitDurable(Generic[E_contra]):
             await self._check_asked(workflow, key)
         elif asked:
             raise Misconfigured(
-                f"{self!r} does not know what a workflow waits for: leave out `asked`, or take "
-                "one store for both"
+                f"{self!r} does not know what a workflow waits for: omit `asked`, or use a single "
+                "store for records and queue"
             )
         recorded = await self._checkpointer.supply(workflow, key, value)
         if ahead:

@@ -120,5 +120,7 @@ def call_body(
     for call in not_awaited.values():
         call.close()
     has_yield = inspect.isasyncgen(returned)
-    problem = "has a `yield`: a body returns its result" if has_yield else _IS_PLAIN
-    raise Misconfigured(f"the body of workflow {workflow!r} {problem}") from cause
+    problem = (
+        "has a `yield`: a workflow function must return its result" if has_yield else _IS_PLAIN
+    )
+    raise Misconfigured(f"the function of workflow {workflow!r} {problem}") from cause

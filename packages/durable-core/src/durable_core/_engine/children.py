@@ -117,7 +117,7 @@ class Children(Generic[E_contra]):
             if started == child:
                 raise Misconfigured(
                     f"{key!r} of workflow {self._workflow!r} starts {child!r}, which "
-                    f"{other!r} has started before: take another id for another workflow"
+                    f"{other!r} has started before: use a different id for each workflow"
                 )
 
     async def _start(self, key: str, start: Start) -> object:
@@ -132,8 +132,8 @@ class Children(Generic[E_contra]):
         child = start.workflow
         if durable is None:
             return Misconfigured(
-                f"only a worker can start {child!r}, and this pass of {parent!r} was given a "
-                "checkpointer alone"
+                f"only a worker can start {child!r}, and this pass of {parent!r} was given only a "
+                "checkpointer"
             )
         if start.queue and not isinstance(durable, Starter):
             return Misconfigured(
@@ -147,7 +147,8 @@ class Children(Generic[E_contra]):
         if not linked.first or next(iter(child_records), None) != keys.PARENT:
             return Misconfigured(
                 f"{key!r} of workflow {parent!r} cannot be the parent of {child!r}, which was "
-                "started before: take another id for another workflow, also in each turn of `Again`"
+                "started before: use a different id for each workflow, also in each iteration of "
+                "`Again`"
             )
         if keys.OUTCOME in child_records:
             written = await checkpointer.supply(child, keys.INPUT, start.value)
@@ -158,7 +159,7 @@ class Children(Generic[E_contra]):
         if not given.first and (await checkpointer.history(child))[keys.INPUT].token is None:
             return Misconfigured(
                 f"{key!r} of workflow {parent!r} starts {child!r}, which was started before with "
-                "another input: take another id for another workflow"
+                "another input: use a different id for each workflow"
             )
         is_new = len(child_records) == 1
         if is_new or (ended := await durable.result(child)) is None:

@@ -27,9 +27,8 @@ def items_of(records: Records[E], key: str, items: Iterable[A]) -> list[A]:
     """
     if isinstance(items, (set, frozenset)):
         raise Misconfigured(
-            f"run.each({key!r}, ...) was given a set, which has another order in each "
-            "process: after a restart results would belong to other items. Write "
-            "sorted(items)"
+            f"run.each({key!r}, ...) was given a set, whose order differs between processes: "
+            "after a restart, results would be matched to the wrong items. Write sorted(items)"
         )
     limit = records.limits.items
     rest = iter(items)

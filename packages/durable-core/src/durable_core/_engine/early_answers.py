@@ -65,7 +65,7 @@ class EarlyAnswers(Generic[E_contra]):
                 self._workflow,
                 key,
                 refused.stored,
-                f"{refused.reason}. It came as a signal: send a corrected one",
+                f"{refused.reason}. It was sent as a signal: send a corrected one",
             )
         return None
 

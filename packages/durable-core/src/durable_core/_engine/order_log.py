@@ -271,7 +271,7 @@ class OrderLog(Generic[E_contra]):
             except (LookupError, TypeError, AttributeError):
                 workflow = self._records.claim.holder.workflow
                 raise NotParsed(
-                    workflow, key, shortened(stored), "it is no record of the order of calls"
+                    workflow, key, shortened(stored), "it is not a valid record of the call order"
                 ) from None
         self._pending = dict(Counter(entry.event for entry in self._entries))
         self._inline = {entry.event for entry in self._entries if entry.is_inline}

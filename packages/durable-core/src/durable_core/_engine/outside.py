@@ -46,7 +46,7 @@ class Outside:
     def log_skipped(self, workflow: str) -> None:
         """Logs the branches that a replay goes on without."""
         message = (
-            "workflow %r: its replay goes on without a branch that awaits something outside "
+            "workflow %r: its replay continues without a branch that awaits something outside "
             "the run, and may diverge: %s"
         )
         _log_lines({*self.tasks, *self.at_shared}, message, workflow)
@@ -62,8 +62,8 @@ class Outside:
     def log_cut_off(self, workflow: str) -> None:
         """Logs the branches that the pass has waited for in vain."""
         message = (
-            "workflow %r: a branch of its body awaited something outside the run for too "
-            "long, and is cut off: %s"
+            "workflow %r: a branch awaited something outside the run for too long, and is "
+            "cancelled: %s"
         )
         _log_lines(self.tasks, message, workflow)
 
@@ -76,7 +76,7 @@ class Outside:
         _log_lines(self.timed, message, workflow)
         message = (
             "workflow %r: a branch waits at a lock or queue that other workflows share, and "
-            "tries again in %.0f s: %s"
+            "retries in %.0f s: %s"
         )
         _log_lines(self.at_shared, message, workflow, retry_in)
 

@@ -20,7 +20,7 @@ from durable_core._failure_report import log, log_timer
 from durable_core.contract import E_contra
 from durable_core.errors import Nondeterministic
 
-_WHAT_IT_DID = {"began": "once made the body begin it", "interrupted": "once cancelled it"}
+_WHAT_IT_DID = {"began": "once made the workflow start it", "interrupted": "once cancelled it"}
 
 
 class OutsideEvents(Generic[E_contra]):
@@ -139,6 +139,8 @@ class OutsideEvents(Generic[E_contra]):
             what = _WHAT_IT_DID[expected.event.kind]
             reason = f"something outside the run {what}, and does not do so again"
             return Nondeterministic(self._workflow, key, reason)
-        message = "%s: the timer that once decided about %r is gone: the path may change"
+        message = (
+            "%s: the timer that once decided the outcome of %r is gone: the replay may diverge"
+        )
         log.warning(message, self._workflow, key)
         return None

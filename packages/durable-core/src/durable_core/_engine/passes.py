@@ -319,7 +319,7 @@ class ActivePass(Generic[E_contra]):
             if isinstance(left, GeneratorExit) and scope.get() is not self.calls.mark:
                 raise  # the coroutine is thrown away, and its task does not run it
             raise DurableError(
-                f"the body of workflow {self._workflow!r} raised {type(left).__name__}({left})"
+                f"the function of workflow {self._workflow!r} raised {type(left).__name__}({left})"
             ) from left
         if (overlooked := self._cancellation.take_overlooked()) is not None:
             raise overlooked
@@ -350,7 +350,7 @@ class ActivePass(Generic[E_contra]):
                 raise error
             if not has_returned:
                 raise DurableError(
-                    f"the body of workflow {self._workflow!r} was cancelled, or suspended, by "
+                    f"the function of workflow {self._workflow!r} was cancelled, or suspended, by "
                     "itself"
                 )
             check_all_awaited(self.replay.not_awaited, self._workflow)
@@ -366,8 +366,8 @@ class ActivePass(Generic[E_contra]):
         stored = self.records.as_stored(OUTCOME, value)
         if isinstance(history.read_outcome(stored), Failed):
             raise DurableError(
-                f"the body of workflow {self._workflow!r} returned a dict with the key "
-                "'cancelled:', which the library keeps for cancelled workflows"
+                f"workflow {self._workflow!r} returned a dict with the key "
+                "'cancelled:', which is reserved for cancelled workflows"
             )
         return stored
 
@@ -378,8 +378,8 @@ class ActivePass(Generic[E_contra]):
         for leaf in leaves(error):
             if isinstance(leaf, Interruption) and getattr(leaf, "workflow", None) != self._workflow:
                 failure = DurableError(
-                    f"the body of workflow {self._workflow!r} met an interruption of another one: "
-                    f"{leaf}"
+                    f"workflow {self._workflow!r} raised an interruption that belongs to another "
+                    f"workflow: {leaf}"
                 )
                 failure.__cause__ = leaf
                 return failure

@@ -57,12 +57,12 @@ class Patterns(Generic[E_contra]):
             keys.check_name(queue, f"the queue of {key!r}", workflow=self._workflow)
         if isinstance(items, (set, frozenset)):
             raise Misconfigured(
-                f"run.children({key!r}, ...) was given a set, which has another order in each "
-                "process: write sorted(items)"
+                f"run.children({key!r}, ...) was given a set, whose order differs between "
+                "processes: write sorted(items)"
             )
         if isinstance(items, (str, bytes)):
             raise Misconfigured(
-                f"run.children({key!r}, ...) was given one text, and would start a child for each "
+                f"run.children({key!r}, ...) was given a string, and would start a child for each "
                 "character: pass a list of items"
             )
         listed = items_of(self._records, key, items)

@@ -14,7 +14,7 @@ from durable_core._engine.streams import current
 
 # how long to wait on an event loop that does not show what it is about to run, such as uvloop
 _BLIND_TURNS = 40
-_MOST_TURNS = 200  # a task that spins on `sleep(0)` must not hold up the others for ever
+_MOST_TURNS = 200  # a task that spins on `sleep(0)` must not hold up the others forever
 _FEW_CALLBACKS = 16  # to look through more takes longer than to count references
 
 _is_effect: ContextVar[bool] = ContextVar("durable_is_effect", default=False)
@@ -28,7 +28,7 @@ def context_for_effect() -> Context:
 
 
 def begin_body() -> None:
-    """Notes that the calling task runs a body, even inside an effect of another workflow."""
+    """Notes that the calling task runs a workflow function, even inside another workflow's step."""
     if _is_effect.get():
         _is_effect.set(False)
 
@@ -55,9 +55,9 @@ class Quiet:
         self._last_foreign: ref[asyncio.Handle] | None = None
 
     def now(self) -> bool:
-        """Says whether nothing else of the pass will run once the calling task waits.
+        """Returns whether nothing else of the pass will run once the calling task waits.
 
-        If unsure, it says no.
+        If in doubt, it returns false.
         """
         if self._may_be_eager and asyncio.current_task() is not self._marked.body:
             # it may run inside the task that made it, which goes on without being in the queue
@@ -74,7 +74,7 @@ class Quiet:
         return self._has_no_callback(ready)
 
     def after(self, turns: int) -> bool:
-        """Says whether the pass is quiet, to a callback that has waited for so many turns."""
+        """Returns whether the pass is quiet, for a callback that has waited so many loop turns."""
         if self._ready is None:
             return turns >= _BLIND_TURNS
         return turns >= _MOST_TURNS or self._has_no_callback(self._ready)
@@ -92,7 +92,7 @@ class Quiet:
         return True
 
     def is_only_branch(self) -> bool:
-        """Says whether the calling task is the only branch: any other one refers to the mark."""
+        """Returns whether the calling task is the only branch: any other refers to the mark."""
         token = scope.set(None)
         try:
             return reference_count(self._marked.mark) <= 3  # its owner, the token and the argument

@@ -71,12 +71,12 @@ def check_options(key: str, options: Options) -> None:
         raise TypeError(f"step {key!r} was given cancellable={shortened(cancellable)}: write True")
     if options.get("at_most_once") and cancellable:
         raise Misconfigured(
-            f"step {key!r} is to run at most once, and is cancellable: nobody would know how it "
-            "ended. Leave one of them out"
+            f"step {key!r} is to run at most once, and is cancellable: its outcome would be "
+            "unknown. Remove one of the two options"
         )
     if options.get("at_most_once") and retry is not None:
         raise Misconfigured(
-            f"step {key!r} is to run at most once, and has a `retry`: leave one of them out"
+            f"step {key!r} is to run at most once, and has a `retry`: remove one of the two options"
         )
 
 
@@ -122,12 +122,10 @@ def _check_effect(key: str, effect: object) -> None:
         raise Misconfigured(f"step {key!r} was given a function that is already called: {advice}")
     if callable(key):
         raise Misconfigured(
-            "a step has a name, which comes first: write `run.step('name', function, argument)`"
+            "the first argument of a step is its name: write `run.step('name', function, argument)`"
         )
     if not callable(effect):
-        raise Misconfigured(
-            f"step {key!r} was given {type(effect).__name__}, and an effect is a function"
-        )
+        raise Misconfigured(f"step {key!r} was given {type(effect).__name__}, but needs a function")
     if is_async(effect):
         return
     function = function_of(effect)
@@ -135,6 +133,6 @@ def _check_effect(key: str, effect: object) -> None:
         raise Misconfigured(f"step {key!r} was given a lambda: {advice}")
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
         raise Misconfigured(
-            f"step {key!r} was given a function with a `yield`: a step returns its result, and "
-            "publishes what comes before with `tell`"
+            f"step {key!r} was given a function with a `yield`: a step must return its result, "
+            "and can publish progress with `tell`"
         )

@@ -55,9 +55,9 @@ AnyEffect: TypeAlias = Callable[[*Ts], object]  # async or plain
 _AT_ONCE = 10
 _STOPPING = 1.0  # seconds that an async effect gets to end after its timeout, before that is logged
 _SAVED = (
-    "The function has run, and what it gave stays saved when you correct it. So let the body read "
-    "that too, with returns=, for instance returns=optional(str) for None, and revive the "
-    "workflow; or fork it before this step, which runs the function again"
+    "The step function has run, and its result stays recorded even if you fix the function. Make "
+    "the workflow accept that result too with returns=, for example returns=optional(str) for "
+    "None, and revive the workflow; or fork it before this step, which runs the function again"
 )
 
 
@@ -470,8 +470,8 @@ class StepAttempt(Generic[E_contra]):
         """Logs a step that its timeout cannot stop. [RUN-WORK-THREADS]"""
         if not self._has_returned:
             log.warning(
-                "%s: step %r has passed its timeout of %s and cannot be stopped: the worker waits "
-                "for it. Give the blocking call a timeout of its own",
+                "%s: step %r has exceeded its timeout of %s and cannot be stopped: the worker "
+                "waits for it. Give the blocking call a timeout of its own",
                 self._workflow,
                 self._key,
                 self._options.get("timeout"),
@@ -580,7 +580,7 @@ class StepAttempt(Generic[E_contra]):
                 error = TimeoutError(f"{self!r} took longer than {self._options.get('timeout')}")
             case asyncio.CancelledError() if not self._is_cancelled:
                 error = DurableError(
-                    f"the effect of {self!r} was cancelled, and not by this library"
+                    f"the function of {self!r} was cancelled, and not by this library"
                 )
             case GeneratorExit() if scope.get() != self._key:
                 # the coroutine is thrown away, and its task does not run it
@@ -589,8 +589,8 @@ class StepAttempt(Generic[E_contra]):
                 error = DurableError(f"{self!r} raised {type(raised).__name__}({raised})")
             case Interruption() if getattr(raised, "workflow", None) != self._workflow:
                 error = DurableError(
-                    f"{self!r} met an interruption of another workflow: {type(raised).__name__}: "
-                    f"{raised}"
+                    f"{self!r} raised an interruption that belongs to another workflow: "
+                    f"{type(raised).__name__}: {raised}"
                 )
             case _:
                 return raised

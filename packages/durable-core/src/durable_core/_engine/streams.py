@@ -118,7 +118,7 @@ def tell(value: object, /) -> None:
         return
     if not isinstance(step, str):
         raise Misconfigured(
-            "`tell` is for effects: a body runs again after each wait and would tell it again. "
-            "Use `run.tell` there"
+            "`tell` is for step functions: a workflow function is replayed and would publish the "
+            "value again. Use `run.tell` there"
         )
     stream.add(step, value)

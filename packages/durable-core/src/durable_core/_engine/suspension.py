@@ -166,16 +166,16 @@ class Calls:
         if type(caller := scope.get()) is object and caller is not self.mark:
             raise Misconfigured(
                 f"the body of another pass called the run of workflow {self._workflow!r}: use the "
-                "run that each body is given, and keep none in an object that several bodies "
-                "share"
+                "run that is passed to each workflow function, and do not keep it in a shared "
+                "object"
             )
         if self._is_closed:
             raise Ended(f"the pass of workflow {self._workflow!r} is over")
         # where no other event loop can run now; Python 3.11 takes long to say which one runs
         if get_ident() != self._thread:
             raise Misconfigured(
-                f"the run of workflow {self._workflow!r} belongs to another event loop: use that "
-                "of the body"
+                f"the run of workflow {self._workflow!r} belongs to another event loop: use it in "
+                "the loop of the workflow function"
             )
         if self.is_kept:
             self.unwind()
@@ -249,12 +249,12 @@ class Calls:
             return
         self.raise_if_over()
         if call.made_in is not self.mark:
-            where = "a task that the body did not make"
+            where = "a task created outside the function"
             if call.made_in:
                 where = f"the effect of step {call.made_in!r}"
             raise Misconfigured(
                 f"{where} of workflow {self._workflow!r} waits for {wait.key!r}, which only the "
-                "body can do: wait there, and pass the effect what came"
+                "workflow function can do: wait there, and pass the value to the step"
             )
         call.wait = wait
         call.answer = self._loop.create_future()
@@ -436,7 +436,9 @@ class Calls:
         """Returns what calls raised after the body had returned."""
         failures = list(self._failures.values())
         if len(failures) > 1:
-            return BaseExceptionGroup("several calls failed after the body had returned", failures)
+            return BaseExceptionGroup(
+                "several calls failed after the workflow function had returned", failures
+            )
         return next(iter(failures), None)
 
     # When the body is idle

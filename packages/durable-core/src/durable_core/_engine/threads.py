@@ -107,7 +107,7 @@ def in_thread(function: Callable[P, R], /) -> Callable[P, Awaitable[R]]:
     """
     if inspect.iscoroutinefunction(function):
         raise Misconfigured(
-            f"{function.__qualname__} is async: give it to the step as it is, without in_thread"
+            f"{function.__qualname__} is async: pass it to the step directly, without in_thread"
         )
 
     @functools.wraps(function)

@@ -18,8 +18,8 @@ from durable_core.messages import message_in
 from durable_core.parsing import Parser, check_parser, moment, optional, parsed, type_stored
 
 _WRONG_ANSWER = (
-    "An answer cannot be changed: let the body read it, fork the workflow before this wait, or "
-    "cancel it"
+    "An answer cannot be changed: make the workflow accept it, fork the workflow before this "
+    "wait, or cancel it"
 )
 
 

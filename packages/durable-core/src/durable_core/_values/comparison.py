@@ -78,7 +78,7 @@ class Comparison:
             # a property or an annotation of the application's has raised: that must not lose a
             # step's result
             log.warning(
-                "%s could not be compared with what comes back for it: %s",
+                "%s could not be compared with its decoded value: %s",
                 place,
                 type(error).__name__,
             )
@@ -158,9 +158,7 @@ class Comparison:
         self, given: Collection[object], read: Collection[object], place: Place
     ) -> None:
         if len(given) != len(read):
-            raise Changed(
-                f"{place} would come back with {len(read)} items in place of {len(given)}"
-            )
+            raise Changed(f"{place} would come back with {len(read)} items instead of {len(given)}")
         if is_set(given):
             equal_item = {item: item for item in read}
             given, read = sorted(given, key=repr), sorted(read, key=repr)

@@ -151,8 +151,8 @@ def read_notes(value: object, space: str) -> object:
             value = _attach(value, path, note)
     except (ValueError, TypeError, LookupError, OverflowError, zlib.error):
         raise ValueError(
-            "the white space after the JSON text holds notes that are damaged, or are for another "
-            "value"
+            "the whitespace after the JSON text holds metadata that is corrupt or belongs to "
+            "another value"
         ) from None
     return value
 

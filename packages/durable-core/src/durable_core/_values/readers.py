@@ -261,8 +261,8 @@ def field_types(annotation: object, names: Iterable[str]) -> dict[str, object]:
 def _of_model(model: type[BaseModel]) -> Form:
     if secret := masked_field(model):
         raise Misconfigured(
-            f"pydantic writes asterisks for {secret}: save where the secret is kept, and not the "
-            "secret"
+            f"pydantic writes asterisks for {secret}: store a reference to the secret, not the "
+            "secret itself"
         )
     read = partial(read_model, model)
     # it takes more than its fields

@@ -29,8 +29,8 @@ from durable_core.errors import Misconfigured, NotEncodable
 
 _OUTCOME = "outcome:"  # as in `keys`, which a codec does not depend on
 _ADVICE = (
-    "A class has to read what it writes: a validator must not convert twice, and the classes of a "
-    "union need a tag field"
+    "A class must be able to parse its own output: a validator must not convert twice, and the "
+    "classes of a union need a tag field"
 )
 
 
@@ -162,7 +162,7 @@ def warn_of_losses(workflow: str, key: str, comparison: Comparison) -> None:
         _warn_once(workflow, key, "unset", message)
     if comparison.zoneless:
         message = (
-            f"{comparison.zoneless[0]} comes back with a fixed offset in place of its time zone. "
+            f"{comparison.zoneless[0]} comes back with a fixed offset instead of its time zone. "
             "A zone is kept for a zoneinfo.ZoneInfo, outside the keys of a dict, by JsonCodec "
             "and by codecs that wrap it"
         )
@@ -183,7 +183,7 @@ def warn_of_dropped_notes(
         return
     if any("zone" in note or "unset" in note for note in notes_in(stored)):
         message = (
-            "its parser is a function, which gets a fixed offset in place of a time zone, and a "
+            "its parser is a function, which gets a fixed offset instead of a time zone, and a "
             "value for every unset field of a model. To keep them, write the type as the parser"
         )
         _warn_once(workflow, key, "function", message)
@@ -196,7 +196,7 @@ def _warn_of_untyped(workflow: str, key: str, parts: Sequence[tuple[Place, type[
     names = ", ".join(sorted({name_of(one) for _, one in parts}))
     message = (
         f"{place} is of type {name_of(kind)}, which is not declared there, so it comes back as "
-        f"plain JSON. To keep {names}, declare the type in place of Any or object, for instance "
+        f"plain JSON. To keep {names}, declare the type instead of Any or object, for example "
         "as a field of a dataclass or a TypedDict"
     )
     _warn_once(workflow, key, "untyped", message)

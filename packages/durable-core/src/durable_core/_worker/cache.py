@@ -1,9 +1,9 @@
 """The waiting workflows that one run of a worker keeps in memory.
 
-[RUN-CACHE] A worker keeps a waiting workflow that has a long history, without its claim, and goes
-    on from there when it gets the workflow again. The cache is bounded by count, bytes and time.
-    A workflow that leaves it, at the latest when the worker ends, gets its `Suspended` and writes
-    nothing. `settle` and the tools for tests always replay.
+[RUN-CACHE] A worker keeps a waiting workflow that has a long history, without its claim, and
+    resumes it from there when it gets the workflow again. The cache is bounded by count, bytes and
+    time. A workflow that leaves it, at the latest when the worker ends, gets its `Suspended` and
+    writes nothing. `settle` and the tools for tests always replay.
 """
 
 import asyncio
@@ -64,7 +64,7 @@ class Cache(Generic[E]):
             self._evict_entry(next(iter(self._entries)))
 
     async def take(self, turn: Turn) -> tuple[ActivePass[E], Mapping[str, object]] | None:
-        """Returns the kept pass of a turn's workflow with the new records, if it may go on."""
+        """Returns the kept pass of a turn's workflow with the new records, if it may resume."""
         workflow = turn.holder.workflow
         if (paused := self._pausing.get(workflow)) is not None:
             await asyncio.wait([paused], timeout=_PAUSING)
@@ -73,7 +73,7 @@ class Cache(Generic[E]):
             return None
         news = None
         try:
-            # after a failure or a lapse the worker has to look at the whole history
+            # after a failure or a lease expiry the worker has to read the whole history
             if turn.delivery.attempt == 1 and not turn.delivery.lapses:
                 with suppress(Exception):  # the replay meets the same error, and reports it
                     news = await active.news(turn.holder, turn.records)

@@ -1,12 +1,12 @@
 """Detects workflows that kill their process, so that they do not do so forever.
 
-[RUN-WORK-SUSPECT] When a workflow has lapsed twice in a row, `began:` and the token are recorded
-    before its body runs. Such a pass counts as a crash if it records nothing and is never answered,
-    although the store is reachable. After `crashes` in a row the workflow is given up; lapses alone
-    never cause that. A worker runs only one crashed workflow at a time, and only after it has
-    survived without that workflow: for a third of a lease, and four times as long after each
-    further crash, up to 64 times. So an application that always crashes within five leases of its
-    start gives no workflow up.
+[RUN-WORK-SUSPECT] When a workflow's lease has expired twice in a row, `began:` and the token are
+    recorded before its function runs. Such a pass counts as a crash if it records nothing and is
+    never acknowledged, although the store is reachable. After `crashes` in a row the workflow fails
+    permanently; lease expiries alone never cause that. A worker runs only one crashed workflow at a
+    time, and only after it has survived without that workflow: for a third of a lease, and four
+    times as long after each further crash, up to 64 times. So an application that always crashes
+    within five leases of its start fails no workflow permanently.
 """
 
 import math
@@ -29,8 +29,8 @@ class CrashLoopDetector(Generic[E]):
     """Counts the crashes of a workflow, and decides whether it may run again.
 
     An expired lease does not prove that the workflow ran: the store may have been unavailable, or
-    the reply to `begin` too late. So after two lapses a record is written before the workflow runs,
-    and only lapses after that record count as crashes.
+    the reply to `begin` too late. So after two expiries a record is written before the workflow
+    runs, and only expiries after that record count as crashes.
 
     A crash does not prove that the workflow caused it: the application may always end after a
     while. So the workflow runs again only in a process that has survived without it: for a third
@@ -51,9 +51,9 @@ class CrashLoopDetector(Generic[E]):
         crashes = self._count_crashes(lapses, records)
         if crashes >= self._settings.crashes:
             reason = (
-                f"each of the last {crashes} times that the body ran, its process ended or was "
-                "blocked for longer than a lease, and nothing was recorded: the body kills its "
-                "process"
+                f"each of the last {crashes} times that the workflow ran, its process exited or "
+                "was blocked for longer than the lease duration, and nothing was recorded: the "
+                "workflow kills its process"
             )
             return Fail(reason, None)
         holder = turn.holder
@@ -86,13 +86,13 @@ class CrashLoopDetector(Generic[E]):
         left = self._alive_since + period.total_seconds() - self._settings.monotonic()
         if left > 0:
             reason = (
-                "its last process ended while it ran: it waits until this one has lived for a "
-                "while without it"
+                "its last process crashed while running it: it waits until this process has been "
+                "stable without it"
             )
             return HandBack(reason, timedelta(seconds=left))
         if self._running is not None:
             reason = (
-                "its last process ended while it ran, and so did that of another workflow, "
+                "its last process crashed while running it, as did that of another workflow, "
                 "which runs first"
             )
             return HandBack(reason, SOON)

@@ -1,10 +1,10 @@
 """What a worker decides to do with a turn, how the store learns it, and which errors are final.
 
-[RUN-WORK-RETRY] A failure is tried again, with exponential backoff and jitter, up to a limit of
-    failures in a row; then the workflow is given up with the reason, in at most 4 000 characters.
-    After a pass that recorded anything new the count begins at one. `GiveUp`, `give_up_on`, errors
-    that every pass would raise and mistakes in the code are never tried again. Nor is an exception
-    group that contains only such errors.
+[RUN-WORK-RETRY] A failure is retried with exponential backoff and jitter, up to a limit of
+    consecutive failures; then the workflow fails permanently with the reason, in at most 4 000
+    characters. After a pass that recorded anything new the count begins at one. `GiveUp`,
+    `give_up_on`, errors that every pass would raise and mistakes in the code are never retried. Nor
+    is an exception group that contains only such errors.
 """
 
 import os
@@ -82,7 +82,7 @@ class HandBack(Value):
 
 Decision: TypeAlias = Finish | Pause | Fail | HandBack
 
-SHUTTING_DOWN = HandBack("the worker ends")
+SHUTTING_DOWN = HandBack("the worker is shutting down")
 CLAIM_LOST = HandBack("the claim was lost", SOON, "lost")
 
 
@@ -115,7 +115,7 @@ async def send_decision(store: Durable[E], turn: Turn, decision: Decision) -> No
 async def _requeue(store: Durable[E], turn: Turn, decision: HandBack) -> None:
     delivery = turn.delivery
     # Only `fail` stores a reason. It would replace that of an earlier failure, which says more,
-    # and reset the count of lapses.
+    # and reset the count of lease expiries.
     has_nothing_to_lose = delivery.attempt == 1 and not delivery.lapses
     if decision.is_shown and has_nothing_to_lose:
         await store.fail(turn, decision.reason, decision.again_in, attempt=delivery.attempt)

@@ -1,7 +1,7 @@
 """Which steps a worker still begins once it shuts down.
 
-[RUN-WORK-BOUNDARY] After a signal no step begins: a workflow is handed back when its running steps
-    have ended. After `drain()` steps still begin in the first fifth of the grace time, so that
+[RUN-WORK-BOUNDARY] After a signal no step begins: a workflow is requeued when its running steps
+    have ended. After `drain()` steps still begin in the first fifth of the grace period, so that
     short workflows finish, unless the time left is less than the step's `within` or, without that,
     than twice the slowest step of the pass.
 """
@@ -78,7 +78,7 @@ class StepGate:
             self._stopped -= 1
 
     def _hand_back_when_idle(self) -> None:
-        if not self._stopped:  # the body has cancelled those steps, and may end without another one
+        if not self._stopped:  # the workflow cancelled those steps, and may end without another
             self._timer = None
         elif self._is_busy():
             self._timer = asyncio.get_running_loop().call_later(_POLL, self._hand_back_when_idle)

@@ -174,7 +174,8 @@ class Finalizer(Generic[E]):
         if failure.error is not None and not may_log_messages(self._settings):
             why = kind_of(failure.error)
         log.warning(
-            "%s: ends as cancelled without cleanup, because it fails before it is told: %s",
+            "%s: ends as cancelled without cleanup, because it fails before it receives the "
+            "cancellation: %s",
             self._workflow,
             why,
         )

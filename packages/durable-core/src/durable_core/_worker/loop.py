@@ -1,14 +1,14 @@
 """One run of a worker: takes turns, renews them, and ends once all of them are acknowledged.
 
-[RUN-WORK] The part of an id before the first `/`, or all of it, names the body. Turns are renewed
-    three times per liveness window; a body whose claim is lost ends within a third of it. The
-    worker survives an outage of the store. A body's `CancelledError`, or any other `BaseException`
-    but `KeyboardInterrupt`, is that body's failure.
-[RUN-WORK-DRAIN] Nothing more is taken; passes go on for the grace time and are handed back at its
-    end, as the same attempt. A second signal hands back at once, and so does a cancellation, which
-    is raised afterwards; then only a step that is `at_most_once` is waited for, within the grace
-    time: a third signal or second cancellation ends that too. Signal handlers are set, and put
-    back, only for `signals`; outside the main thread there are none.
+[RUN-WORK] The part of an id before the first `/`, or all of it, names the workflow function. Turns
+    are renewed three times per lease duration; a pass whose claim is lost ends within a third of
+    it. The worker survives an outage of the store. A workflow function's `CancelledError`, or any
+    other `BaseException` but `KeyboardInterrupt`, is that workflow's failure.
+[RUN-WORK-DRAIN] Nothing more is taken; passes continue for the grace period and are requeued at its
+    end, as the same attempt. A second signal requeues them immediately, and so does a cancellation,
+    which is raised afterwards; then only a step that is `at_most_once` is waited for, within the
+    grace period: a third signal or second cancellation ends that too. Signal handlers are
+    installed, and restored, only for `signals`; outside the main thread there are none.
 [RUN-WORK-THREADS] A plain `def` step begins when it has a thread; a function that is cancelled
     before then never runs. When a step's `timeout` cannot stop it, the log says so while it still
     runs.
@@ -279,6 +279,6 @@ class Loop(Generic[E]):
 def _log_blocked(seconds: float) -> None:
     log.warning(
         "the event loop was blocked for %.1f s, longer than a third of the lease: "
-        "use in_thread for what blocks",
+        "use in_thread for blocking calls",
         seconds,
     )

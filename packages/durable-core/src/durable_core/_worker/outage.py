@@ -13,7 +13,7 @@ StoreCall: TypeAlias = Literal["begin", "renew"]
 
 
 class Outage:
-    """Tracks whether the store answers, separately for `begin` and `renew`."""
+    """Tracks whether the store is available, separately for `begin` and `renew`."""
 
     def __init__(self, lease: timedelta, observer: Observer | None) -> None:
         self._backoff = while_store_is_away(lease)

@@ -1,9 +1,9 @@
 """What the log and the observer learn about a turn.
 
 [RUN-WORK-LOG] Without any logging configured, the first failure of a kind prints the workflow, the
-    attempt, the step, the error, its line and the next try, and the traceback without the frames of
-    this library. A name without a body, a store that is unreachable and a worker that ends are
-    logged as well. Values of steps never are.
+    attempt, the step, the error, its line and the next attempt, and the traceback without the
+    frames of this library. A name without a workflow function, an unavailable store and a worker
+    that stops are logged as well. Values of steps never are.
 """
 
 from durable_core._failure_report import log_failure
@@ -35,5 +35,5 @@ def _report_failure(settings: WorkerSettings[E], delivery: Delivery, failure: Fa
 
 def _report_requeue(settings: WorkerSettings[E], workflow: str, requeue: HandBack) -> None:
     seconds = requeue.again_in.total_seconds()
-    log.info("%s: handed back, to run again in %.1f s: %s", workflow, seconds, requeue.reason)
+    log.info("%s: requeued, to run again in %.1f s: %s", workflow, seconds, requeue.reason)
     notify(settings.observer, PutBack(workflow, requeue.reason, requeue.again_in))

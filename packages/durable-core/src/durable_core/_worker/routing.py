@@ -1,10 +1,10 @@
 """Finds the function for a workflow id, and postpones the workflows that have none here.
 
-[RUN-WORK-UNKNOWN] A workflow whose name has no body is left to other workers, and never given up.
-    The catalog shows it as one that is tried again, with the reason, unless it has failed before:
-    then that reason stays. It comes back after a moment, later after a minute, and as soon as a new
-    worker that has the body has room. If its last worker died, it is only handed back, and only the
-    log says why: so its count of crashes is kept.
+[RUN-WORK-UNKNOWN] A workflow whose name has no function is left to other workers, and never fails
+    permanently. The catalog shows it as retrying, with the reason, unless it has failed before:
+    then that reason stays. It is redelivered after a moment, later after a minute, and as soon as a
+    new worker that has the function has capacity. If its last worker died, it is only requeued, and
+    only the log says why: so its count of crashes is kept.
 """
 
 from collections.abc import Callable, Mapping

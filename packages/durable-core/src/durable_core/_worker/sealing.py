@@ -45,10 +45,10 @@ async def note_codec(
 ) -> None:
     """Records a known value, from which a client with the default codec learns its mistake.
 
-    [RUN-CODEC-NOTE] With a custom codec, a worker records `None` under `life:codec` before the body
-        runs if the workflow has no records, or if the codec's output is valid JSON for another
-        value. So the default codec fails on every workflow that has run, or reads something else
-        than `None` there.
+    [RUN-CODEC-NOTE] With a custom codec, a worker records `None` under `life:codec` before the
+        workflow function runs if the workflow has no records, or if the codec's output is valid
+        JSON for another value. So the default codec fails on every workflow that has run, or reads
+        something else than `None` there.
     """
     if not sealer.has_custom_codec or CODEC_NOTE in records:
         return

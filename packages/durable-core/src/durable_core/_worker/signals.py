@@ -1,4 +1,4 @@
-"""Signals as calls in the event loop, with every handler put back as it was."""
+"""Signals as calls in the event loop, with every handler restored afterwards."""
 
 import asyncio
 import signal

@@ -1,7 +1,7 @@
 """The delay and the deadline that a workflow was started with.
 
-[RUN-START-DELAY] The body does not run before the delay is over, whatever wakes the workflow. Only
-    a cancellation ends the delay.
+[RUN-START-DELAY] The workflow function does not run before the delay is over, whatever wakes the
+    workflow. Only a cancellation ends the delay.
 [RUN-START-DEADLINE] At the deadline the workflow is cancelled: also while it sleeps, waits or is
     retried, and after `Again`. A duration counts from the end of the delay.
 """

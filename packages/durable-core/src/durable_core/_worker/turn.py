@@ -1,7 +1,7 @@
 """One turn of a worker: runs a pass, decides what follows, and acknowledges that to the store.
 
-[RUN-WORK-UNREAD] A body whose last look at its inbox found nothing runs once more when a message
-    has come since. If any other body ends with unread messages, that is logged.
+[RUN-WORK-UNREAD] A workflow whose last read of its inbox found nothing runs once more if a message
+    has arrived since. If any other workflow ends with unread messages, that is logged.
 """
 
 import asyncio
@@ -240,9 +240,9 @@ class ActiveTurn(Generic[E]):
         except Exception as error:  # the workflow did not run, so it is not to blame
             reason = reason_of(error)
             log.warning(
-                "%s: its records cannot be read, it is tried again: %s", self.workflow, reason
+                "%s: its records cannot be read, it will be retried: %s", self.workflow, reason
             )
-            return HandBack("the store does not answer", SOON)
+            return HandBack("the store is unavailable", SOON)
         if self._shutdown.is_ending:  # on Python 3.11 a cancellation may get lost in those calls
             raise asyncio.CancelledError
         checkpointer = self._settings.durable.checkpointer
@@ -352,7 +352,7 @@ class ActiveTurn(Generic[E]):
         return Fail(reason, again_in, failures + 1, error, trace)
 
     def _count_failures(self) -> int:
-        """Counts the failures in a row: no lapses, and nothing before the last progress."""
+        """Counts the failures in a row: no expired leases, none before the last progress."""
         delivery = self._turn.delivery
         failures = max(1, delivery.attempt - delivery.lapses)
         if self._pass is None:
@@ -367,7 +367,7 @@ class ActiveTurn(Generic[E]):
         if loss is None:  # a write found out, and not the heartbeat
             loss = _Loss(self.lease.claim.spent, () if lost.key is None else (lost.key,))
         steps = ", ".join(map(repr, loss.running_steps)) or "no step"
-        at_work = f"with {steps} at work"
+        at_work = f"with {steps} in flight"
         log.warning("%s: this worker lost the workflow, %s", self.workflow, at_work)
         notify(self._settings.observer, ClaimLost(self.workflow, self._turn.holder.token))
         if loss.is_budget_spent:
@@ -389,8 +389,8 @@ class ActiveTurn(Generic[E]):
         self.decision = decision
         if isinstance(decision, HandBack) and isinstance(sys.exception(), SystemExit):
             # `sys.exit()` in a task has ended the event loop, which now cancels all others. A step
-            # may have called it: so this has to count as a lapse, or the workflow would end one
-            # worker after the other. [RUN-WORK-SUSPECT]
+            # may have called it: so this has to count as a lease expiry, or the workflow would end
+            # one worker after the other. [RUN-WORK-SUSPECT]
             self._is_abandoned = True
         if self._shutdown.is_ending:
             self.stop()
@@ -445,7 +445,7 @@ class ActiveTurn(Generic[E]):
         if isinstance(error, Unread):
             # the next pass checks the inbox again, and reads the message [RUN-RECEIVE-NONE]
             if self._pass is None or self._pass.has_unrecorded_reads:
-                return HandBack("a message came that the body has not read")
+                return HandBack("a message arrived that the workflow has not read")
             return replace(refused, has_unread=True)
         reason = f"the outcome was refused: {reason_of(error)}"
         return self._decide_failure(reason[:MAX_REASON], error)
@@ -453,7 +453,8 @@ class ActiveTurn(Generic[E]):
     def _report(self, accepted: Decision | None) -> None:
         if accepted is None:
             log.warning(
-                "%s: the store took no answer; the workflow comes back once its lease is over",
+                "%s: the pass could not be acknowledged; the workflow is redelivered when its "
+                "lease expires",
                 self.workflow,
             )
         elif isinstance(accepted, Finish):

@@ -61,7 +61,7 @@ def atomic(function: Callable[P, R], /) -> Atomic[P, R]:
     if not callable(cast("object", function)) or inspect.iscoroutinefunction(function):
         raise Misconfigured(
             "@atomic takes a plain function, because Django's transactions do not work in async "
-            "code: write `def`. An async workflow can have it as a step all the same"
+            "code: write `def`. An async workflow can still use it as a step"
         )
     return Atomic(function)
 
@@ -119,8 +119,9 @@ class Atomic(TransactionalStep, Generic[P, R]):
         ) -> object:
             if _WRITE.match(str(statement)):
                 raise Misconfigured(
-                    f"{self.name} is undone, because it writes to the database {other!r}, and its "
-                    f"commit covers only {alias!r}: write there in an ordinary, idempotent step"
+                    f"{self.name} was rolled back, because it writes to the database {other!r}, "
+                    f"and its commit covers only {alias!r}: write there in an ordinary, "
+                    "idempotent step"
                 )
             return execute(statement, *rest)
 
@@ -139,7 +140,7 @@ class Atomic(TransactionalStep, Generic[P, R]):
 
     def _broke_transaction(self) -> Misconfigured:
         return Misconfigured(
-            f"{self.name} is undone, because it tried to end its transaction or went on after an "
-            "error of the database: remove commit(), rollback() and set_rollback(), and catch "
+            f"{self.name} was rolled back, because it tried to end its transaction or continued "
+            "after a database error: remove commit(), rollback() and set_rollback(), and catch "
             "errors around `with transaction.atomic():`"
         )

@@ -110,7 +110,7 @@ def _refuse_other_transaction(alias: str) -> None:
         if other.in_atomic_block:
             raise Misconfigured(
                 f"the store is in the database {alias!r}, and the open transaction is in "
-                f"{other.alias!r}, whose rollback could not take this call back: make it in "
+                f"{other.alias!r}, whose rollback could not undo this call: make it in "
                 f"transaction.on_commit(..., using={other.alias!r})"
             )
     connection = connections[alias]

@@ -114,7 +114,7 @@ def _explain(typed: str, wanted: _Wanted) -> str:
     shown = repr(typed[:80])
     if _NUMBER_WITH_SEPARATORS.fullmatch(typed):
         return (
-            f"{shown} is ambiguous as a number: leave out separators of thousands, and write "
+            f"{shown} is ambiguous as a number: omit thousands separators, and write "
             "decimals with a point, as in 1500 or 1.5"
         )
     if typed.lower() in _YES_OR_NO:
