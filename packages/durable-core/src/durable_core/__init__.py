@@ -1,4 +1,4 @@
-"""Durable workflows without a server: the names that a workflow and its application rely on.
+"""Durable execution without a server: the API for workflows and their applications.
 
 Everything else is imported by module: `durable_core.contract` and `.errors` (the whole of both),
 `.events`, `.execution`.
@@ -76,7 +76,7 @@ __all__ += ["checkpoint", "last_checkpoint", "raise_if_cancelled"]
 __all__ += ["WorkflowCache"]
 # One pass, for an application with a queue of its own
 __all__ += ["Blocked", "Completed", "Outcome", "Sleeping", "resume"]
-# What an application does with workflows, and what it is told
+# What an application does with workflows, and what it gets back
 __all__ += [
     "answer",
     "ask",
@@ -133,7 +133,7 @@ __path__.append(os.path.join(os.path.dirname(__file__), "_compat", "modules"))
 
 
 def _load(name: str) -> object:
-    """Loads the engine on demand: a web handler that only starts workflows does without it."""
+    """Loads the engine on demand: a web handler that only starts workflows does not need it."""
     if name in _DEPRECATED:
         return former_names(__name__, "durable_core._compat.names")(name)
     if name not in _ENGINE:

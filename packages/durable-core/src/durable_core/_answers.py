@@ -1,8 +1,8 @@
 """Checks an answer against what the workflow waits for, before it is written. [RUN-ANSWER-FIELDS]
 
-[RUN-ANSWER] A value that nobody waits for is refused, and nothing changes. So is one of another
-    type than the body asks for, as far as the store shows what that is. An answer that may come
-    before the question needs `signal`.
+[RUN-ANSWER] A value that the workflow does not wait for is refused, and nothing changes. So is one
+    of another type than the workflow asks for, as far as the store shows what that is. An answer
+    that may arrive before the wait begins needs `signal`.
 """
 
 from durable_core._plain_form import plain

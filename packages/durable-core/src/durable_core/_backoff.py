@@ -1,4 +1,4 @@
-"""Every waiting time of the engine: how long until what failed is tried again.
+"""Backoff: every delay of the engine before a retry.
 
 [RUN-RETRY-FINAL] An exception whose attribute `durable_final` is `True` is not retried, by a step
     or by a worker. Nor is a group that has only such exceptions.
@@ -79,13 +79,13 @@ def _retry_after(error: BaseException) -> float:
 
 
 def while_function_is_missing(met_for: float) -> timedelta:
-    """Returns how long to postpone a workflow that has no body here.
+    """Returns how long to postpone a workflow whose function this worker lacks.
 
     This worker first saw it `met_for` seconds ago.
 
-    The delay is short at first, so that a worker that has the body gets the workflow within a few
-    tries. It does not grow with the number of workflows: a deploy that takes seconds delays each of
-    them by seconds only.
+    The delay is short at first, so that a worker that has the function gets the workflow within a
+    few attempts. It does not grow with the number of workflows: a deploy that takes seconds delays
+    each of them by seconds only.
     """
     return min(max(met_for, 0.25), 60.0) * random.uniform(0.5, 1) * _SECOND
 

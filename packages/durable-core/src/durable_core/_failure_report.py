@@ -24,7 +24,7 @@ _LIBRARY_PACKAGES = tuple(
     for name in ("core", "sqlite", "postgres", "redis", "split", "flow", "ai", "conformance")
 )
 _PYTHON = os.path.dirname(os.__file__)
-_shown: set[tuple[object, ...]] = set()  # what the log has said once, and need not say again
+_shown: set[tuple[object, ...]] = set()  # what has been logged once, and is not logged again
 
 
 # no handler: Python prints warnings and errors where none is set up

@@ -20,7 +20,7 @@ _DEFAULT = SizeLimits()
 def set_limits(store: object, limits: SizeLimits, /) -> None:
     """Sets the size limits of a store that was not made by `open`.
 
-    They apply to what this store object writes, so give the same ones to workers and clients.
+    They apply to what this store object writes, so pass the same ones to workers and clients.
 
     Args:
         store: The store.

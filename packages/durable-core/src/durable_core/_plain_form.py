@@ -33,7 +33,7 @@ from durable_core._values.zones import note_zone, zone_name
 from durable_core.errors import INSTEAD, NotEncodable
 
 MAX_DEPTH = 200
-MAX_DIGITS = 4_300  # what Python reads back, unless it is told otherwise
+MAX_DIGITS = 4_300  # what Python reads back, by default
 _HALF_CHARACTER = re.compile("[\ud800-\udfff]")  # lone surrogates, which UTF-8 cannot encode
 _FIRST_TOO_LONG = 10**MAX_DIGITS
 
@@ -211,10 +211,10 @@ def path_of(error: Exception) -> str:
 
 
 def is_dict(value: object) -> TypeGuard[dict[object, object]]:
-    """Says whether it is a dict, and no subclass of the application's."""
+    """Returns whether it is a dict, and no subclass of the application's."""
     return type(value) in (dict, NotedDict)
 
 
 def is_list(value: object) -> TypeGuard[list[object] | tuple[object, ...]]:
-    """Says whether it is a list, a tuple or a named tuple, and no other subclass."""
+    """Returns whether it is a list, a tuple or a named tuple, and no other subclass."""
     return type(value) in (list, tuple, NotedList) or is_named_tuple(type(value))

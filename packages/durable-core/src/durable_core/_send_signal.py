@@ -4,11 +4,11 @@
     workflow has failed, and it answers one wait. It never starts a workflow. If the workflow
     already waits, a value of a wrong type is refused; one that came earlier makes the attempt fail,
     and a corrected signal counts. Without `once`, a signal for a key that has an answer in this
-    life changes nothing. With `once`, each id counts once, and signals for one key answer one life
-    each, in order.
-[RUN-EARLY] An early answer that was given by `arrive` belongs to its life: if `Again` discards it
-    unread, the log says so. When the body reads one that lies before records of earlier calls, a
-    worker records their keys under `life:asked:`.
+    iteration changes nothing. With `once`, each id counts once, and signals for one key answer one
+    iteration each, in order.
+[RUN-EARLY] An early answer that was given by `arrive` belongs to its iteration: if `Again` discards
+    it unread, that is logged. When the workflow reads one that lies before records of earlier
+    calls, a worker records their keys under `life:asked:`.
 """
 
 from typing import cast

@@ -1,4 +1,4 @@
-"""Says what answer a wait takes, for whoever builds a form for it."""
+"""Describes the type of answer that a wait accepts, for example to build a form."""
 
 from durable_core._values.shape_checks import describe
 from durable_core._values.shapes import FieldShape, Shape

@@ -1,4 +1,4 @@
-"""A request to a workflow, and the wait for its reply.
+"""Request and reply: sends a message to a workflow, and waits for its reply.
 
 [RUN-ASK] The caller gets the value of the first `run.reply` to its message. A repeat with the same
     `once` delivers nothing and gets the same reply: also after `Again`, and after the workflow has
@@ -84,8 +84,8 @@ async def ask(
     Raises:
         NotAsked: The workflow is unknown, has finished or has failed. Nothing was delivered.
         NoReply: It ended or was deleted without replying.
-        TimeoutError: No reply came in time. The message stays delivered.
-        NotEncodable: The store's codec cannot carry the message.
+        TimeoutError: No reply arrived in time. The message stays delivered.
+        NotEncodable: The store's codec cannot encode the message.
         NotParsed: `returns` refuses the reply.
 
     Example:
@@ -164,7 +164,7 @@ async def _outcome_within(
 
 
 async def _end_of(durable: Durable[E], workflow: str) -> str:
-    """Says how a workflow has ended, or returns "" while it may yet reply."""
+    """Returns how a workflow has ended, or returns "" while it may yet reply."""
     match await result(durable, workflow):
         case Finished():
             return "has finished"

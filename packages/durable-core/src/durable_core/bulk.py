@@ -1,4 +1,4 @@
-"""Calls about many workflows at once: to start them, and to find them.
+"""Bulk operations: start many workflows, and search for workflows.
 
 [RUN-START-MANY] It is `start` for each workflow. If an id, an option or, given a store, an input is
     invalid, none is started.
@@ -43,7 +43,7 @@ async def start_many(
         The stored input of each, in order, as `start` returns it.
 
     Raises:
-        NotEncodable: The store's codec cannot carry an input.
+        NotEncodable: The store's codec cannot encode an input.
         Misconfigured: `client` is not a store, or does not support an option.
 
     Example:
@@ -97,8 +97,8 @@ async def workflows(
     Args:
         store: The store.
         tags: Tags that a workflow must have, with exactly these values. The search uses an index.
-        prefix: How its id begins.
-        contains: Text in its id. The search may read every id.
+        prefix: A prefix of its id.
+        contains: A substring of its id. The search may read every id.
         state: Its state, such as "failed".
         after: The last id of the previous page.
         limit: The size of a page.

@@ -16,10 +16,10 @@ class WorkflowCache(Value):
     A cached workflow holds no claim and no slot of the worker. Any worker may run it next.
 
     Attributes:
-        max_workflows: How many are kept at most. The one that has waited longest leaves first.
+        max_workflows: The maximum number cached. The one that has waited longest is evicted first.
         max_bytes: How much memory they may take, estimated from their records and open waits.
         max_idle: How long one is kept without a wakeup.
-        min_records: How long a history has to be. A shorter one is replayed.
+        min_records: The minimum length of a history. A shorter one is replayed.
         defer_cleanup: Also keep workflows that wait inside a `finally`, a `with`, or an `except`
             that catches `Suspended`. That code then runs when the workflow leaves the cache, and
             not at each wait. Until then it holds its locks and connections.

@@ -1,4 +1,4 @@
-"""How a value becomes what a store holds: `JsonCodec`, and `Coding`, which stores use."""
+"""Serialization: `JsonCodec`, and `Coding`, which stores use."""
 
 import json
 from collections.abc import Callable, Iterator, Mapping
@@ -29,11 +29,11 @@ __all__ = [
 class JsonCodec:
     """Encodes values as JSON text, with the standard library.
 
-    It carries None, bool, int, float, str, list, and dict with str keys, of exactly these types.
+    It supports None, bool, int, float, str, list, and dict with str keys, of exactly these types.
 
     Dataclasses, named tuples, pydantic models, msgspec structs, enums, datetime, date, time,
     timedelta, Decimal and UUID are held in their plain form, and that is what comes back: the
-    parser makes them again, and any other language can read them.
+    parser rebuilds them, and any other language can read them.
     [CDC-PLAIN] A dict keeps its order, and -0.0 its sign. Everything else is refused: other types
     and subclasses, sets, bytes, a datetime without a time zone, NaN and infinities, lone
     surrogates, keys that are not str, integers of more than 4 300 digits, nesting deeper than 200
@@ -200,10 +200,10 @@ class Coding(Generic[Encoded]):
         return {key: self.decode(workflow, key, encoded) for key, encoded in records.items()}
 
     def recorded(self, workflow: str, key: str, value: object, other: Encoded | None) -> Recorded:
-        """Returns the answer to a write. [CKP-RECORD-FIRST]
+        """Returns the result of a write. [CKP-RECORD-FIRST]
 
-        `value` is the decoded value that `encode` gave. `other` is the encoding that the store held
-        instead, if any.
+        `value` is the decoded value that `encode` returned. `other` is the encoding that the store
+        held instead, if any.
         """
         if other is None:
             return Recorded(value, True)
@@ -247,7 +247,7 @@ def first_by_value(store: object, value: object, recorded: Recorded) -> Recorded
 
 
 class Decoded(Mapping[str, object], Generic[Encoded]):
-    """The records of a turn, decoded each time when they are asked for. [CKP-LOAD-CODEC]
+    """The records of a turn, decoded on each access. [CKP-LOAD-CODEC]
 
     `decode` takes the workflow, a key and what the store holds under it, in `stored`.
     """

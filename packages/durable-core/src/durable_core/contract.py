@@ -1,4 +1,4 @@
-"""THE CONTRACT: what a store owes, clause by clause, and the values that cross the interface.
+"""The store contract: what every store must do, and the values that cross the interface.
 
 A clause is a line that begins with its id in brackets. Ids are never reused or renamed. These rules
 hold for every method here.
@@ -7,20 +7,20 @@ hold for every method here.
     must, it is the store's. The engine's clock within a pass is `Pass.at` plus monotonic time since
     the claim was granted.
 [ANY-REPEAT] Every write MUST be safe to repeat. Repeated by the store's own client after a lost
-    reply, it gives the same answer. Repeated by the caller, it leaves the same state; only
+    reply, it returns the same result. Repeated by the caller, it leaves the same state; only
     `publish`, and `append` and `deliver` without `once`, may add entries again, `discard` and
-    `delete` answer what this call removed, `make_due` may cause one delivery more, and a second
-    `claim` is refused until the window ends.
-[ANY-VALID] Bad input MUST be refused with `ValueError` before anything is done, with one verdict
-    for all stores: see `durable_core.keys`. Texts for people (a reason, a traceback, the name of a
-    worker) are never refused: they MUST be kept as `durable_core.keys.storable` gives them.
+    `delete` return what this call removed, `make_due` may cause one extra delivery, and a second
+    `claim` is refused until the lease expires.
+[ANY-VALID] Bad input MUST be refused with `ValueError` before anything is done, by the same rules
+    in all stores: see `durable_core.keys`. Human-readable text (a reason, a traceback, the name of
+    a worker) is never refused: it MUST be kept as `durable_core.keys.storable` returns it.
 [ANY-POSITIONAL] Parameters are positional-only and attributes are properties, so that a store may
     use names of its own.
 [ANY-HOME] A store belongs to the process and the event loop that opened it. A call from a forked
-    process, from another event loop or from another thread MUST raise `Misconfigured` at once, and
-    change nothing.
-[ANY-ENDS] Every call MUST end within a time that the store documents, with an answer or an error:
-    also when the server is frozen, the network is silent, or somebody else holds a lock.
+    process, from another event loop or from another thread MUST raise `Misconfigured` immediately,
+    and change nothing.
+[ANY-ENDS] Every call MUST end within a time that the store documents, with a result or an error,
+    even if the server is frozen, the network drops packets, or another client holds a lock.
 """
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -83,8 +83,8 @@ class Value:
 class Pass(Value):
     """One granted attempt to advance a workflow: the holder of its claim.
 
-    `token` is the fencing number; `at` is the store's clock when the claim was granted; `worker`
-    names who holds it, as `claim` or `begin` was told.
+    `token` is the fencing token; `at` is the store's clock when the claim was granted; `worker`
+    is the name of its holder, as passed to `claim` or `begin`.
     """
 
     workflow: str
@@ -94,10 +94,11 @@ class Pass(Value):
 
 
 class Delivery(Value):
-    """A wakeup that was taken and not yet answered.
+    """A wakeup that was taken and not yet acknowledged.
 
-    `receipt` names it for as long as it lives; `attempt` counts from one; `lapses` is how often in
-    a row it was given out and went unanswered; `due` is when it might first be given out.
+    `receipt` identifies it until then; `attempt` counts from one; `lapses` is how many consecutive
+    times its lease expired without an acknowledgement; `due` is the earliest time at which it could
+    be delivered.
     """
 
     workflow: str
@@ -121,7 +122,7 @@ class Turn(Value):
 class Recorded(Value):
     """What the store holds under a key after a write.
 
-    `first` says that it equals the value of this write.
+    `first` is true if it equals the value of this write.
     """
 
     value: object
@@ -136,9 +137,9 @@ class Entry(Value, Generic[T_co]):
 
 
 class Written(Value):
-    """A record's value, and how it came about. [CKP-HISTORY-TIME] [CKP-HISTORY-MAKER]
+    """A record's value and metadata. [CKP-HISTORY-TIME] [CKP-HISTORY-MAKER]
 
-    `at` is the store's clock when it was written (UTC); `took` is how long its effect ran before
+    `at` is the store's clock when it was written (UTC); `took` is how long its step ran before
     that; `token` and `worker` are those of the pass that wrote it.
     """
 
@@ -150,7 +151,7 @@ class Written(Value):
 
 
 class Torn(Value):
-    """Stands for the record of an effect that failed after writing what the store cannot undo."""
+    """Replaces the record of a failed transactional step whose writes cannot be rolled back."""
 
     reason: str
 
@@ -162,21 +163,21 @@ class Finished(Value, Generic[T_co]):
 
 
 class Failed(Value):
-    """The workflow was given up, or cancelled, and why."""
+    """The workflow failed permanently or was cancelled, and the reason."""
 
     reason: str
     cancelled: bool = False
 
 
 class Description(Value):
-    """What a store is, and what it promises as it is configured now.
+    """What a store is, and what it guarantees in its current configuration.
 
     `survives_*` say what an acknowledged write survives: the kill of the server's (or, embedded,
-    the application's) process, a power cut, a failover. `transacts`: it takes effects. `undoes`:
-    one that fails leaves nothing. `interleaves`: others write while one runs. `co_commits`: each
-    call of `Durable` is one commit. `joins`: a `Client` can write in the application's transaction.
-    `lists`: it is a `Catalog`. `poll` is how long a wakeup from another process may go unnoticed;
-    zero where it is announced.
+    the application's) process, a power loss, a failover. `transacts`: it supports transactional
+    steps. `undoes`: one that fails is rolled back. `interleaves`: other writes proceed while one
+    runs. `co_commits`: each call of `Durable` is one commit. `joins`: a `Client` can write in the
+    application's transaction. `lists`: it is a `Catalog`. `poll` is how long a wakeup from another
+    process may go unnoticed; zero if the store sends notifications.
     """
 
     product: str
@@ -194,12 +195,12 @@ class Description(Value):
 
 
 class Wait(Value):
-    """Something that a workflow waits for, until `due` where there is a time limit.
+    """Something that a workflow waits for, until `due` if there is a timeout.
 
-    `kind` says what: a "value" that somebody sends under the key, the next "message" of its inbox,
+    `kind` says what: a "value" sent under the key, the next "message" of its inbox,
     a "time", or the end of a "child". `type` says what the value may be: `bool`, `int`, `float`,
     `str`, `list`, `dict`, or certain values as JSON, with `|` between them, as in `bool|str` or
-    `"yes"|"no"`. It has no spaces, and is empty where nobody can say. A last alternative may
+    `"yes"|"no"`. It has no spaces, and is empty if the type is unknown. A last alternative may
     describe fields and formats: `durable_core.answer_types.answer_type` reads it. A store keeps the
     text as it is.
     """
@@ -214,10 +215,10 @@ class Listed(Value):
     """One workflow as an operator sees it. What does not apply is `None` or empty.
 
     `worker` holds it until `held_until`. `waiting` is what the last pass waited for. `reason` is
-    the last failure and `failed_at` its time, while the workflow is tried again and when it has
-    failed. `moved` is when its last pass began or, if that has ended, when it ended. `other_queue`
-    is its queue, if that is not the one that this store was opened for. `lapses` is how many passes
-    in a row lost their worker: see QUE-LAPSES.
+    the last failure and `failed_at` its time, while the workflow is retrying or failed. `moved` is
+    when its last pass began or, if that has ended, when it ended. `other_queue` is its queue, if
+    that is not the one that this store was opened for. `lapses` is how many consecutive passes lost
+    their worker: see QUE-LAPSES.
     """
 
     workflow: str
@@ -238,7 +239,7 @@ class Listed(Value):
 
 
 class Failure(Value):
-    """The last failure of a workflow: what went wrong, when, and the traceback or an empty text."""
+    """The last failure of a workflow: what went wrong, when, and the traceback, if any."""
 
     reason: str
     at: datetime
@@ -264,7 +265,7 @@ class Minute(Value):
 
 
 class WorkerSeen(Value):
-    """A worker: when the store last heard of it, and how many workflows it holds."""
+    """A worker: when the store last heard from it, and how many workflows it holds."""
 
     worker: str
     at: datetime
@@ -272,7 +273,7 @@ class WorkerSeen(Value):
 
 
 class QueueSeen(Value):
-    """A queue: whether it is paused, its backlog, and when a worker last asked it for work.
+    """A queue: whether it is paused, its backlog, and when a worker last polled it.
 
     `due` counts the workflows that wait for a worker, and `oldest` is when the first became due.
     """
@@ -287,7 +288,7 @@ class QueueSeen(Value):
 class Start(Value):
     """A workflow to start, with its input and options: see `Starter`.
 
-    An empty `queue` is the caller's. `note` is the engine's own account of the options.
+    An empty `queue` is the caller's. `note` is the engine's own record of the options.
     """
 
     workflow: str
@@ -309,10 +310,10 @@ class Slot(Value):
 
 
 class Standing(Value):
-    """Where a workflow stands in a wait list.
+    """A workflow's position in a wait list.
 
-    At most `behind` others are before it, and it has `waited` so long. With `ask_in` it is next,
-    and should ask again then; without, the store wakes it.
+    At most `behind` others are ahead of it, and `waited` is how long it has waited. With `ask_in`
+    it is next, and should ask again after that time; without, the store wakes it.
     """
 
     behind: int
@@ -323,8 +324,8 @@ class Standing(Value):
 class LimitSeen(Value):
     """The slots under one name: how many are `taken`, and how many workflows are `waiting`.
 
-    `holders` are a workflow and its step, and `waiters` a workflow and since when it waits, the
-    first in line first. Each has a hundred at most.
+    `holders` are a workflow and its step, and `waiters` a workflow and since when it waits, in
+    queue order. Each has at most 100 entries.
     """
 
     name: str
@@ -335,26 +336,26 @@ class LimitSeen(Value):
 
 
 class CheckpointCodec(Protocol[Encoded]):
-    """Turns a step's result into what the store holds, and back.
+    """Converts values to and from their stored form.
 
     [CDC-ROUND] `decode(encode(x))` MUST equal x, type for type at every level, for every value that
-        the codec documents as carried.
+        the codec documents as supported.
     [CDC-SAME] Equal values of the same types MUST decode to equal values, whatever the order of
         insertion. Their encodings may differ: a codec should keep the order of a dict, and may
         encrypt with a random nonce.
-    [CDC-REFUSE] What the codec cannot carry it MUST refuse when it encodes, with a `NotEncodable`
-        that names the part. It MUST NOT change a value in silence.
-    [CDC-PLAIN] A codec may hold a model, a date or an enum in its plain form (a mapping, a text, a
-        number). Then `decode` MUST return that plain form, as `durable_core.codec.JsonCodec` has
-        it, and a parser makes the value again.
+    [CDC-REFUSE] A value that the codec does not support MUST be refused on encoding, with a
+        `NotEncodable` that names the offending part. The codec MUST NOT change a value silently.
+    [CDC-PLAIN] A codec may hold a model, a date or an enum in its plain form (a mapping, a string,
+        a number). Then `decode` MUST return that plain form, as `durable_core.codec.JsonCodec` has
+        it, and a parser rebuilds the value.
     """
 
     def encode(self, value: object, /) -> Encoded:
-        """Returns what the store is to hold. Raises: `NotEncodable`."""
+        """Returns the stored form of a value. Raises: `NotEncodable`."""
         ...
 
     def decode(self, encoded: Encoded, /) -> object:
-        """Returns the value that was encoded; any exception says that it cannot."""
+        """Returns the value that was encoded; any exception means that it cannot be decoded."""
         ...
 
 
@@ -362,8 +363,8 @@ class Checkpointer(Protocol[E_contra]):
     """Keeps a workflow's records, and lets one pass at a time write them.
 
     [CKP-KEY-RESERVED] The methods here MUST accept reserved keys (an `inbox:` key only with twenty
-        digits below 2^53), and `load` and `history` MUST show them in place; `Run`, `arrive` and
-        joined clients refuse them with `ReservedKey`.
+        digits below 2^53), and `load` and `history` MUST show them in their position; `Run`,
+        `arrive` and joined clients refuse them with `ReservedKey`.
     """
 
     def roundtrip(self, value: object, /) -> object:
@@ -375,17 +376,17 @@ class Checkpointer(Protocol[E_contra]):
 
         [CKP-LOAD-EMPTY] Without records it MUST be an empty dict, and reading MUST create nothing.
         [CKP-LOAD-ORDER] Keys MUST come in the order in which each was first recorded, by whichever
-            method. `skip` leaves out that many from the front.
+            method. `skip` omits that many from the front.
         [CKP-LOAD-PREFIX] What a load returned MUST stay in front, unchanged, in every later load,
             until a discard or a restart; only an operator may replace a value that is torn or
             unreadable, where the store offers that. So the writers of one workflow commit one after
             the other.
-        [CKP-LOAD-SKIP] The cost of a load MUST depend only on what it returns: what `skip` leaves
-            out is neither read from the store nor decoded. So a reader that keeps count can ask for
-            what is new, however long the history is.
+        [CKP-LOAD-SKIP] The cost of a load MUST depend only on what it returns: what `skip` omits is
+            neither read from the store nor decoded. So a reader that keeps count can ask for what
+            is new, however long the history is.
         [CKP-LOAD-CODEC] Every value but a `Torn` MUST have been encoded and decoded: no caller gets
-            back the object that was handed in.
-        [CKP-LOAD-ISOLATED] No id, however strange, MUST see or disturb another id's records, claim
+            back the object that was passed in.
+        [CKP-LOAD-ISOLATED] No id, however unusual, MUST see or disturb another id's records, claim
             or wakeups.
         [CKP-LOAD-SHARED] A second instance, a second process and an instance opened after a restart
             MUST see the same.
@@ -399,7 +400,7 @@ class Checkpointer(Protocol[E_contra]):
     ) -> Recorded:
         """Records a value under a claim, and returns what the store holds under the key.
 
-        `took` is how long the effect ran that gave the value.
+        `took` is how long the step that produced the value ran.
 
         [CKP-RECORD-DURABLE] The record MUST be durable before the call returns, as far as
             `describe()` says.
@@ -410,19 +411,19 @@ class Checkpointer(Protocol[E_contra]):
             it should be true, as `codec.Coding.recorded` has it.
         [CKP-RECORD-FENCED] A write MUST be refused with `Fenced` when its token is not the last one
             issued, or when the store has lost the claim. It then changes nothing: no record, no
-            order, no sign of life.
-        [CKP-RECORD-LAPSED] A pass whose claim has lapsed MUST still be able to write, as long as
-            nobody else has claimed the workflow.
-        [CKP-RECORD-LIVE] An accepted write MUST count as a sign of life, but not beyond the budget
-            and not after the release. The store may leave this out while the last sign of life is
-            younger than a third of the window.
-        [CKP-RECORD-STILL] A write that loses, or is repeated, MUST NOT change the value, its place
-            in the order, or its time.
-        [CKP-RECORD-CONCURRENT] Records that one pass writes at the same time MUST all land, none
-            twice. A store may write several in one commit: then nothing is acknowledged before the
-            commit, and a record that fails, or whose caller is cancelled, does not disturb the
-            others. While an open transaction of the application holds one workflow, records of
-            other workflows go on.
+            order, no heartbeat.
+        [CKP-RECORD-LAPSED] A pass whose claim has expired MUST still be able to write, as long as
+            no other pass has claimed the workflow.
+        [CKP-RECORD-LIVE] An accepted write MUST count as a heartbeat, but not beyond the budget and
+            not after the release. The store may skip this while the last heartbeat is more recent
+            than a third of the lease duration.
+        [CKP-RECORD-STILL] A write that loses, or is repeated, MUST NOT change the value, its
+            position in the order, or its time.
+        [CKP-RECORD-CONCURRENT] Records that one pass writes concurrently MUST all be committed,
+            none twice. A store may write several in one commit: then nothing is acknowledged before
+            the commit, and a record that fails, or whose caller is cancelled, does not disturb the
+            others. While an open transaction of the application holds one workflow, writes of other
+            workflows proceed.
         [CKP-RECORD-REFUSED] A value that the codec refuses, or could not decode again, MUST be
             refused before anything is written, with an error that names workflow and key. The claim
             stays usable.
@@ -434,24 +435,27 @@ class Checkpointer(Protocol[E_contra]):
     async def transact(self, holder: Pass, key: str, effect: E_contra, /) -> object:
         """Applies an effect and records its result in one commit. Returns the stored record.
 
+        An *effect* is the operation of a transactional step. Each store defines its type.
+
         [CKP-TRANSACT-ONCE] Across all passes and all crashes the effect MUST be applied exactly
             once.
-        [CKP-TRANSACT-ATOMIC] Effect and record MUST land together or not at all: also when the
-            effect raises (its own error passes through), when its result cannot be encoded, when a
+        [CKP-TRANSACT-ATOMIC] Effect and record MUST commit together or not at all: also when the
+            effect raises (its own error propagates), when its result cannot be encoded, when a
             process dies, and when the caller is cancelled. The one exception is CKP-TRANSACT-TORN.
         [CKP-TRANSACT-RECORDED] The fencing token MUST be checked first. Then, if the key is
             recorded, its value is returned and the effect does not run.
         [CKP-TRANSACT-FENCED] A pass that another one has superseded MUST get `Fenced`, with nothing
             applied; where effects interleave, also when that happened while the effect was running.
             Such a store holds no lock of its own while an effect runs.
-        [CKP-TRANSACT-SUPPLIED] When somebody supplies a value under the key while the effect runs,
-            the first writer MUST win. If that is the supply, the effect is undone.
+        [CKP-TRANSACT-SUPPLIED] When a value is supplied under the key while the effect runs,
+            the first writer MUST win. If that is the supply, the effect is rolled back.
         [CKP-TRANSACT-OWN] An effect MUST NOT be able to commit or end the transaction that it was
-            handed, nor to use it afterwards, and what it wrote in such an attempt MUST NOT last. A
-            database error that the effect swallowed MUST NOT become a record.
-        [CKP-TRANSACT-TORN] Where the store cannot undo: an effect that fails before its first write
-            MUST leave nothing. One that fails later MUST leave its key torn: `Torn` takes the key,
-            its place and its time, and every later write or step under the key raises `EffectTorn`.
+            given, nor to use it afterwards, and what it wrote in such an attempt MUST NOT persist.
+            A database error that the effect swallowed MUST NOT become a record.
+        [CKP-TRANSACT-TORN] If the store cannot roll back: an effect that fails before its first
+            write MUST leave nothing. One that fails later MUST leave its key torn: `Torn` takes the
+            key, its position and its time, and every later write or step under the key raises
+            `EffectTorn`.
         [CKP-TRANSACT-LIVE] As CKP-RECORD-LIVE.
         [CKP-TRANSACT-NEVER] A store without effects MUST refuse with `Misconfigured`, and write
             nothing.
@@ -464,7 +468,7 @@ class Checkpointer(Protocol[E_contra]):
     async def supply(self, workflow: str, key: str, value: object, /) -> Recorded:
         """Records a value from outside any pass.
 
-        [CKP-SUPPLY-FREE] It MUST need no claim, and MUST NOT be held up by a pass; where effects
+        [CKP-SUPPLY-FREE] It MUST need no claim, and MUST NOT be blocked by a pass; where effects
             interleave, not even by a long `transact`.
         [CKP-SUPPLY-ONCE] The first writer MUST win against `record`, `transact` and other supplies.
             `first` is as in CKP-RECORD-FIRST.
@@ -484,14 +488,14 @@ class Checkpointer(Protocol[E_contra]):
         [CKP-APPEND-DISTINCT] Concurrent appends MUST get distinct keys, and none is lost.
         [CKP-APPEND-SORTED] Keys MUST sort in the order of the appends, which is their order in
             `load`. An append that starts after another one has returned sorts after it.
-        [CKP-APPEND-ABOVE] A new entry MUST sort above every inbox key already there, however it
-            came, and above those that a restart removed: a body may keep the key of the last
+        [CKP-APPEND-ABOVE] A new entry MUST sort above every inbox key already there, however it was
+            written, and above those that a restart removed: a workflow may keep the key of the last
             message that it read.
         [CKP-APPEND-ONCE] With `once`, a repeat MUST return the first entry and add none, as long as
             the workflow has records. The sender's id is kept beside the entry and is no record.
         [CKP-APPEND-REPEAT] A repeat by the store's own client MUST NOT make a second entry.
         [CKP-APPEND-RECORD] The entry MUST be an ordinary record: `load` and `history` show it in
-            place, and nothing consumes it.
+            its position, and nothing consumes it.
         [CKP-APPEND-CURSOR] A reader that asks for keys later than the last one it saw MUST NOT miss
             an entry.
 
@@ -504,55 +508,55 @@ class Checkpointer(Protocol[E_contra]):
     ) -> Pass | None:
         """Takes the workflow for one pass, or returns `None` while another pass holds it.
 
-        `worker` names who takes it, for operators.
+        `alive` is the lease duration. `worker` is the name of the claimant, for operators.
 
         [CKP-CLAIM-ONE] At most one pass of a workflow MUST hold it at a time, however many
             processes claim it.
-        [CKP-CLAIM-RISING] The tokens of a workflow MUST rise, for ever: across release, lapse,
+        [CKP-CLAIM-RISING] The tokens of a workflow MUST always increase: across release, expiry,
             discard and restart, and when the claim's own storage is lost.
         [CKP-CLAIM-REFUSED] While another pass holds the workflow it MUST return `None` and change
-            nothing. It may wait for commits that are under way, and for nothing else.
-        [CKP-CLAIM-LAPSE] A claim MUST lapse when nothing was heard of its pass for `alive`, and at
-            the end of its budget at the latest; or sooner, when the store can prove that the
+            nothing. It may wait for commits that are in flight, and for nothing else.
+        [CKP-CLAIM-LAPSE] A claim MUST expire when its pass has sent no heartbeat for `alive`, and
+            at the end of its budget at the latest; or sooner, when the store can prove that the
             process which holds it has died.
         [CKP-CLAIM-CLOCK] The store's clock MUST decide, and is read at the moment of the decision.
         [CKP-CLAIM-BACK] When the store's clock is set back, the claim of a dead worker MUST still
-            lapse within its window, counted from the first time that somebody asks for the
-            workflow. It does not wait until the clock has caught up.
+            expire within its lease duration, counted from the first request for the workflow. It
+            does not wait until the clock has caught up.
         [CKP-CLAIM-KEPT] Where finished or discarded workflows expire after a time, a claim MUST
             stop that.
-        [CKP-CLAIM-REPEAT] A claim repeated by the store's own client MUST give the same token, not
-            a refusal.
+        [CKP-CLAIM-REPEAT] A claim repeated by the store's own client MUST return the same token,
+            not a refusal.
         """
         ...
 
     async def extend(self, holder: Pass, budget: timedelta, alive: timedelta, /) -> bool:
         """Gives the pass `budget` more time from now on; `False` when it no longer holds the claim.
 
-        [CKP-EXTEND-GRANT] It MUST grant `budget` from now and count as a sign of life. It MUST NOT
+        [CKP-EXTEND-GRANT] It MUST grant `budget` from now and count as a heartbeat. It MUST NOT
             shorten a budget that was granted before.
-        [CKP-EXTEND-LAPSED] It MUST work on a lapsed claim that nobody took.
-        [CKP-HOLD-LOST] `extend` and `renew` MUST answer `False` for a superseded or released pass,
+        [CKP-EXTEND-LAPSED] It MUST work on an expired claim that no other pass has taken.
+        [CKP-HOLD-LOST] `extend` and `renew` MUST return `False` for a superseded or released pass,
             and change nothing.
         """
         ...
 
     async def renew(self, holder: Pass, alive: timedelta, /) -> bool:
-        """Says that the pass is alive; `False` when the pass no longer holds the claim.
+        """Sends a heartbeat. Returns `False` when the pass no longer holds the claim.
 
-        [CKP-RENEW-LIVE] It MUST count as a sign of life and MUST NOT touch the budget.
-        [CKP-RENEW-BUDGET] It MUST answer `False` once the budget is spent.
+        [CKP-RENEW-LIVE] It MUST count as a heartbeat and MUST NOT change the budget.
+        [CKP-RENEW-BUDGET] It MUST return `False` once the budget is spent.
         """
         ...
 
     async def release(self, holder: Pass, /) -> None:
-        """Gives the claim back.
+        """Releases the claim.
 
-        [CKP-RELEASE-FREE] The workflow MUST be claimable at once, and the fence stays. A release by
-            a superseded pass changes nothing.
-        [CKP-RELEASE-FINAL] After its release a pass MUST NOT get the workflow back by any sign of
-            life. A write after the release lands or is `Fenced`; once somebody else has claimed, it
-            is always `Fenced`.
+        [CKP-RELEASE-FREE] The workflow MUST be claimable immediately, and the fence stays. A
+            release by a superseded pass changes nothing.
+        [CKP-RELEASE-FINAL] After its release a pass MUST NOT regain the workflow by any heartbeat.
+            A write after the release commits or is `Fenced`; once another pass has claimed, it is
+            always `Fenced`.
         """
         ...
 
@@ -567,24 +571,25 @@ class Checkpointer(Protocol[E_contra]):
         ...
 
     async def history(self, workflow: str, /) -> dict[str, Written]:
-        """Returns every record with its time, its maker, and how long its effect took.
+        """Returns every record with its time, its writer, and how long its step took.
 
         [CKP-HISTORY-SAME] It MUST have the same records in the same order as `load`.
         [CKP-HISTORY-TIME] `at` MUST be the store's clock at the winning write, timezone-aware, UTC.
         [CKP-HISTORY-MAKER] `token` and `worker` MUST be those of the pass that wrote the record; a
-            record from outside a pass has `None` and an empty name. `took` MUST be what `record`
-            was told, and for `transact` how long the effect ran. The write itself keeps them.
-        [CKP-HISTORY-RISING] Times MUST NOT go back along the order, unless the store's clock did.
+            record from outside a pass has `None` and an empty name. `took` MUST be what was passed
+            to `record`, and for `transact` how long the effect ran. The write itself keeps them.
+        [CKP-HISTORY-RISING] Times MUST NOT decrease along the order, unless the store's clock went
+            back.
         """
         ...
 
     async def discard(self, workflow: str, /) -> int:
-        """Forgets every record of the workflow, and returns how many there were.
+        """Deletes every record of the workflow, and returns how many there were.
 
         [CKP-DISCARD-ALL] It MUST remove every record and return how many.
         [CKP-DISCARD-FENCE] A pass that still holds the workflow MUST get `Fenced` at its next
             write.
-        [CKP-DISCARD-FREE] The id MUST be claimable at once, with a higher token.
+        [CKP-DISCARD-FREE] The id MUST be claimable immediately, with a higher token.
         [CKP-DISCARD-UNKNOWN] For a workflow that has nothing it MUST return zero and create
             nothing. With a claim and no records it returns zero, and the pass is fenced. What a
             deleted id leaves behind is bounded, or nothing.
@@ -592,19 +597,19 @@ class Checkpointer(Protocol[E_contra]):
         ...
 
     async def describe(self, /) -> Description:
-        """Returns what the store is and promises, as it is configured: see DUR-DESCRIBE."""
+        """Returns what the store is and guarantees, as it is configured: see DUR-DESCRIBE."""
         ...
 
 
 class Scheduler(Protocol):
-    """Answers one question: when may this workflow run.
+    """The task queue: decides when each workflow may run.
 
     [SCH-QUEUE-NAMED] Schedulers of different queue names on one datastore MUST NOT see each other.
     """
 
     @property
     def lease(self) -> timedelta:
-        """How long a delivery belongs to its taker without a `renew`."""
+        """The lease duration: how long a delivery belongs to its consumer without a `renew`."""
         ...
 
     async def now(self, /) -> datetime:
@@ -616,13 +621,13 @@ class Scheduler(Protocol):
     ) -> None:
         """Lets the workflow run as soon as it can, and `ahead` of others: see DUR-ARRIVE-AHEAD.
 
-        [SCH-READY-EVENTUALLY] Some later `next_delivery` MUST give the workflow out: also when the
-            taker dies, when a pass is running, and when the server restarts. An earlier due time
+        [SCH-READY-EVENTUALLY] Some later `next_delivery` MUST deliver the workflow, also when the
+            consumer dies, when a pass is running, and when the server restarts. An earlier due time
             and the count of attempts stay. Only `revive` brings a failed workflow back, with
             attempt one.
         [SCH-READY-COALESCE] Several calls before the wakeup is taken may be merged into one
             delivery. A call after it was taken MUST lead to another delivery, once the running one
-            is answered or lapses.
+            is acknowledged or expires.
         """
         ...
 
@@ -630,43 +635,43 @@ class Scheduler(Protocol):
         """Takes the next wakeup that is due, waiting for one at most `wait`.
 
         [SCH-NEXT-WAIT] It MUST return early when something is due, and `None` when `wait` is over.
-            It asks the store at most `wait` / poll interval times.
-        [SCH-NEXT-OLDEST] What is due longest MUST go first, roughly: of 1 000 workflows made due
-            one after the other, none is taken more than 256 places late.
-        [SCH-NEXT-ONE] A delivery that was taken MUST NOT be given to anybody else, until its lease
-            runs out without a `renew`, or until the store can prove that the taker's process has
+            It polls the store at most `wait` / poll interval times.
+        [SCH-NEXT-OLDEST] What is due longest MUST go first, roughly: of 1,000 workflows made due
+            one after the other, none is taken more than 256 positions late.
+        [SCH-NEXT-ONE] A delivery that was taken MUST NOT go to another consumer until its lease
+            expires without a `renew`, or until the store can prove that the consumer's process has
             died.
-        [SCH-NEXT-LAPSED] After that it MUST be given out again, with `attempt` and `lapses` one
+        [SCH-NEXT-LAPSED] After that it MUST be redelivered, with `attempt` and `lapses` one
             higher.
-        [SCH-NEXT-REPEAT] A take repeated by the store's own client MUST give the same delivery, not
-            a lapse.
-        [SCH-NEXT-DEEP] A take MUST touch the same amount of data with 100 000 workflows as with 1
-            000, whether they sleep, are due, are taken or have finished.
+        [SCH-NEXT-REPEAT] A take repeated by the store's own client MUST return the same delivery,
+            and not count as an expiry.
+        [SCH-NEXT-DEEP] A take MUST touch the same amount of data with 100,000 workflows as with
+            1,000, whether they sleep, are due, are taken or have finished.
         """
         ...
 
     async def renew(self, delivery: Delivery, /) -> Delivery:
-        """Keeps the delivery for another lease, and returns the one to use from then on.
+        """Renews the delivery's lease, and returns the one to use from then on.
 
         [SCH-RENEW-NAME] The delivery that it returns MUST be the current one. The safe form is a
             receipt that never changes.
-        [SCH-RENEW-SILENT] When the delivery was taken over, answered or cancelled, it MUST change
-            nothing and return the delivery as it is.
+        [SCH-RENEW-SILENT] When the delivery was taken over, acknowledged or cancelled, it MUST
+            change nothing and return the delivery as it is.
         """
         ...
 
     async def wake_at(
         self, delivery: Delivery, when: datetime, /, *, attempt: int = 1, lapses: int = 0
     ) -> None:
-        """Answers for the delivery and sets the next wakeup.
+        """Acknowledges the delivery and sets the next wakeup.
 
-        [SCH-WAKE-ANSWERS] It MUST do both in one step.
-        [SCH-WAKE-COUNT] The next delivery MUST carry exactly `attempt` and `lapses` (a lapse adds
-            one to both).
-        [SCH-WAKE-NOT-BEFORE] It MUST NOT be given out before `when`, by the store's clock, unless
+        [SCH-WAKE-ANSWERS] It MUST do both atomically.
+        [SCH-WAKE-COUNT] The next delivery MUST carry exactly `attempt` and `lapses` (a lease expiry
+            adds one to both).
+        [SCH-WAKE-NOT-BEFORE] It MUST NOT be delivered before `when`, by the store's clock, unless
             something else makes it due.
         [SCH-WAKE-NEWER] A wakeup that arrived since the delivery was taken MUST make the workflow
-            due at once. The counts that were passed stay.
+            due immediately. The counts that were passed stay.
         [SCH-WAKE-CANCELLED] It MUST NOT bring back a workflow that was cancelled since the delivery
             was taken.
         [SCH-WAKE-STALE] With a receipt that is no longer current it MUST change nothing.
@@ -674,20 +679,20 @@ class Scheduler(Protocol):
         ...
 
     async def done(self, delivery: Delivery, /) -> None:
-        """Answers for the delivery: there is nothing more to do.
+        """Acknowledges the delivery: there is nothing more to do.
 
-        [SCH-DONE-ANSWERS] The delivery MUST NOT be given out again.
-        [SCH-DONE-NEWER] A wakeup that arrived since it was taken MUST make the workflow due at
-            once, with attempt one.
+        [SCH-DONE-ANSWERS] The delivery MUST NOT be redelivered.
+        [SCH-DONE-NEWER] A wakeup that arrived since it was taken MUST make the workflow due
+            immediately, with attempt one.
         [SCH-DONE-STALE] As SCH-WAKE-STALE.
         [SCH-DONE-CANCELLED] As SCH-WAKE-CANCELLED.
         """
         ...
 
     async def give_up(self, delivery: Delivery, reason: str, /) -> None:
-        """Answers for the delivery and gives the workflow up, until somebody revives it.
+        """Acknowledges the delivery and fails the workflow permanently, until it is revived.
 
-        [SCH-BURY-KEEPS] The workflow MUST NOT be given out and MUST NOT be lost. `given_up` returns
+        [SCH-BURY-KEEPS] The workflow MUST NOT be delivered and MUST NOT be lost. `given_up` returns
             the reason, and a wakeup that arrived since waits with it.
         [SCH-BURY-CANCELLED] As SCH-WAKE-CANCELLED.
         [SCH-BURY-STALE] As SCH-WAKE-STALE.
@@ -699,23 +704,23 @@ class Scheduler(Protocol):
         ...
 
     async def cancel(self, workflow: str, /) -> None:
-        """Forgets the workflow's wakeups.
+        """Deletes the workflow's wakeups.
 
-        [SCH-CANCEL-ALL] Every wakeup MUST go: due, sleeping, taken, given up.
+        [SCH-CANCEL-ALL] Every wakeup MUST be removed: due, sleeping, taken or failed.
         """
         ...
 
     async def describe(self, /) -> Description:
-        """Returns what the store is and promises, as it is configured: see DUR-DESCRIBE."""
+        """Returns what the store is and guarantees, as it is configured: see DUR-DESCRIBE."""
         ...
 
 
 class Client(Protocol):
     """Starts workflows, sends them values and messages, and deletes them, each in one call.
 
-    [DUR-JOINED] Where the store lives in the application's database, `joined(connection)` MUST give
-        a `Client` bound to the application's open transaction: visible with its commit, without a
-        trace after its rollback.
+    [DUR-JOINED] Where the store lives in the application's database, `joined(connection)` MUST
+        return a `Client` bound to the application's open transaction: visible with its commit,
+        without a trace after its rollback.
     """
 
     async def arrive(
@@ -730,7 +735,7 @@ class Client(Protocol):
     ) -> Recorded:
         """Records a value and lets the workflow run.
 
-        With `asked`, only a value that the workflow waits for is taken. `ahead` lets it overtake
+        With `asked`, only a value that the workflow waits for is accepted. `ahead` lets it overtake
         others in the queue.
 
         [DUR-ARRIVE] It MUST be `supply` and `make_due`, and wake also when `first` is false.
@@ -738,7 +743,7 @@ class Client(Protocol):
             recorded already (then `first` is false), or the last pass that paused waits for it.
             Otherwise it MUST raise `NotAsked` and change nothing. A store that does not keep what a
             workflow waits for MUST refuse with `Misconfigured`.
-        [DUR-ARRIVE-ENGINE] `cancel:` and a key that begins with `ended:` MUST be taken as any
+        [DUR-ARRIVE-ENGINE] `cancel:` and a key that begins with `ended:` MUST be accepted like any
             other; with `asked`, by every workflow that is known and has not finished, also by a
             failed one, and by every store.
         [DUR-ARRIVE-QUEUE] `arrive` and `deliver` MUST wake a workflow in the queue where it paused
@@ -761,7 +766,7 @@ class Client(Protocol):
 
         [DUR-DELIVER] It MUST be `append` and `make_due`.
         [DUR-DELIVER-ASKED] With `asked`, when the workflow is unknown, finished or failed, it MUST
-            raise `NotAsked` and change nothing. A repeat with the same `once` gives the first
+            raise `NotAsked` and change nothing. A repeat with the same `once` returns the first
             entry, also when the workflow has ended since.
 
         Raises: `NotEncodable`, `NotAsked`.
@@ -769,10 +774,10 @@ class Client(Protocol):
         ...
 
     async def delete(self, workflow: str, /) -> int:
-        """Forgets the workflow, whatever it is doing, and returns how many records it had.
+        """Deletes the workflow, whatever its state, and returns how many records it had.
 
-        [DUR-DELETE] It MUST be `cancel` and `discard`. A deleted id is unknown: it may begin a new
-            life, which sees nothing of the old one.
+        [DUR-DELETE] It MUST be `cancel` and `discard`. A deleted id is unknown: it may be started
+            again, and the new run sees nothing of the old one.
         """
         ...
 
@@ -784,13 +789,13 @@ class Durable(Client, Protocol[E_contra]):
         or cancellation shows half of it. The constructor MUST refuse halves that do not share their
         pool, connection or client.
     [DUR-SPLIT-ORDER] Otherwise the order MUST be: record before queue (`arrive`, `deliver`);
-        record, release, answer (`finish`); release before answer (`pause`, `fail`, `hand_back`);
-        cancel before discard (`delete`); take, claim, load (`begin`). After a crash in between,
-        repeating the call repairs the state.
+        record, release, acknowledge (`finish`); release before acknowledge (`pause`, `fail`,
+        `hand_back`); cancel before discard (`delete`); take, claim, load (`begin`). After a crash
+        in between, repeating the call repairs the state.
     [DUR-TURN-FENCED] `finish` by a superseded pass MUST raise `Fenced` and change neither half.
-        `pause`, `fail` and `hand_back` by one MUST NOT release anything, and answer the delivery
-        only while its receipt is current. A `finish` that landed may be repeated; a `finish` after
-        another end of the same turn is fenced.
+        `pause`, `fail` and `hand_back` by one MUST NOT release anything, and acknowledge the
+        delivery only while its receipt is current. A `finish` that committed may be repeated; a
+        `finish` after another end of the same turn is fenced.
     """
 
     @property
@@ -810,14 +815,14 @@ class Durable(Client, Protocol[E_contra]):
 
         It waits at most `wait` for the first.
 
-        `worker` names who takes them, for operators.
+        `worker` is the name of the claimant, for operators.
 
         [DUR-BEGIN] It MUST claim with the scheduler's lease as `alive`, and wake by itself when
-            something becomes due. A finished workflow MUST be answered without a turn. A workflow
-            that another pass holds MUST be offered again, with unchanged counts, when the claim is
-            released or lapses (two stores: after one lease at most). It does not poll for that at
-            short intervals.
-        [DUR-BEGIN-ALL] An empty answer MUST mean that nothing can run. Messages to finished
+            something becomes due. A finished workflow MUST be acknowledged without a turn. A
+            workflow that another pass holds MUST be offered again, with unchanged counts, when the
+            claim is released or expires (two stores: after one lease at most). It does not poll for
+            that at short intervals.
+        [DUR-BEGIN-ALL] An empty result MUST mean that nothing can run. Messages to finished
             workflows, and workflows that others hold, may stand in front of a workflow that
             can run: they MUST NOT hide it.
         [DUR-BEGIN-FRESH] What it loads MUST contain every record committed before the claim was
@@ -827,7 +832,7 @@ class Durable(Client, Protocol[E_contra]):
         ...
 
     async def renew(self, turn: Turn, /, *, waiting: Sequence[Wait] | None = None) -> Turn | None:
-        """Sends a heartbeat for the turn, and with `waiting` what a part of it waits for.
+        """Sends a heartbeat for the turn, and with `waiting` what some branches wait for.
 
         [DUR-KEEP] It MUST renew the claim, then the delivery. When the claim is lost it returns
             `None` and leaves the delivery alone.
@@ -841,18 +846,18 @@ class Durable(Client, Protocol[E_contra]):
 
         `seen` is the key of the last inbox entry that the pass knows, and empty when it knows none.
 
-        [DUR-FINISH] It MUST record the value under `outcome:`, release the claim and answer the
-            delivery. A value that the codec refuses MUST be refused before anything is written.
+        [DUR-FINISH] It MUST record the value under `outcome:`, release the claim and acknowledge
+            the delivery. A value that the codec refuses MUST be refused before anything is written.
         [DUR-FINISH-UNREAD] With `seen`, when the inbox holds a later entry, it MUST raise `Unread`
-            and change nothing: the pass still holds the workflow. Without `seen` it does not look.
-            Repeating a `finish` that landed never raises it.
+            and change nothing: the pass still holds the workflow. Without `seen` it does not check.
+            Repeating a `finish` that committed never raises it.
 
         Raises: `Fenced`, `NotEncodable`, `Unread`.
         """
         ...
 
     async def restart(self, turn: Turn, value: object, /, *, after: str | None = None) -> None:
-        """Ends the pass, and begins the workflow again with another input, under the same id.
+        """Continue-as-new: ends the pass, and restarts the workflow with a new input.
 
         `after` is the key of the last inbox entry that the workflow has read; `None` or empty when
         it has read none.
@@ -860,16 +865,17 @@ class Durable(Client, Protocol[E_contra]):
         [DUR-RESTART] In one commit: every record MUST be removed except `parent:`, `cancel:` (kept
             only if there is no `cancelled:`), and the inbox entries after `after`, which keep their
             order and times; after them the value is recorded under `input`, and the token of `turn`
-            under `life:`, so that each life can be told from the others; the claim is released, and
-            the delivery is answered: the workflow is due at once, with attempt one. Tokens go on
-            rising, and what the last life published stays. (Split: records and claim in one commit,
-            then the answer.)
+            under `life:`, so that iterations can be distinguished; the claim is released, and the
+            delivery is acknowledged: the workflow keeps its id and is due immediately, with attempt
+            one. Tokens keep increasing, and what the last iteration published stays. (Split:
+            records and claim in one commit, then the acknowledgement.)
         [DUR-RESTART-FENCED] By a superseded pass, after another end of the turn, and when the
             workflow has an outcome, it MUST raise `Fenced` and change nothing. Repeating one that
-            landed changes nothing and is not fenced, as long as the life that it began lasts.
-        [DUR-RESTART-ONCE] A message that the restart removed MUST NOT come again when its sender
-            repeats it: for a day at least, `append` and `deliver` with its `once` add nothing, and
-            give its key with the value that they were called with.
+            committed changes nothing and is not fenced, as long as the iteration that it began
+            lasts.
+        [DUR-RESTART-ONCE] A message that the restart removed MUST NOT be delivered again when its
+            sender repeats it: for a day at least, `append` and `deliver` with its `once` add
+            nothing, and return its key with the value that they were called with.
 
         Raises: `Fenced`, `NotEncodable`.
         """
@@ -887,11 +893,11 @@ class Durable(Client, Protocol[E_contra]):
     ) -> None:
         """Ends the pass while the workflow waits.
 
-        `waiting` is what it waits for. `reason` and `trace` tell of a failure after which it waits
-        to try again.
+        `waiting` is what it waits for. `reason` and `trace` describe a failure after which it waits
+        to retry.
 
-        [DUR-PAUSE] It MUST release the claim and answer the delivery, with a next wakeup when there
-            is a due time.
+        [DUR-PAUSE] It MUST release the claim and acknowledge the delivery, with a next wakeup when
+            there is a due time.
         [DUR-PAUSE-SAID] The catalog MUST show `waiting` until another pass of the workflow ends in
             `pause` or `finish`, and the failure, if there is one, until one ends in `pause`, `fail`
             or `finish`. The write that releases the claim keeps them.
@@ -910,22 +916,22 @@ class Durable(Client, Protocol[E_contra]):
     ) -> None:
         """Ends the pass as a failed attempt.
 
-        It is tried again, or given up when `again_in` is `None`.
+        The workflow is retried, or fails permanently if `again_in` is `None`.
 
-        [DUR-FAIL] It MUST release the claim and answer the delivery: with the next attempt, which
-            is one higher or the one that `attempt` names, or by giving the workflow up.
-        [DUR-FAIL-SAID] The catalog MUST show reason, traceback and time while the workflow is tried
-            again and while it has failed, for as long as DUR-PAUSE-SAID says. What the last pause
-            said that the workflow waits for stays, so that it can be answered while it is tried
-            again.
+        [DUR-FAIL] It MUST release the claim and acknowledge the delivery: with the next attempt,
+            which is one higher or the one that `attempt` names, or by failing the workflow
+            permanently.
+        [DUR-FAIL-SAID] The catalog MUST show reason, traceback and time while the workflow is
+            retrying or failed, for as long as DUR-PAUSE-SAID says. The waits of the last pause
+            stay, so that the workflow can be answered while it is retrying.
         """
         ...
 
     async def hand_back(self, turn: Turn, again_in: timedelta, /) -> None:
-        """Ends the pass without counting it as an attempt.
+        """Ends the pass and requeues the workflow, without counting an attempt.
 
-        [DUR-HAND-BACK] It MUST release the claim and answer the delivery, with `attempt` and
-            `lapses` unchanged. A delay of zero means at once.
+        [DUR-HAND-BACK] It MUST release the claim and acknowledge the delivery, with `attempt` and
+            `lapses` unchanged. A delay of zero means immediately.
         """
         ...
 
@@ -934,7 +940,7 @@ class Durable(Client, Protocol[E_contra]):
 
         [DUR-RESULT] It MUST return `None` while the workflow has not ended, `Finished(value)`, or
             `Failed(reason)` when it has failed; the same in every process. `watch` MUST return when
-            that may have changed or the wait is over, and not ask all the time.
+            that may have changed or the wait is over, and not poll continuously.
         [DUR-RETENTION] A store that is opened with a retention period MUST delete a workflow that
             finished longer ago, as `delete` does, and no other. It may leave that to `begin`, which
             then does it within another period or a minute, whichever is shorter.
@@ -946,19 +952,19 @@ class Durable(Client, Protocol[E_contra]):
         ...
 
     async def describe(self, /) -> Description:
-        """Says what the stores are and what they promise, as they are configured now.
+        """Returns what the stores are and what they guarantee in their current configuration.
 
-        [DUR-DESCRIBE] What it says MUST hold: product and version, what an acknowledged write
-            survives ("unknown" where the store may not ask), whether it undoes, interleaves,
+        [DUR-DESCRIBE] What it reports MUST be true: product and version, what an acknowledged write
+            survives ("unknown" where the store may not ask), whether it rolls back, interleaves,
             co-commits, joins, lists, and its poll interval. Two stores used as one report the
-            weaker promise.
+            weaker guarantee.
         """
         ...
 
 
 @runtime_checkable
 class Catalog(Protocol):
-    """Shows a store to its operators. Optional."""
+    """Lists and inspects workflows, for operators. Optional."""
 
     async def workflows(
         self,
@@ -973,11 +979,12 @@ class Catalog(Protocol):
 
         The next page comes `after` the last id of this one.
 
-        [CAT-LIST] It MUST read only, and show of each the first state that applies of: finished,
-            failed, running, due, retrying (it waits to be tried again after a failure), sleeping,
-            waiting. With a whole id as the prefix that workflow MUST come first.
+        [CAT-LIST] It MUST be read-only, and show for each workflow the first of these states that
+            applies: finished, failed, running, due, retrying (it waits for its next attempt after a
+            failure), sleeping, waiting. With a whole id as the prefix that workflow MUST come
+            first.
         [CAT-QUEUE] `other_queue` MUST name the queue of a workflow that has paused or failed in
-            another one than the caller's: only there it can be made due and, without DUR-REVIVE,
+            another one than the caller's: only there can it be made due and, without DUR-REVIVE,
             revived or deleted. It is empty for one of the caller's own.
         """
         ...
@@ -985,7 +992,7 @@ class Catalog(Protocol):
     async def counts(self, /) -> Mapping[State, int]:
         """Returns how many workflows are in each state.
 
-        [CAT-COUNTS] It MUST agree with `workflows`, name every state, and not walk through all
+        [CAT-COUNTS] It MUST agree with `workflows`, name every state, and not scan all
             records.
         """
         ...
@@ -995,7 +1002,7 @@ class Catalog(Protocol):
     ) -> Sequence[Listed]:
         """Returns the workflows whose last pass began or ended latest, newest first.
 
-        The next page comes `before` the last line of this one: its `moved` and its `workflow`.
+        The next page comes `before` the last row of this one: its `moved` and its `workflow`.
 
         [CAT-RECENT] They MUST come in the order of `moved`, and of their ids where that is the
             same, both descending. A workflow that no pass has begun is not among them.
@@ -1016,15 +1023,15 @@ class Catalog(Protocol):
 
         [CAT-ENDED] It MUST count those that finished, and those whose state is "failed", each in
             the minute of the store's clock (UTC) in which it ended, from `since` on. Minutes in
-            which none did are left out, and so are workflows that were deleted or began again.
+            which none did are omitted, and so are workflows that were deleted or restarted.
         """
         ...
 
     async def workers(self, /) -> Sequence[WorkerSeen]:
-        """Returns the workers that the store heard of lately, in the order of their names.
+        """Returns the workers that the store has recently heard from, in the order of their names.
 
-        [CAT-WORKERS] They MUST be those that hold a workflow, and those that asked for one within
-            the last five minutes; one without a name is left out. `at` may be a minute old.
+        [CAT-WORKERS] They MUST be those that hold a workflow, and those that polled for one within
+            the last five minutes; one without a name is omitted. `at` may be a minute old.
         """
         ...
 
@@ -1036,11 +1043,11 @@ class Catalog(Protocol):
         ...
 
     async def sweep(self, finished_before: datetime, /) -> int:
-        """Deletes workflows that finished before an instant of the store's clock.
+        """Purges workflows that finished before an instant of the store's clock.
 
-        It returns how many.
+        It returns how many it deleted.
 
-        [CAT-SWEEP] It MUST work in batches and never take one that is claimed, due, sleeping,
+        [CAT-SWEEP] It MUST work in batches and never delete one that is claimed, due, sleeping,
             waiting or failed. A workflow that is not finished never expires.
         """
         ...
@@ -1087,7 +1094,7 @@ class Starter(Protocol):
         [STA-ONCE] For a workflow that has an input it MUST change nothing, and `first` is as in
             CKP-RECORD-FIRST. That holds within one call too.
         [STA-QUEUE] The workflow MUST be started in `queue`, in the sense of DUR-ARRIVE-QUEUE.
-        [STA-DELAY] It MUST NOT be given out before `delay` is over, unless something else makes it
+        [STA-DELAY] It MUST NOT be delivered before `delay` is over, unless something else makes it
             due.
         [STA-AHEAD] `ahead` MUST stay with the workflow until it ends: DUR-ARRIVE-AHEAD holds for
             each of its wakeups, also for the end of a delay or a pause, and after a restart. It
@@ -1106,12 +1113,12 @@ class Starter(Protocol):
         [STA-DELIVER] In one commit it MUST start a workflow that has no input, and add the message
             after the input. Then the message does not end the delay. For a workflow that has an
             input and no outcome it MUST be `deliver` with `asked`.
-        [STA-AGAIN] A workflow that has an outcome MUST begin anew in that commit: its records and
+        [STA-AGAIN] A workflow that has an outcome MUST be restarted in that commit: its records and
             tags are removed, a pass that holds it is fenced, a token higher than all before is
             recorded under `life:`, and it is started as above. Of concurrent calls one does that,
             and none loses its message. Its stream stays, and CKP-APPEND-ABOVE holds.
-        [STA-REPEAT] A repeat with the same `once` MUST give the first entry and start nothing: also
-            when the workflow has finished since and, as in DUR-RESTART-ONCE, begun anew.
+        [STA-REPEAT] A repeat with the same `once` MUST return the first entry and start nothing:
+            also when the workflow has finished since and, as in DUR-RESTART-ONCE, been restarted.
 
         Raises: `NotEncodable`, `NotAsked`.
         """
@@ -1135,8 +1142,9 @@ class Tags(Protocol):
     async def tags_of(self, workflow: str, /) -> Mapping[str, str]:
         """Returns the tags of a workflow.
 
-        [TAG-KEPT] Tags MUST stay across a restart and after the end, and go with `discard`,
-            `delete`, `sweep` and DUR-RETENTION. They are not records, and do not pass the codec.
+        [TAG-KEPT] Tags MUST stay across a restart and after the end, and be removed by `discard`,
+            `delete`, `sweep` and DUR-RETENTION. They are not records, and do not pass through the
+            codec.
         """
         ...
 
@@ -1172,14 +1180,14 @@ class Queues(Protocol):
     async def queues(self, /) -> Sequence[QueueSeen]:
         """Returns the queues in the order of their names.
 
-        [QUE-LIST] They MUST include each that is paused, has a due workflow, or was asked for work
-            by a named worker within five minutes, also while it is paused. `asked` may be a minute
-            old, and is `None` where no such worker asked.
+        [QUE-LIST] They MUST include each that is paused, has a due workflow, or was polled by a
+            named worker within five minutes, also while it is paused. `asked` may be a minute old,
+            and is `None` if no such worker polled.
         """
         ...
 
     async def pause_queue(self, queue: str, /) -> None:
-        """Stops giving out the workflows of a queue. Passes that are running go on.
+        """Stops delivering the workflows of a queue. Running passes continue.
 
         [QUE-PAUSE] Once it has returned, `begin` and `next_delivery` MUST take nothing from that
             queue, in any process. They wait as on an empty queue, and every wakeup is kept.
@@ -1187,7 +1195,7 @@ class Queues(Protocol):
         ...
 
     async def resume_queue(self, queue: str, /) -> None:
-        """Gives out the workflows of a queue again.
+        """Resumes delivering the workflows of a queue.
 
         [QUE-RESUME] A `begin` that is waiting MUST notice it as it notices a wakeup.
         """
@@ -1242,15 +1250,15 @@ class Host(Protocol):
         """Waits until it is decided whether a record of `Guest.apply` is committed.
 
         [GST-DECIDED] It MUST NOT return while a transaction is open in which `apply` has written a
-            record of the workflow. A `load` afterwards tells whether a commit without a reply has
-            landed. It raises if that takes too long.
+            record of the workflow. A `load` afterwards shows whether a commit whose reply was lost
+            took effect. It raises if that takes too long.
         """
         ...
 
 
 @runtime_checkable
 class Streams(Protocol):
-    """What a workflow tells while it runs: progress, tokens, log lines.
+    """What a workflow publishes while it runs: progress, tokens, log lines.
 
     Optional; a checkpointer may have these methods too.
     """
@@ -1260,17 +1268,17 @@ class Streams(Protocol):
     ) -> int:
         """Adds entries to the workflow's stream, and returns the number of the last one.
 
-        `step` names the step that tells them. A step that is tried again tells them again: its
+        `step` names the step that publishes them. A step that is retried publishes them again: its
         entries have another token.
 
         [STR-PUBLISH-FENCED] As CKP-RECORD-FENCED and CKP-RECORD-LAPSED.
-        [STR-PUBLISH-RISING] The numbers of one id MUST rise for ever, also across restart and
+        [STR-PUBLISH-RISING] The numbers of one id MUST always increase, also across restart and
             delete. A reader that asks for what comes after the last number it saw MUST NOT miss an
             entry, except those that were removed.
-        [STR-PUBLISH-KEEP] The last `keep` entries MUST stay. Older ones MUST go soon: never more
-            than a thousand of them are left.
+        [STR-PUBLISH-KEEP] The last `keep` entries MUST stay. Older ones MUST be removed soon: never
+            more than a thousand of them are left.
         [STR-PUBLISH-APART] Entries MUST NOT be records: `load`, `history` and the catalog do not
-            show them and do not become slower by them. `discard`, `delete` and `sweep` MUST remove
+            show them and are not slowed down by them. `discard`, `delete` and `sweep` MUST remove
             them.
 
         Raises: `Fenced`, `NotEncodable`.
@@ -1288,9 +1296,9 @@ class Streams(Protocol):
     ) -> Sequence[Published[object]]:
         """Returns the entries after a number, oldest first, waiting at most `wait` for the first.
 
-        [STR-READ] It MUST return at once when there is one, and within `Description.poll` when one
-            is published meanwhile; and an empty sequence when the wait is over. Its cost depends
-            only on what it returns, however long the stream is.
+        [STR-READ] It MUST return immediately when there is one, and within `Description.poll` when
+            one is published meanwhile; and an empty sequence when the wait is over. Its cost
+            depends only on what it returns, however long the stream is.
 
         Raises: `NotParsed` when an entry cannot be decoded.
         """
@@ -1299,7 +1307,7 @@ class Streams(Protocol):
 
 @runtime_checkable
 class Places(Protocol):
-    """Limits over all processes: so many at once, or so many a minute.
+    """Concurrency and rate limits across all processes.
 
     Optional; a checkpointer may have these methods too.
     """
@@ -1307,40 +1315,40 @@ class Places(Protocol):
     async def enter(
         self, holder: Pass, name: str, step: str, /, *, most: int, keep: timedelta | None = None
     ) -> timedelta | None:
-        """Takes one of `most` places under a name.
+        """Takes one of `most` slots under a name.
 
-        `None` when the step has it, or else how long until one ends by itself.
+        Returns `None` if the step has the slot, and otherwise the time until one expires.
 
-        Without `keep` a place is for as long as the step runs: so many at once. With `keep` it is
-        taken for exactly that long: so many in any minute.
+        Without `keep` a slot is held while the step runs: a concurrency limit. With `keep` it is
+        held for exactly that long: a rate limit with a sliding window.
 
-        [PLC-MOST] For any number of processes never more than `most` MUST be taken at once. Callers
-            that name different limits are each held to their own.
-        [PLC-END] A place MUST end with `leave`, or with the claim of the pass that took it: nobody
-            has to clean up after a dead worker. One with `keep` MUST end when that long is over,
-            and not before, whatever becomes of the pass.
-        [PLC-REPEAT] The same step of the same pass MUST have one place, however often it asks; also
+        [PLC-MOST] With any number of processes, more than `most` slots MUST NOT be taken at the
+            same time. Callers that name different limits are each held to their own.
+        [PLC-END] A slot MUST end with `leave`, or with the claim of the pass that took it, so a
+            dead worker needs no cleanup. One with `keep` MUST end when that time has passed, and
+            not before, whatever becomes of the pass.
+        [PLC-REPEAT] The same step of the same pass MUST have one slot, however often it asks; also
             when all are taken.
-        [PLC-FULL] When all are taken it MUST change nothing, and give a duration above zero, after
-            which one will have ended if its holder gives no sign of life. One may be free sooner,
-            so asking earlier is allowed.
-        [PLC-FENCED] A pass that does not hold the workflow MUST get `Fenced` and no place.
+        [PLC-FULL] When all are taken it MUST change nothing, and return a positive duration, after
+            which one will have ended if its holder sends no heartbeat. One may be free sooner, so
+            asking earlier is allowed.
+        [PLC-FENCED] A pass that does not hold the workflow MUST get `Fenced` and no slot.
 
         Raises: `Fenced`.
         """
         ...
 
     async def leave(self, holder: Pass, name: str, step: str, /) -> None:
-        """Gives the place back, unless it was taken with `keep`.
+        """Releases the slot, unless it was taken with `keep`.
 
-        Without a place it does nothing.
+        If the step holds no slot, it does nothing.
         """
         ...
 
 
 @runtime_checkable
 class WaitList(Protocol):
-    """Gives out the slots of `Places` first in, first out, and wakes who waits for them. Optional.
+    """Grants the slots of `Places` in FIFO order, and wakes the waiters. Optional.
 
     A wait list has the name of the first slot that a call names, and holds a workflow once.
     """
@@ -1351,13 +1359,13 @@ class WaitList(Protocol):
         """Takes all the slots and returns `None`, or else takes none and joins the wait list.
 
         [LIM-SLOTS] They MUST be the slots of `Places`, whose clauses hold for both calls together.
-        [LIM-ORDER] It MUST take them only while more are free than workflows wait before this one,
-            and then remove this one from the list.
+        [LIM-ORDER] It MUST take them only while more are free than there are waiters ahead of this
+            one, and then remove this one from the list.
         [LIM-KEPT] A workflow MUST keep its position when it asks again, in any pass.
         [LIM-NEXT] The first waiter for whom no slot is free MUST learn when one ends by itself: by
             `ask_in`, or by a wakeup at that time once it has moved up. While free slots are kept
             for others, that time is `patience` from now.
-        [LIM-OVERDUE] A waiter that does not ask within `patience` of its wakeup MUST NOT hold up
+        [LIM-OVERDUE] A waiter that does not ask within `patience` of its wakeup MUST NOT block
             others any longer. It may lose its position after sixty times that long.
 
         Raises: `Fenced`.
@@ -1365,7 +1373,7 @@ class WaitList(Protocol):
         ...
 
     async def vacate(self, holder: Pass, slots: Sequence[Slot], patience: timedelta, /) -> None:
-        """Gives back those of the slots that have no `keep`.
+        """Releases those of the slots that have no `keep`.
 
         [LIM-WAKE] Both calls MUST make those waiters due for whom a slot is free, or at least the
             first 64, and no others: each in its own queue, and `patience` ahead.
@@ -1377,7 +1385,7 @@ class WaitList(Protocol):
     async def limits(self, /, *, limit: int = 100) -> Sequence[LimitSeen]:
         """Returns the first names, in their order, that have a taken slot or a waiter.
 
-        [LIM-LIST] It MUST show the slots that `acquire` gave and that have not ended, and the
+        [LIM-LIST] It MUST show the slots that `acquire` granted and that have not ended, and the
             waiters in their order. One that LIM-GONE has yet to drop may be among them.
         """
         ...

@@ -14,10 +14,10 @@ __all__ = ["current_run"]
 
 
 def current_run() -> Run[Never] | None:
-    """Returns the run of the body that calls this, also from a task that the body made.
+    """Returns the run of the calling workflow function, also from a task that it created.
 
-    Elsewhere it returns `None`, also inside an effect: what runs there is part of that step, and
-    begins no step of its own.
+    Elsewhere it returns `None`, also inside a step function: code there is part of that step, and
+    cannot start steps of its own.
     """
     held = running.get()
     run = None if held is None else cast("Run[Never] | None", held())  # as the pass has set it

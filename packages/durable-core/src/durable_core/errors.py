@@ -1,4 +1,4 @@
-"""What can go wrong, in two trees: what interrupts a pass, and what is wrong with the work.
+"""The exceptions, in two hierarchies: interruptions of a pass, and errors.
 
     BaseException               Exception
         Cancelled                   DurableError
@@ -58,7 +58,7 @@ class _AtKey(_WithAttributes):
 
 
 class Interruption(BaseException):
-    """Says something about this pass, not about the work; `except Exception` does not absorb it.
+    """Ends the current pass, and is not a failure. `except Exception` does not catch it.
 
     Clauses: [RUN-SUSPEND-BASE]
     """
@@ -67,8 +67,8 @@ class Interruption(BaseException):
 class Fenced(_WithAttributes, Interruption):
     """The pass no longer holds the workflow: its token was superseded, or its claim is gone.
 
-    `reason` is the store's last error, if the pass gave up because the store was closed, or failed
-    for a whole liveness window. [RUN-STORE]
+    `reason` is the store's last error, if the pass stopped because the store was closed, or was
+    unavailable for a whole lease duration. [RUN-STORE]
     """
 
     workflow: str
@@ -96,13 +96,13 @@ class Contended(_AtKey, Interruption):
 
 
 class Suspended(_AtKey, Interruption):
-    """The pass waits for something that is not there yet: a value, a message or a moment."""
+    """The pass waits for something that is not there yet: a value, a message or a time."""
 
     _text = "workflow {workflow!r} waits for {key!r}"
 
 
 class AwaitingValue(Suspended):
-    """The pass waits for a value that somebody supplies."""
+    """The pass waits for a signal or an answer."""
 
 
 class AwaitingMessage(Suspended):
@@ -127,9 +127,9 @@ def suspension(workflow: str, wait: Wait) -> Suspended:
 
 
 class Cancelled(_AtKey):
-    """Somebody cancelled the workflow, for this reason.
+    """The workflow was cancelled, with this reason.
 
-    `except Exception` does not absorb it. [RUN-CANCEL]
+    `except Exception` does not catch it. [RUN-CANCEL]
     """
 
     reason: str
@@ -142,11 +142,11 @@ class Cancelled(_AtKey):
 
 
 class DurableError(Exception):
-    """Something is wrong with the work, the code or the configuration."""
+    """The base class of errors in the workflow's data, code or configuration."""
 
 
 class Unread(_WithAttributes, DurableError):
-    """The workflow was to finish, and its inbox holds messages that the pass has not seen.
+    """The workflow cannot finish, because its inbox holds messages that the pass has not seen.
 
     Clauses: [DUR-FINISH-UNREAD]
     """
@@ -213,7 +213,7 @@ class NoReply(_WithAttributes, DurableError):
 
 
 class Swallowed(_WithAttributes, DurableError):
-    """The body returned after it had hidden a suspension.
+    """The workflow function swallowed a suspension, and returned.
 
     `keys` are all that the pass waits for. [RUN-RESUME-SWALLOWED]
     """
@@ -242,7 +242,7 @@ class DuplicateStep(_AtKey, DurableError):
 
 
 class ReservedKey(_AtKey, DurableError, ValueError):
-    """The key belongs to the library. [CKP-KEY-RESERVED]"""
+    """The key is reserved by the library. [CKP-KEY-RESERVED]"""
 
     def __str__(self) -> str:
         why = (
@@ -255,7 +255,7 @@ class ReservedKey(_AtKey, DurableError, ValueError):
 
 
 class NotEncodable(_WithAttributes, DurableError):
-    """The codec cannot carry a value; nothing was written. [CDC-REFUSE] [CKP-RECORD-REFUSED]"""
+    """The codec cannot encode a value; nothing was written. [CDC-REFUSE] [CKP-RECORD-REFUSED]"""
 
     reason: str
     workflow: str | None = None
@@ -270,7 +270,7 @@ class NotEncodable(_WithAttributes, DurableError):
 
 
 class TooLarge(NotEncodable):
-    """A value, an `each`, a history or an inbox is past its limit; nothing was written.
+    """A value, an `each`, a history or an inbox exceeds its size limit; nothing was written.
 
     Clauses: [RUN-SIZE]
     """
@@ -306,7 +306,7 @@ class NotParsed(_AtKey, DurableError):
 
 
 class StepFailed(_AtKey, DurableError):
-    """A step or a child has failed for good, on this pass or an earlier one.
+    """A step or a child has failed permanently, on this pass or an earlier one.
 
     Clauses: [RUN-STEP-FAILURES] [RUN-STEP-RETRY] [RUN-CHILD]
     """
@@ -318,7 +318,7 @@ class StepFailed(_AtKey, DurableError):
 
 
 class OutcomeUnknown(_AtKey, DurableError):
-    """An `at_most_once` step began and left neither value nor failure. [RUN-STEP-MAYBE]"""
+    """An `at_most_once` step started, and recorded neither result nor failure. [RUN-STEP-MAYBE]"""
 
     _text = (
         "step {key!r} of workflow {workflow!r} started, and its outcome is unknown. Check "
@@ -329,7 +329,7 @@ class OutcomeUnknown(_AtKey, DurableError):
 
 
 class EffectTorn(_AtKey, DurableError):
-    """An effect failed after it had written, on a store that does not undo. [CKP-TRANSACT-TORN]"""
+    """A transactional step failed after a write that cannot be rolled back. [CKP-TRANSACT-TORN]"""
 
     reason: str
 
@@ -340,7 +340,7 @@ class EffectTorn(_AtKey, DurableError):
 
 
 class Nondeterministic(_AtKey, DurableError):
-    """A pass cannot repeat a decision that was made outside the run, as by a timer of asyncio.
+    """A replay cannot repeat a decision made outside the run, such as by an asyncio timer.
 
     The pass ends before it begins anything on the other path. [RUN-ORDER-TIMER]
     """
@@ -356,7 +356,7 @@ class Nondeterministic(_AtKey, DurableError):
 
 
 class GiveUp(_WithAttributes, DurableError):
-    """Raised by a body that wants its workflow to be given up at once, with this reason.
+    """Raise it to fail the workflow permanently, without retries, with this reason.
 
     Clauses: [RUN-WORK-RETRY]
     """
@@ -367,7 +367,7 @@ class GiveUp(_WithAttributes, DurableError):
 
 
 class Misconfigured(DurableError):
-    """The library is used or set up in a way that cannot work. The message says what to do."""
+    """The library is used or configured in a way that cannot work. The message says what to do."""
 
 
 class SchemaMismatch(DurableError):

@@ -9,24 +9,24 @@ from durable_core.contract import Value
 
 
 class Event(Value):
-    """Something that an observer receives. Each kind is a frozen dataclass."""
+    """The base class of what an observer receives. Each kind is a frozen dataclass."""
 
 
 class OfPass(Event):
-    """Something about one pass of a workflow."""
+    """An event about one pass of a workflow."""
 
     workflow: str
     token: int
 
 
 class OfStep(OfPass):
-    """Something about a step, or another call of a body; `key` is its name."""
+    """An event about a step, or another call of a workflow; `key` is its name."""
 
     key: str
 
 
 class PassBegan(OfPass):
-    """A pass is about to call the body.
+    """A pass is about to call the workflow function.
 
     `lapses` counts the preceding passes that were never acknowledged, such as killed ones.
     """
@@ -50,14 +50,14 @@ class ClaimLost(OfPass):
 
 
 class StepBegan(OfStep):
-    """The effect of a step is about to run.
+    """A step function is about to run.
 
-    It is emitted in the step's own task, whose context the effect sees.
+    It is emitted in the step's own task, whose context the step function sees.
     """
 
 
 class StepRaised(OfStep):
-    """The effect of a step raised; `error` is the name of the exception's type."""
+    """A step function raised; `error` is the name of the exception's type."""
 
     error: str
 
@@ -73,7 +73,7 @@ class StepReplayed(OfStep):
 
 
 class PutBack(Event):
-    """The workflow was handed back, and the attempt does not count."""
+    """The workflow was requeued, and the attempt does not count."""
 
     workflow: str
     reason: str
@@ -81,7 +81,7 @@ class PutBack(Event):
 
 
 class Retried(Event):
-    """The attempt failed, and the workflow will be tried again."""
+    """The attempt failed, and the workflow will be retried."""
 
     workflow: str
     reason: str
@@ -90,7 +90,7 @@ class Retried(Event):
 
 
 class GaveUp(Event):
-    """The workflow has failed: it is not tried again until somebody revives it."""
+    """The workflow has failed permanently: it does not run again until it is revived."""
 
     workflow: str
     reason: str
@@ -98,13 +98,13 @@ class GaveUp(Event):
 
 
 class StoreLost(Event):
-    """The store does not answer; sent once for each outage."""
+    """The store is unavailable; emitted once for each outage."""
 
     reason: str
 
 
 class StoreBack(Event):
-    """The store answers again."""
+    """The store is available again."""
 
 
 Observer: TypeAlias = Callable[[Event], object]

@@ -94,11 +94,11 @@ async def resume(
     The caller claims the workflow before and releases it afterwards. Only the steps renew the claim
     meanwhile, and the outcome is not recorded.
 
-    [RUN-RESUME-SWALLOWED] A body that returns after hiding a suspension is refused with
-        `Swallowed`, which names every key that the pass waits for. A `Worker` lets such a workflow
-        wait, and logs it once for each body.
-    [RUN-RESUME-AGAIN] When the body returns `Again`, the workflow is restarted, which releases the
-        claim. The outcome is a `Sleeping` that is due at once.
+    [RUN-RESUME-SWALLOWED] A workflow function that returns after swallowing a suspension is refused
+        with `Swallowed`, which names every key that the pass waits for. A `Worker` lets such a
+        workflow wait, and logs it once for each workflow function.
+    [RUN-RESUME-AGAIN] When the workflow function returns `Again`, the workflow is restarted, which
+        releases the claim. The outcome is a `Sleeping` that is due immediately.
 
     Args:
         checkpointer: Where the records are.
@@ -111,18 +111,18 @@ async def resume(
         monotonic: Returns seconds that advance with the store's clock. For tests that move that
             clock.
         durable: The whole store, which `run.child` needs.
-        inspect_only: For tests: a hidden suspension is returned like any other, and `Again` as the
-            value of `Completed`.
+        inspect_only: For tests: a swallowed suspension is returned like any other, and `Again` as
+            the value of `Completed`.
         interceptor: For test tools: observes the calls, and decides what the steps do.
 
     Returns:
         `Completed`, `Sleeping` or `Blocked`.
 
     Raises:
-        Fenced: Another pass has taken the workflow, or the store did not answer for `alive`.
-        Swallowed: The body hid a suspension.
-        NotEncodable: The store cannot hold what the body returned.
-        BaseException: Whatever the body raises.
+        Fenced: Another pass has taken the workflow, or the store was unavailable for `alive`.
+        Swallowed: The workflow function swallowed a suspension.
+        NotEncodable: The store cannot hold the workflow's result.
+        BaseException: Whatever the workflow function raises.
 
     Example:
         ```python
@@ -180,15 +180,15 @@ async def execute_pass(
         body: The workflow's function.
 
     Raises:
-        Fenced: Another pass has taken the workflow, or the store did not answer.
-        NotEncodable: The store cannot hold what the body returned.
-        BaseException: Whatever the body raises.
+        Fenced: Another pass has taken the workflow, or the store was unavailable.
+        NotEncodable: The store cannot hold the workflow's result.
+        BaseException: Whatever the workflow function raises.
     """
     return await active.execute(body, Run(active))
 
 
 def read_ahead(run: Run[E]) -> ReadAhead[E]:
-    """Returns what replays the steps of a run for a body in another thread, as `BlockingRun`."""
+    """Returns what replays the steps of a workflow in another thread, as for `BlockingRun`."""
     return ReadAhead(run._pass)  # pyright: ignore[reportPrivateUsage]
 
 

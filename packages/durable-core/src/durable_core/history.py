@@ -15,7 +15,7 @@ records have a prefix from `durable_core.keys`:
 | `life:start`; `life:checkpoint:<n>:<step>` | see `durable_core.starting`; a step's progress |
 | `child:<call>` | the id of the child workflow |
 | `ended:<child id>` | `{value}`, or `{kind, message}`: "Failed", "Cancelled" or "Deleted" |
-| `parent:` | `[workflow, call]`, followed by the parent's life after its first `Again` |
+| `parent:` | `[workflow, call]`, followed by the parent's run id after its first `Again` |
 | `began:<token>` | `{lapses, crashes}` to detect crash loops; `None`: a failed child runs again |
 | `began:<token>, ended` | `{told}`: the failure that a child reports to its parent |
 | `cancel:` | the reason of a request to cancel |
@@ -219,7 +219,7 @@ def read_failure(record: object) -> RecordedFailure | None:
 
 
 def failure_key(records: History, call: str) -> str | None:
-    """Returns the key of the record that says that a step has failed for good, or `None`."""
+    """Returns the key of the record that marks a step as permanently failed, or `None`."""
     if FAILED + call in records:
         return FAILED + call
     return exhausted_key(records, call)
@@ -290,10 +290,10 @@ def parent_of(records: History) -> str | None:
 
 
 class CrashCount(Value):
-    """What a pass notes before it runs a workflow whose deliveries keep lapsing."""
+    """What a pass notes before it runs a workflow whose lease keeps expiring."""
 
     lapses: int
-    """The lapses of the delivery at that time."""
+    """The delivery's count of lease expiries at that time."""
     crashes: int
     """How many passes in a row had ended with their process."""
 

@@ -11,7 +11,7 @@ class Home:
     """The process and the event loop that a store belongs to: those of the first `check`.
 
     `what` is what messages call the store. With `moves` the store keeps nothing that belongs to its
-    event loop: once that loop is closed, the store may go on in another one.
+    event loop: once that loop is closed, the store may be used in another one.
     """
 
     def __init__(self, what: str, *, moves: bool = False) -> None:

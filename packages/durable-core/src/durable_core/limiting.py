@@ -1,4 +1,4 @@
-"""What the engine asks of the `limit=` of a step, and what it hands to it.
+"""The interface between the engine and a step's `limit=`.
 
 `durable_flow.limit.Limit` is such a limit.
 """

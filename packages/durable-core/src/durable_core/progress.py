@@ -1,4 +1,4 @@
-"""What the function of a long step calls to save its progress, and to notice that it is to stop.
+"""Checkpoints and cooperative cancellation for long-running steps.
 
 Outside a workflow these do nothing, so that a step function can be called by itself.
 """
@@ -117,13 +117,13 @@ def last_checkpoint(returns: Parser[object], /, default: object = None) -> objec
 
 
 def raise_if_cancelled() -> None:
-    """Ends a step in a thread that is to stop. A thread cannot be stopped from outside.
+    """Raises if the calling step must stop. A thread cannot be stopped from outside.
 
-    A step is to stop when it has `cancellable=True` and its workflow is cancelled, when its
-    `timeout` is over, and when its task or its pass is cancelled.
+    A step must stop when it has `cancellable=True` and its workflow is cancelled, when its
+    `timeout` expires, and when its task or its pass is cancelled.
 
     Raises:
-        asyncio.CancelledError: The step is to stop. Let it through.
+        asyncio.CancelledError: The step must stop. Let the exception propagate.
         Misconfigured: It is called in the workflow itself.
 
     Example:

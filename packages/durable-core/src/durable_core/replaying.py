@@ -48,7 +48,7 @@ class Replayed:
         workflow: The id of the workflow.
         new: The calls that would begin next, because they have no record.
         unread: The calls that have records, and that the function did not reach before that.
-        skipped: The parallel calls that the function did not make at their place in the recorded
+        skipped: The parallel calls that the function did not make at their position in the recorded
             order.
         problems: Why this code must not run this workflow; empty if it may.
     """
@@ -83,8 +83,8 @@ async def replay(
 
     [RUN-REPLAY] It runs no step, writes nothing and takes no claim, so a worker may run the
         workflow meanwhile. The function does not fit if it makes a new call while recorded ones are
-        unread, if it would do more or return something else in a workflow that has finished, or if
-        it raises anything but a recorded failure or `GiveUp`.
+        unread, if it would do more or return a different result in a workflow that has finished, or
+        if it raises anything but a recorded failure or `GiveUp`.
 
     Args:
         store: The store, or its checkpointer.
@@ -186,7 +186,7 @@ def _copy_records(
 class _Copy(Generic[E]):
     """Stands in for a checkpointer.
 
-    It has no way to reach the store, and forgets the notes that the engine writes.
+    It has no way to reach the store, and discards the notes that the engine writes.
     """
 
     def __init__(self, checkpointer: Checkpointer[E], history: dict[str, Written]) -> None:

@@ -1,9 +1,9 @@
 """How signals are stored, for the engine and for tools that read or copy a history. [RUN-SIGNAL]
 
 A signal is an entry of the inbox that names the wait that it answers. The inbox is the one place
-that every store keeps across a restart, atomically, and writes to only while the workflow lives.
-When the workflow asks, the pass records the value under the key of the wait, as if it were an
-answer.
+that every store keeps across a restart, atomically, and writes to only while the workflow is
+unfinished. When the workflow asks, the pass records the value under the key of the wait, as if it
+were an answer.
 
 A restart removes a prefix of the inbox. Where that would not leave exactly the unread signals, the
 pass first adds a *carrier*: an entry that holds the unread signals of that prefix, and withdraws
@@ -97,7 +97,7 @@ def signals_at(records: History, entry: str) -> list[Signal]:
 
 
 def signals_in(records: History) -> list[Signal]:
-    """Returns the signals of the current life, oldest first, read or not."""
+    """Returns the signals of the current iteration, oldest first, read or not."""
     inbox = (key for key in records if key.startswith(INBOX))
     entries = sorted(key for key in inbox if holds_signals(records, key))
     life = records[LIFE] if entries and LIFE in records else None

@@ -1,11 +1,12 @@
 """Size limits for values, fan-outs, histories and inboxes.
 
-[RUN-SIZE] A write past a limit is refused with `TooLarge`, which names the workflow, the key, both
-    numbers and the remedy. What is stored stays readable, and an `each` that has begun goes on.
-    Far below the limits, the log has one warning for each workflow function and kind of size.
+[RUN-SIZE] A write that exceeds a limit is refused with `TooLarge`, which names the workflow, the
+    key, both numbers and the remedy. What is stored stays readable, and an `each` that has begun
+    continues. Far below the limits, the log has one warning for each workflow function and kind of
+    size.
 [RUN-SIZE-STEP] A result that is too large is recorded as a failure of its step, of the kind
-    "TooLarge". So the step raises `StepFailed` on this pass and on every later one, and its effect
-    does not run again.
+    "TooLarge". So the step raises `StepFailed` on this pass and on every later one, and its
+    function does not run again.
 """
 
 import logging
@@ -36,14 +37,14 @@ _warned: set[tuple[str, str]] = set()
 
 
 class SizeLimits(Value):
-    """How large the things may be that a store writes. Give it to `open` or `set_limits`.
+    """The size limits of a store. Pass it to `open` or `set_limits`.
 
     Attributes:
         value: The bytes of one encoded input, result, answer or message. A store whose server
             holds less refuses earlier.
         items: The items of one `run.each` or `run.children`.
-        records: The records of one history, from which on no further call begins.
-        messages: The unread messages of one inbox, from which on `send` is refused.
+        records: The records of one history, at which no further call begins.
+        messages: The unread messages of one inbox, at which `send` is refused.
 
     Raises:
         ValueError: A limit is below 1.
@@ -86,7 +87,7 @@ def warn_once(workflow: str, kind: str, found: str, remedy: str) -> None:
 
 
 def is_bookkeeping(key: str | None) -> bool:
-    """Says whether a record is the engine's own, which no adjustable limit may refuse."""
+    """Returns whether a record is the engine's own, which no adjustable limit may refuse."""
     return key is not None and keys.is_reserved(key) and not key.startswith(_OF_APPLICATION)
 
 

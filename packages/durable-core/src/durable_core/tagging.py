@@ -1,4 +1,4 @@
-"""Tags as callers give them, and as stores keep them.
+"""Tags as callers pass them, and as stores keep them.
 
 [RUN-TAG] The value of a tag is text. An int, a UUID and a member of an enum stand for their text,
     in the same way where tags are set and where they are searched.

@@ -36,7 +36,7 @@ _EXAMPLES = "sqlite:///shop.db, postgresql://… or redis://…"
 def normalize(url: str | os.PathLike[str], /) -> str:
     """Returns the URL in the spelling that its store takes.
 
-    It removes surrounding white space and quotation marks, and SQLAlchemy's driver suffix. It
+    It removes surrounding whitespace and quotation marks, and SQLAlchemy's driver suffix. It
     writes the scheme in lower case, expands `~`, and turns a path into an `sqlite:///` URL. The
     URL of a third-party store is only trimmed. No file is created.
 

@@ -125,9 +125,9 @@ class BlockingClient(BlockingWrites):
         return self._joiner.join(connection)
 
     def close(self) -> None:
-        """Closes the store, once the writes under way have ended. A later call opens it again.
+        """Closes the store, once the writes in flight have ended. A later call opens it again.
 
-        It waits for ten seconds at most. Reads that are under way raise `DurableError`.
+        It waits for ten seconds at most. Reads that are in flight raise `DurableError`.
         """
         self._thread.close()
 
@@ -373,7 +373,7 @@ class BlockingClient(BlockingWrites):
         return self._read(lambda store: store.ended(since))
 
     def workers(self, /) -> Sequence[WorkerSeen]:
-        """Returns the workers that the store heard of lately."""
+        """Returns the workers that the store has recently heard from."""
         return self._read(lambda store: store.workers())
 
     def sweep(self, finished_before: datetime, /) -> int:
@@ -387,11 +387,11 @@ class BlockingClient(BlockingWrites):
         return self._read(lambda store: _queues_of(store).queues())
 
     def pause_queue(self, queue: str, /) -> None:
-        """Stops giving out the workflows of a queue. Passes that are running go on."""
+        """Stops delivering the workflows of a queue. Running passes continue."""
         self.call(lambda store: _queues_of(store).pause_queue(queue))
 
     def resume_queue(self, queue: str, /) -> None:
-        """Gives out the workflows of a queue again."""
+        """Resumes delivering the workflows of a queue."""
         self.call(lambda store: _queues_of(store).resume_queue(queue))
 
     # Schedules: the functions of `durable_flow.schedule`
@@ -422,11 +422,11 @@ class BlockingClient(BlockingWrites):
         self.call(resume, name)
 
     def trigger(self, name: str, /) -> str:
-        """Has a schedule start one more run now, and returns the id of that run."""
+        """Triggers one extra run of a schedule now, and returns the id of that run."""
         return self.call(trigger, name)
 
     def backfill(self, name: str, /, since: datetime, until: datetime) -> None:
-        """Has a schedule start the runs of a past period, oldest first."""
+        """Backfills a schedule: starts the runs of a past period, oldest first."""
         self.call(backfill, name, since, until)
 
 

@@ -69,7 +69,7 @@ class BlockingRun(Generic[E_contra]):
 
     @property
     def unasked(self) -> tuple[str, ...]:
-        """The keys of recorded results that this pass has not asked for, as of removed steps."""
+        """The keys of recorded results that this pass has not read, as for removed steps."""
 
         async def read() -> tuple[str, ...]:
             return self._run.unasked
@@ -77,7 +77,7 @@ class BlockingRun(Generic[E_contra]):
         return self._thread.call(read)
 
     def idempotency_key(self, key: str) -> str:
-        """Returns a key for a request to another service. See `Run.idempotency_key`."""
+        """Returns an idempotency key for an external request. See `Run.idempotency_key`."""
         return self._run.idempotency_key(key)
 
     @overload
@@ -179,7 +179,7 @@ class BlockingRun(Generic[E_contra]):
     def transact(
         self, key: str, effect: E_contra, returns: Parser[T], *, within: timedelta | None = None
     ) -> T:
-        """Has the store apply an effect and record its result in one commit. See `Run.transact`."""
+        """Runs a transactional step: writes and result commit together. See `Run.transact`."""
         return self._thread.call(lambda: self._run.transact(key, effect, returns, within=within))
 
     def tell(self, key: str, value: object) -> None:
@@ -292,7 +292,7 @@ class BlockingRun(Generic[E_contra]):
         self._thread.call(lambda: self._run.tag(key, tags))
 
     def reply(self, entry: Entry[object], value: object) -> None:
-        """Answers a message that came from `ask`, as a step. See `Run.reply`."""
+        """Replies to a message that came from `ask`, as a step. See `Run.reply`."""
         self._thread.call(lambda: self._run.reply(entry, value))
 
     def sleep(self, key: str, duration: timedelta) -> None:
@@ -340,7 +340,7 @@ class BlockingRun(Generic[E_contra]):
         return self._thread.call(lambda: self._run.now(key))
 
     def patched(self, name: str) -> bool:
-        """Says whether to take a new code path. See `Run.patched`."""
+        """Returns whether to take a new code path. See `Run.patched`."""
         return self._thread.call(lambda: self._run.patched(name))
 
     def call(

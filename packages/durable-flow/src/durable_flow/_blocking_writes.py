@@ -180,7 +180,7 @@ class BlockingWrites(ABC):
     def cancel(self, workflow: str, reason: str = "", /) -> None: ...
 
     def cancel(self, workflow: AnyWorkflow | str, /, *args: object) -> None:
-        """Asks a workflow to end. See `durable_core.cancel`.
+        """Requests the cancellation of a workflow. See `durable_core.cancel`.
 
         Example:
             ```python

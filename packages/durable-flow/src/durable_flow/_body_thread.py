@@ -4,12 +4,12 @@ The thread and the body's task take turns. The thread posts a call and blocks; t
 call of the async `Run`, and hands back its value or its exception. So the engine sees an ordinary
 async body.
 
-[RUN-BLOCKING] A plain body leaves the records that the same body leaves when it is async. Its
-    context variables reach its steps. Its thread is not one of those that run steps, and ends with
-    the pass: a workflow that waits holds none.
-[RUN-BLOCKING-ENDS] When the pass suspends, is handed back or loses its claim, the body's current or
-    next call raises, and nothing begins afterwards, whatever the body catches. A thread that has
-    not ended a second later is left behind, and the log names its line.
+[RUN-BLOCKING] A synchronous workflow function leaves the records that the same function leaves when
+    it is async. Its context variables reach its steps. Its thread is not one of those that run
+    steps, and ends with the pass: a workflow that waits holds none.
+[RUN-BLOCKING-ENDS] When the pass suspends, is requeued or loses its claim, the function's current
+    or next call raises, and nothing begins afterwards, whatever the function catches. A thread that
+    has not ended a second later is left behind, and the log names its line.
 """
 
 import asyncio

@@ -84,7 +84,7 @@ class Backlog:
         return latest
 
     def describe(self) -> str:
-        """Says how many runs these are, and when they are due."""
+        """Describes how many runs these are, and when they are due."""
         count = sum(1 for _ in islice(self, _MOST_COUNTED + 1))
         if count == 1:
             return f"1 run, due at {self.first.isoformat()}"

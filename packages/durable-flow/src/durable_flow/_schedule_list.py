@@ -29,7 +29,7 @@ class Scheduled:
         overlap: As given to `schedule`.
         paused: Whether it is paused.
         next_run: When the next run is due, or `None` if none is. It is in the past while no worker
-            has come for it.
+            has started it.
         last_run: The id of the run that was started last, or `None`.
         queued: How many runs are due and wait for their turn, counted up to 1,000.
         notice: The latest notice for operators, such as which runs were skipped.

@@ -1,4 +1,4 @@
-"""The body of a schedule.
+"""The workflow function of a schedule.
 
 Each round waits for the next run or for a message, acts, and ends with `Again`.
 
@@ -32,7 +32,7 @@ E = TypeVar("E")
 
 # how many runs a round starts when no message waits; the next round continues from there
 _MOST_AT_ONCE = 101
-_REMINDER = timedelta(hours=1)  # how often a schedule without a valid plan says so
+_REMINDER = timedelta(hours=1)  # how often a schedule without a valid plan logs that
 _CAUSES = {
     "last": 'no worker was available in time, and missed="last" starts only the latest',
     "none": 'no worker was available within five minutes, and missed="none"',
@@ -43,7 +43,7 @@ _CAUSES = {
 class State:
     """The input of one round of a schedule.
 
-    `due` is the next run, and `notice` the latest thing that operators were told. `queued` are the
+    `due` is the next run, and `notice` the latest notice for operators. `queued` are the
     runs that are due and wait for their turn.
     """
 
@@ -70,7 +70,7 @@ class Change:
     backfill: tuple[datetime, datetime] | None = None
 
 
-_NO_PLAN = Plan("", "UTC", "last")  # takes the place of one that cannot be read
+_NO_PLAN = Plan("", "UTC", "last")  # replaces one that cannot be read
 
 
 def run_id(name: str, due: datetime) -> str:
@@ -267,7 +267,7 @@ class Round(Generic[E]):
             return False
         return await self._run.step(step, is_running, self._durable, self._last.workflow)
 
-    # What operators are told
+    # Notices for operators
 
     async def _skip(self, skipped: Backlog, cause: str, step: str = "skip") -> None:
         if skipped:

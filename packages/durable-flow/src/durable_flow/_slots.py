@@ -1,4 +1,4 @@
-"""How a step gets its slots from the store: from a wait list, or else by asking now and then."""
+"""How a step gets its slots from the store: from a wait list, or else by polling."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _LONGEST_FALLBACK = timedelta(days=365)
 _FIRST_POLL = 0.02  # seconds; a pass that is running notices no wakeup, so its steps ask again
 _LONGEST_POLL = 1.0
 _LONGEST_EFFECT = 10.0  # seconds; for `Pace`, a longer effect counts as this long
-_LONGEST_WAIT = 60.0  # seconds, however many are in line
+_LONGEST_WAIT = 60.0  # seconds, however many are waiting
 _MOST_PACES = 10_000  # how many are remembered for each store
 
 # numbers the slots of rate limits; global, because unequal `Limit` objects may share one name

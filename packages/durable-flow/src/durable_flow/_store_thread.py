@@ -1,6 +1,6 @@
 """Keeps an async store open on a thread of its own, for blocking callers in any other thread.
 
-[RUN-CLIENT-FORK] No open store crosses a `fork`. Before it, writes that are under way end, reads
+[RUN-CLIENT-FORK] No open store crosses a `fork`. Before it, writes in flight end, reads
     are interrupted, and the store is closed. Afterwards each process opens its own at first use,
     and the parent repeats those reads. If a write outlasts the wait, the child leaves that store
     untouched, and refuses to open the same SQLite file.
@@ -28,7 +28,7 @@ from durable_core.urls import normalize
 T = TypeVar("T")
 Url: TypeAlias = str | os.PathLike[str]
 
-_PATIENCE = 10.0  # seconds for the writes under way to end, and for the store to close
+_PATIENCE = 10.0  # seconds for the writes in flight to end, and for the store to close
 
 
 class _Interrupted(Exception):
@@ -36,7 +36,7 @@ class _Interrupted(Exception):
 
 
 class _Session:
-    """One opening of the store: its thread, its event loop and the calls that are under way."""
+    """One opening of the store: its thread, its event loop and the calls in flight."""
 
     def __init__(self, url: str, options: Mapping[str, object]) -> None:
         self.url = url
@@ -75,7 +75,7 @@ class _Session:
                 await generator.aclose()
 
     def submit(self, function: Callable[[Store], Awaitable[T]], only_reads: bool) -> Future[T]:
-        """Begins a call. Cancelling the future cancels a read; a write goes on to its end."""
+        """Begins a call. Cancelling the future cancels a read; a write runs to completion."""
         future: Future[T] = Future()
 
         async def call() -> None:
@@ -197,7 +197,7 @@ class StoreThread:
             )
 
     def close(self, *, repeat_reads: bool = False) -> None:
-        """Lets the writes under way end, interrupts the reads, and closes the store."""
+        """Lets the writes in flight end, interrupts the reads, and closes the store."""
         with self._lock:
             session = self._session
             if session is None:
@@ -226,7 +226,7 @@ class StoreThread:
 
 
 def refuse_event_loop() -> None:
-    """Refuses a blocking call that would stop an event loop."""
+    """Refuses a blocking call that would block an event loop."""
     try:
         asyncio.get_running_loop()
     except RuntimeError:

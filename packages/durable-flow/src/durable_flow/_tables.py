@@ -15,7 +15,7 @@ _CREATED = re.compile(
 
 
 def is_store_table(name: str) -> bool:
-    """Says whether a store makes a table, a view or a partition of this name."""
+    """Returns whether a store makes a table, a view or a partition of this name."""
     return _names().fullmatch(name) is not None
 
 

@@ -36,8 +36,8 @@ async def debounce(
         run: The run of the workflow.
         key: The calls are named after it: `edits 0`, `edits 1` and so on for `edits`.
         returns: The type or parser of a message.
-        quiet: How long no message has to come.
-        most: How long to go on reading, at most. It also bounds the history.
+        quiet: How long the inbox must stay quiet.
+        most: The maximum time to keep reading. It also bounds the history.
         after: The key of the last entry that was read before, if any.
 
     Returns:

@@ -34,15 +34,15 @@ async def fork(durable: Durable[E], source: str, new: str, /, *, before: str) ->
     The source workflow is not changed.
 
     [RUN-FORK] Entries keep their keys. `start:`, `until:`, `child:` and `again:` are copied only
-        with the result of their call, or when it has failed for good. Records that say who started
-        the workflow, or how it crashed, began again, was cancelled or ended, are never copied.
-        `new` is empty or holds a prefix of what is copied, so that a fork that broke off can be
-        repeated.
+        with the result of their call, or when it has failed permanently. Records that say who
+        started the workflow, or how it crashed, continued as new, was cancelled or ended, are never
+        copied. `new` is empty or holds a prefix of what is copied, so that an interrupted fork can
+        be repeated.
     [RUN-FORK-WAIT] A fork before a wait keeps the calls that preceded the wait, even if its answer
         was stored before them. It keeps no answer and no signal for that wait.
     [RUN-FORK-ORDER] Up to the fork point the new workflow takes the same path: it has the order of
-        parallel calls, what `run.patched` answered, and the mark of data format 1. After that point
-        it is free. `life:fork` tells copied results of steps from answers.
+        parallel calls, what `run.patched` returned, and the mark of data format 1. After that point
+        it is free. `life:fork` distinguishes copied results of steps from answers.
     [RUN-FORK-OPTIONS] The new workflow has the tags that the source has now. It has none of its
         delay, deadline and priority, and a step that runs again has no checkpoint.
 
@@ -93,7 +93,7 @@ async def _copy_tags(durable: Durable[E], source: str, new: str) -> None:
     tags = list((await durable.tags_of(source)).items())
     if not tags:
         return
-    # A lapsed claim can still write. So if this process dies, the claim holds up nobody.
+    # An expired claim can still write. So if this process dies, the claim blocks nobody.
     holder = await durable.checkpointer.claim(new, _MOMENT, _MOMENT)
     if holder is None:  # a worker has it, so an earlier call has got past this point
         return
@@ -184,7 +184,7 @@ def _candidate_keys(
 
 
 def _is_copied(key: str, taken: Mapping[str, object]) -> bool:
-    """Says whether a key before the cut is copied. [CKP-KEY-RESERVED]"""
+    """Returns whether a key before the cut is copied. [CKP-KEY-RESERVED]"""
     call = call_of(key)
     if key.startswith(keys.CHILD):
         return child_end_key(taken, call) in taken

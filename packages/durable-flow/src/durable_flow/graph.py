@@ -1,4 +1,4 @@
-"""A dependency graph of steps: those that do not depend on each other run concurrently."""
+"""A DAG of steps: those that do not depend on each other run concurrently."""
 
 from __future__ import annotations
 
@@ -158,7 +158,7 @@ After: TypeAlias = tuple[Node[object], ...]
 
 
 async def compute(run: Run[E], output: Node[T], /, *, limit: int = 16) -> T:
-    """Runs a node and all that it needs, at most `limit` at once, and returns its value.
+    """Runs a node and all that it needs, at most `limit` concurrently, and returns its value.
 
     [RUN-GRAPH] Each node runs as a step with the node's name; arguments and result are as for any
         step. It starts when all nodes that it needs are recorded. A failure cancels the other
@@ -167,7 +167,7 @@ async def compute(run: Run[E], output: Node[T], /, *, limit: int = 16) -> T:
     Args:
         run: The workflow's `Run`.
         output: The node whose value is returned.
-        limit: How many nodes run at once.
+        limit: The maximum number of nodes that run concurrently.
 
     Returns:
         The value of `output`.
@@ -214,7 +214,7 @@ async def run_durably(
         output: The node whose value is returned.
         checkpointer: Where the results are recorded, each under the name of its node.
         holder: What `checkpointer.claim(workflow, budget, alive)` returned.
-        limit: How many nodes run at once.
+        limit: The maximum number of nodes that run concurrently.
         budget: As given to `claim`.
         alive: As given to `claim`.
 

@@ -1,4 +1,4 @@
-"""Concurrency and rate limits for steps, over all processes. [RUN-STEP-LIMIT]"""
+"""Concurrency and rate limits for steps, across all processes. [RUN-STEP-LIMIT]"""
 
 from __future__ import annotations
 
@@ -19,21 +19,21 @@ __all__ = ["Limit"]
 
 @dataclass(frozen=True, slots=True)
 class Limit:
-    """A concurrency limit and a rate limit for steps, over all processes that use the store.
+    """A concurrency limit and a rate limit for steps, across all processes that use the store.
 
     All steps with a limit of the same name share it.
 
-    [RUN-STEP-LIMIT] With `limit`, the effect runs only while the step has a slot, which it frees
-        when the result is recorded. Without a slot the pass sleeps, unless another branch is at
-        work. Each attempt counts towards `per_minute`. The slots of a worker that dies end with its
-        claim.
+    [RUN-STEP-LIMIT] With `limit`, the step function runs only while the step has a slot, which it
+        frees when the result is recorded. Without a slot the pass sleeps, unless another branch is
+        running. Each attempt counts towards `per_minute`. The slots of a worker that dies end with
+        its claim.
     [RUN-STEP-FIFO] On a store with a wait list, workflows get their slots in the order in which
-        they asked, and sleep until it is their turn. On others they ask again now and then.
+        they asked, and sleep until it is their turn. On others they poll.
 
     Args:
         name: Identifies the limit in the store; at most 900 bytes.
-        at_once: How many of its steps may run at the same time.
-        per_minute: How many attempts of its steps may begin within a minute.
+        at_once: The concurrency limit: how many of its steps may run at the same time.
+        per_minute: The rate limit: how many attempts of its steps may begin within a minute.
 
     Raises:
         ValueError: Neither number is given, one is less than 1, or the name is invalid.
@@ -59,7 +59,7 @@ class Limit:
                 check_limit(most, what)
 
     def entrance(self, claim: Claim, checkpointer: object, /) -> Entrance:
-        """Returns where the steps of one pass get their places. The engine calls this."""
+        """Returns where the steps of one pass get their slots. The engine calls this."""
         return Entrance(self, claim, checkpointer)
 
 
@@ -110,11 +110,11 @@ class Entrance:
         freed = self._freed
         asking = asyncio.create_task(self._claim.insist(call.key, acquire))
         try:
-            # A store may go on with what was cancelled, and give the slot after it was freed.
+            # A store may complete a cancelled request, and grant the slot after it was freed.
             await until_done(asking, call.interrupted)
             after = asking.result()
         except BaseException:
-            # the call was cancelled, or the store did not answer: it may have a slot all the same
+            # the call was cancelled, or the store did not answer: it may have a slot anyway
             self.stop_waiting(call)
             await self._leave(needs, None)
             raise

@@ -1,4 +1,4 @@
-"""Schedules: workflows that start other workflows whenever a cron expression says so."""
+"""Cron schedules: workflows that start other workflows at the times of a cron expression."""
 
 from __future__ import annotations
 
@@ -44,25 +44,25 @@ async def schedule(
     missed: Missed = "last",
     overlap: Overlap = "allow",
 ) -> None:
-    """Starts a workflow whenever a cron expression says so, by the clocks of a time zone.
+    """Creates or updates a cron schedule, which starts a workflow in a given time zone.
 
     Call it at every start of the application. Each run is a workflow of the function `name`, with
     the time for which it was due in its id and as its input. A schedule that has failed is retried.
-    One that was cancelled stays so, and the log says it.
+    One that was cancelled stays cancelled, which is logged.
 
     [RUN-SCHEDULE] A run is started once, however many workers there are, and any worker can start
         it. With a fixed hour, a time that the clocks skip is due right after the gap, and one that
         comes twice is due once.
-    [RUN-SCHEDULE-MISSED] When no worker was there in time, the last missed run is started as soon
-        as one comes; with `missed="each"` all of them are, and with "none" those that are more than
-        five minutes late are left out.
+    [RUN-SCHEDULE-MISSED] When no worker was available in time, the last missed run is started as
+        soon as one is; with `missed="each"` all of them are, and with "none" those that are more
+        than five minutes late are skipped.
     [RUN-SCHEDULE-CHANGE] The last call wins. A new plan, a pause and its end take effect at the
         moment of the call, however late a worker reads them: runs that were due before it follow
         the old plan, and later ones the new.
     [RUN-SCHEDULE-SKIPPED] Skipped runs are logged with their number, times and cause, and published
         in the schedule's stream.
     [RUN-SCHEDULE-OVERLAP] Unless `overlap` is "allow", no run starts before the previous one has
-        finished or failed. A run that becomes due meanwhile is left out with "skip", and waits with
+        finished or failed. A run that becomes due meanwhile is skipped with "skip", and waits with
         "queue". With "cancel" it cancels the previous run, and waits for its cleanup.
 
     Args:
@@ -146,7 +146,7 @@ async def resume(durable: Durable[E], name: str, /) -> None:
 
 
 async def trigger(durable: Durable[E], name: str, /) -> str:
-    """Has a schedule start one more run now, also while it is paused.
+    """Triggers one extra run of a schedule now, even while it is paused.
 
     [RUN-SCHEDULE-BY-HAND] A triggered run follows the overlap policy. The runs of a backfill are
         never skipped for it: unless it is "allow", they run one at a time. A time that has a run
@@ -157,7 +157,7 @@ async def trigger(durable: Durable[E], name: str, /) -> str:
         name: The name that was given to `schedule`.
 
     Returns:
-        The id of the run. With `overlap="skip"` or "cancel" that run may be left out.
+        The id of the run. With `overlap="skip"` or "cancel" that run may be skipped.
 
     Raises:
         NotAsked: There is no such schedule, or it was cancelled or has failed.
@@ -173,7 +173,7 @@ async def trigger(durable: Durable[E], name: str, /) -> str:
 
 
 async def backfill(durable: Durable[E], name: str, /, since: datetime, until: datetime) -> None:
-    """Has a schedule start the runs of a past period, oldest first. [RUN-SCHEDULE-BY-HAND]
+    """Backfills a schedule: starts the runs of a past period, oldest first. [RUN-SCHEDULE-BY-HAND]
 
     It follows the current cron expression, also for a time before the schedule existed.
 
@@ -233,9 +233,9 @@ def _check_text(given: object, what: str) -> None:
 def turns_of(
     durable: Durable[E], body_of: Callable[[str], object]
 ) -> Callable[[Run[E]], Awaitable[Again[State]]]:
-    """Returns the body of all schedules.
+    """Returns the workflow function of all schedules.
 
-    `body_of(id)` returns the worker's body for an id, or `None`.
+    `body_of(id)` returns the worker's function for an id, or `None`.
 
     Workers find it by the entry point `schedule` of the group `durable.bodies`.
     """

@@ -48,7 +48,7 @@ Input_contra = TypeVar("Input_contra", contravariant=True)
 Result_co = TypeVar("Result_co", covariant=True)
 
 Key: TypeAlias = int | str | UUID
-"""What tells the workflows of one function apart, such as the primary key of an order."""
+"""What identifies one workflow of a function, such as the primary key of an order."""
 
 _JSON = JsonCodec()
 _ZERO = timedelta(0)
@@ -65,7 +65,7 @@ OMITTED = cast("NoStart", NO_START)
 class Workflow(Generic[Input_contra, Result_co]):
     """A function that `@workflow` has decorated. Give it to a worker, and start workflows with it.
 
-    Its methods are the functions of `durable_core` with a key in place of an id. Blocking code
+    Its methods are the functions of `durable_core` with a key instead of an id. Blocking code
     passes it to a `BlockingClient` instead.
 
     Example:
@@ -185,7 +185,7 @@ class Workflow(Generic[Input_contra, Result_co]):
         try:
             stored = _JSON.decode(_JSON.encode(value))
         except (NotEncodable, TypeError, ValueError):
-            return  # the store says so, unless its codec can carry more
+            return  # the store says so, unless its codec can encode more
         try:
             parsed(workflow, keys.INPUT, self._input_type, stored)
         except NotParsed as refused:
@@ -328,7 +328,7 @@ class Workflow(Generic[Input_contra, Result_co]):
         return workflow
 
     async def cancel(self, store: Client, key: Key, reason: str = "", /) -> None:
-        """Asks the workflow to end. See `durable_core.cancel`."""
+        """Requests the cancellation of the workflow. See `durable_core.cancel`."""
         await client.cancel(store, self.id(key), reason)
 
     async def status(self, store: Catalog, key: Key, /) -> Listed | None:

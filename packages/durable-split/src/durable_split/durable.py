@@ -38,7 +38,7 @@ E = TypeVar("E")
 
 _ZERO = timedelta(0)
 _WORDS: Final[Sequence[Word]] = ("no", "unknown", "yes")
-# seconds between two looks of a watch
+# seconds between two polls of a watch
 _FIRST_PAUSE, _LONGEST_PAUSE, _SHORTEST_PAUSE = 0.02, 1.0, 0.005
 # seconds that a `begin` which failed or was cancelled may spend on giving back what it took
 _TIDYING = 5.0
@@ -61,34 +61,38 @@ class SplitDurable(Generic[E_contra]):
     How this differs from a single datastore:
 
     * A crash, an error or a cancellation between two writes is seen: a value without its wakeup
-      (`arrive`, `deliver`: ask again), an outcome whose claim and delivery have to lapse
-      (`finish`), records without a wakeup (`delete`: ask again). No value is lost.
-    * [DUR-TURN-FENCED] `finish` looks whether the turn has ended and then writes: it is `Fenced`
+      (`arrive`, `deliver`: retry), an outcome whose claim and delivery have to expire
+      (`finish`), records without a wakeup (`delete`: retry). No value is lost.
+    * [DUR-TURN-FENCED] `finish` checks whether the turn has ended and then writes: it is `Fenced`
       after an earlier end of the turn and after another claim, but not by an end of the same turn
-      that runs at the same time. And one that landed is `Fenced` when it is repeated after another
-      `begin` has looked at the workflow, since that took a claim.
-    * A workflow whose claim is held comes back after half a lease, not when the claim is
+      that runs at the same time. And one that committed is `Fenced` when it is repeated after
+      another `begin` has looked at the workflow, since that took a claim.
+    * A workflow whose claim is held is redelivered after half a lease, not when the claim is
       released. [DUR-BEGIN]
     * There are two clocks: a due instant is passed on as a duration, and `holder.at` is never
       before `delivery.due`. [ANY-CLOCK]
-    * `result` and `watch` read the records, and `watch` looks at growing intervals of at most a
+    * `result` and `watch` read the records, and `watch` polls at growing intervals of at most a
       second, which `describe` states.
-    * [DUR-FINISH-UNREAD] `finish` looks for unread messages and then writes: a message that arrives
+    * [DUR-FINISH-UNREAD] `finish` checks for unread messages and then writes: a message that
+    arrives
       in between is not seen.
     * [DUR-RESTART] `restart` replaces the records and releases the claim in one commit, and then
-      answers the delivery. After a crash in between, the workflow runs with its new input once the
-      delivery's lease is over.
+    acknowledges the delivery. After a crash in between, the workflow runs with its new input once
+    the
+      delivery's lease expires.
     * [DUR-ARRIVE-ASKED] Neither half keeps what a workflow waits for, so `arrive(asked=True)` is
       refused with `Misconfigured`.
-    * [DUR-DELIVER-ASKED] `deliver(asked=True)` looks whether the workflow has ended and then
+    * [DUR-DELIVER-ASKED] `deliver(asked=True)` checks whether the workflow has ended and then
       writes. It cannot detect a repeat, so it refuses a repeat too once the workflow has ended.
-    * A record that cannot be decoded fails the pass even if the body does not ask for it, and a
-      parent is not told. If such a record arrives after the outcome, it hides the outcome, and the
+    * A record that cannot be decoded fails the pass even if the workflow does not read it, and a
+    parent is not notified. If such a record arrives after the outcome, it hides the outcome, and
+    the
       workflow counts as failed, until it can be decoded.
-    * Streams and places are those of the checkpointer: ask `checkpointer` for them.
-    * There is no catalog. Of what a pass says when it ends only the reason of a failed workflow is
-      kept, and not `waiting`, a traceback, or the failure of a workflow that is tried
-      again. [DUR-PAUSE-SAID] [DUR-FAIL-SAID]
+    * Streams and limits are those of the checkpointer: ask `checkpointer` for them.
+    * There is no catalog. Of what a pass reports when it ends only the reason of a failed workflow
+    is
+      kept, and not `waiting`, a traceback, or the failure of a workflow that is retrying.
+      [DUR-PAUSE-SAID] [DUR-FAIL-SAID]
     * Each half says where it may be used and how long its calls may take. A call here usually makes
       up to five of them, one after the other; `begin` does so for each
       delivery. [ANY-HOME] [ANY-ENDS]
@@ -171,7 +175,7 @@ class SplitDurable(Generic[E_contra]):
         return entry
 
     async def delete(self, workflow: str, /) -> int:
-        """Forgets the wakeup, then the records. [DUR-DELETE]"""
+        """Deletes the wakeup, then the records. [DUR-DELETE]"""
         await self._scheduler.cancel(workflow)
         return await self._checkpointer.discard(workflow)
 
@@ -184,7 +188,7 @@ class SplitDurable(Generic[E_contra]):
 
         An error after the first turn ends the batch and is not raised: if it lasts, the next call
         raises it. Deliveries that cannot be returned to the caller are put back with unchanged
-        counts, if the stores still answer.
+        counts, if the stores are still available.
         """
         wait = keys.check_wait(wait)
         keys.check_duration(budget, "budget")
@@ -219,7 +223,7 @@ class SplitDurable(Generic[E_contra]):
         return replace(turn, delivery=await self._scheduler.renew(turn.delivery))
 
     async def finish(self, turn: Turn, value: object, /, *, seen: str | None = None) -> Recorded:
-        """Records the outcome, releases, answers.
+        """Records the outcome, releases, acknowledges.
 
         Clauses: [DUR-FINISH] [DUR-TURN-FENCED] [DUR-FINISH-UNREAD]
         """
@@ -232,7 +236,7 @@ class SplitDurable(Generic[E_contra]):
         return recorded
 
     async def restart(self, turn: Turn, value: object, /, *, after: str | None = None) -> None:
-        """Begins the workflow again with another input, then answers.
+        """Restarts the workflow with a new input, then acknowledges.
 
         Clauses: [DUR-RESTART] [DUR-RESTART-FENCED] [DUR-RESTART-ONCE]
         """
@@ -249,7 +253,7 @@ class SplitDurable(Generic[E_contra]):
         reason: str | None = None,
         trace: str = "",
     ) -> None:
-        """Releases, then answers, with the next wakeup when there is a due time. [DUR-PAUSE]
+        """Releases, then acknowledges, with the next wakeup when there is a due time. [DUR-PAUSE]
 
         `waiting`, `reason` and `trace` are not kept: there is no catalog to show them.
         """
@@ -270,7 +274,7 @@ class SplitDurable(Generic[E_contra]):
         trace: str = "",
         attempt: int | None = None,
     ) -> None:
-        """Releases, then answers with the attempt one higher or the one given, or gives up.
+        """Releases, then acknowledges with the next or the given attempt, or fails permanently.
 
         Clauses: [DUR-FAIL]
 
@@ -289,7 +293,7 @@ class SplitDurable(Generic[E_contra]):
             )
 
     async def hand_back(self, turn: Turn, again_in: timedelta, /) -> None:
-        """Releases, then answers with the counts unchanged. [DUR-HAND-BACK]"""
+        """Releases, then acknowledges with the counts unchanged. [DUR-HAND-BACK]"""
         if again_in != _ZERO:
             keys.check_duration(again_in, "again_in")
         await self._checkpointer.release(turn.holder)
@@ -331,7 +335,7 @@ class SplitDurable(Generic[E_contra]):
     async def describe(self, /) -> Description:
         """Describes both stores as one.
 
-        Where their promises differ, it reports the weaker one. [DUR-DESCRIBE]
+        Where their guarantees differ, it reports the weaker one. [DUR-DESCRIBE]
         """
         one, other = await self._checkpointer.describe(), await self._scheduler.describe()
         return Description(
@@ -352,7 +356,7 @@ class SplitDurable(Generic[E_contra]):
     async def _turn(self, delivery: Delivery, budget: timedelta, worker: str) -> Turn | None:
         """Claims and loads what was taken.
 
-        A finished workflow is answered for, a contended one put back.
+        A finished workflow is acknowledged, a contended one put back.
         """
         workflow, lease, holder = delivery.workflow, self._scheduler.lease, None
         try:
@@ -386,8 +390,8 @@ class SplitDurable(Generic[E_contra]):
     async def _check_finish(self, turn: Turn, value: object, seen: str | None) -> None:
         """Refuses an unencodable result, unread messages, and a turn that ended in another way.
 
-        `extend` says whether the pass still has the claim, even a lapsed one. If not, `record` will
-        say whether it is superseded.
+        `extend` says whether the pass still has the claim, even an expired one. If not, `record`
+        will say whether it is superseded.
         """
         holder, workflow = turn.holder, turn.holder.workflow
         try:

@@ -10,7 +10,7 @@ T = TypeVar("T")
 
 
 def is_former_parser(given: object) -> bool:
-    """Says whether it is one of these parsers.
+    """Returns whether it is one of these parsers.
 
     Only programs of the first release have them, and never as an argument.
     """

@@ -38,9 +38,7 @@ def take_parser(effect: object, args: Arguments) -> tuple[Parser[object] | None,
 
 
 def _is_meant_as_parser(effect: object, args: tuple[object, ...]) -> bool:
-    """Says whether the call is valid with a parser in front of the arguments, and invalid without
-    one.
-    """
+    """Returns whether the call is valid only with a parser in front of the arguments."""
     counts = _counts_of_function(effect) if type(effect) is FunctionType else _counts(effect)
     if len(args) - 1 not in counts or not _is_accepted(check_parser, args[0]):
         return False

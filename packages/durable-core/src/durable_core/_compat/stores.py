@@ -261,7 +261,7 @@ class FormerDurable(FormerClient):
     ) -> Sequence[Listed]:
         """Returns a page of workflows, with the current names of their states.
 
-        Those that are tried again count as sleeping.
+        Those that are retrying count as sleeping.
         """
         if not hasattr(self._store, "workflows"):
             raise Misconfigured(f"{type(self._store).__name__} does not list its workflows")
@@ -274,7 +274,7 @@ class FormerDurable(FormerClient):
         return [replace(listed, state=STATES.get(listed.state, listed.state)) for listed in page]
 
     async def _check_asked(self, workflow: str, key: str | None) -> None:
-        """Looks whether the workflow can still read a message or a record for its engine.
+        """Checks whether the workflow can still read a message or a record for its engine.
 
         The write is another commit.
         """

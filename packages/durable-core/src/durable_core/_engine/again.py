@@ -8,9 +8,9 @@ from durable_core.contract import T_co, Value
 class Again(Value, Generic[T_co]):
     """What a workflow returns to begin again, under the same id and with another input.
 
-    [RUN-AGAIN] One commit removes the records of this life of the workflow and begins the next
-        life, so an endless loop stays as fast as its first round. Messages that the body has not
-        read stay, and so does a cancellation that it was not told of. Each life has its own
+    [RUN-AGAIN] One commit removes the records of this iteration of the workflow and begins the
+        next, so an endless loop stays as fast as its first iteration. Unread messages stay, and so
+        does a cancellation that the workflow has not received. Each iteration has its own
         idempotency keys.
 
     Example:

@@ -1,8 +1,8 @@
 """What counts as a workflow function, and the errors for what does not.
 
-[RUN-BODY] A body takes the run alone, and returns an awaitable. One that takes its input as a
-    parameter, or is a plain function that makes the run's calls, is refused with an error that says
-    to decorate it. A worker refuses it at its start if its signature shows that.
+[RUN-BODY] A workflow function takes only the run, and returns an awaitable. One that takes its
+    input as a parameter, or is a plain function that makes the run's calls, is refused with an
+    error that says to decorate it. A worker refuses it at its start if its signature shows that.
 """
 
 import inspect

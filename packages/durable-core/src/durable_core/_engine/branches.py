@@ -1,4 +1,4 @@
-"""The branches of a body: the tasks that were made in it."""
+"""The branches of a workflow function (its *body*): the tasks that were created in it."""
 
 import asyncio
 from collections.abc import Collection
@@ -20,8 +20,8 @@ scope: ContextVar[object] = ContextVar("durable_scope", default=None)
 running: ContextVar[ref[object] | None] = ContextVar("durable_run", default=None)
 """The run of the body.
 
-A weak reference: a task that an effect leaves behind, as a connection pool does, keeps this for
-ever.
+A weak reference: a task that an effect leaves behind, as a connection pool does, keeps this
+forever.
 """
 
 
@@ -31,7 +31,7 @@ def branches_of(mark: object) -> list[Task]:
 
 
 def waits_outside(task: Task, branches: Collection[Task]) -> bool:
-    """Says whether a task waits for something other than a branch or a primitive.
+    """Returns whether a task waits for something other than a branch or a primitive.
 
     In general we cannot know what will wake a task. So this recognizes the usual ways to wait for a
     branch, and treats all others as outside. If that is wrong, the pass only waits longer than

@@ -14,12 +14,12 @@ from durable_core.contract import Wait
 
 @dataclass(slots=True, eq=False)
 class Call:
-    """One call of the run. It waits while it has a `wait`, and is at work otherwise.
+    """One call of the run. It waits while it has a `wait`, and is in flight otherwise.
 
     `made_in` is where its task was made, see `scope`. `effect` says that its effect runs, and
-    `once` that this may happen only once. `spared` cancels an effect that goes on though its step
-    was cancelled. A limit calls `interrupted` when the step is cancelled and cannot end at once.
-    `is_woken_early` says that new records have ended its wait, and not its deadline.
+    `once` that this may happen only once. `spared` cancels an effect that continues though its step
+    was cancelled. A limit calls `interrupted` when the step is cancelled and cannot end
+    immediately. `is_woken_early` says that new records have ended its wait, and not its deadline.
     With `poll`, a wait ends after so many seconds if the pass is still running.
     """
 

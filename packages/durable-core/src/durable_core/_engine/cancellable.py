@@ -1,9 +1,9 @@
 """Stops the running steps that have `cancellable=True` when their workflow is cancelled.
 
-[RUN-STEP-CANCELLABLE] Within a second of a cancellation or of the deadline, the effect of such a
+[RUN-STEP-CANCELLABLE] Within a second of a cancellation or of the deadline, the function of such a
     step is cancelled. The step then counts as one that has not begun: no result and no failed
-    attempt is recorded, and the body gets `Cancelled`. If the effect returns all the same, as a
-    thread may, that is its result. A step of the cleanup is not stopped.
+    attempt is recorded, and the workflow receives `Cancelled`. If the step function returns anyway,
+    as a thread may, that is its result. A step of the cleanup is not stopped.
 """
 
 import asyncio

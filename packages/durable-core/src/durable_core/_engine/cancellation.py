@@ -10,13 +10,13 @@ Clauses: [RUN-CANCEL] [RUN-CANCEL-FAILED]
    once they have ended records `cancelled:`, which names the call that will raise.
 3. **Deliver.** Each later pass replays the history. `must_wait` sends the chosen call to the gate,
    and all that had no result at the time of the choice. When the body is idle, `release` raises
-   `Cancelled` in the chosen call. The next time it is idle, the other calls go on.
+   `Cancelled` in the chosen call. The next time it is idle, the other calls continue.
 
 The first pass does not raise, because its branches may have got further than they will in a replay.
 
-[RUN-CANCEL-RACE] If `Cancelled` ends a task in `asyncio.wait`, and the body does not look at the
+[RUN-CANCEL-RACE] If `Cancelled` ends a task in `asyncio.wait`, and the workflow does not read the
     result of that task, its next call raises `Cancelled`, or its `return` does. So a cancelled call
-    is never taken for the winner of a race.
+    is never mistaken for the winner of a race.
 """
 
 from collections.abc import Collection
@@ -107,11 +107,11 @@ class Cancellation(Generic[E_contra]):
         return _gate(call.key)
 
     def _is_in_effect(self, call: Call) -> bool:
-        """Says whether an effect has made the call. An effect goes on to its end."""
+        """Returns whether an effect has made the call. An effect runs to completion."""
         return call.made_in is not self._calls.mark
 
     def _is_outcome_unknown(self, key: str) -> bool:
-        """Says whether a step raises `OutcomeUnknown`, which takes precedence.
+        """Returns whether a step raises `OutcomeUnknown`, which takes precedence.
 
         With `Cancelled` the body would assume that the step did not run, and not undo it.
         """
@@ -187,7 +187,7 @@ class Cancellation(Generic[E_contra]):
     # 3. Deliver
 
     def must_wait(self, key: str) -> bool:
-        """Says whether a call waits at the gate: it is the chosen one, or had no result then."""
+        """Returns whether a call waits at the gate: it is the chosen one, or had no result then."""
         if not self.is_noticed or self.is_delivered:
             return False
         if key == keys.INPUT or self._is_outcome_unknown(key):
@@ -207,7 +207,7 @@ class Cancellation(Generic[E_contra]):
         return record is not None and record in self._records and record not in self._after_choice
 
     def _was_cancelled_with_parent(self, child_end: str) -> bool:
-        """Says whether a child ended because of this cancellation: that is no result."""
+        """Returns whether a child ended because of this cancellation: that is no result."""
         is_cancelled = history.child_failure_kind(self._records.get(child_end)) == "Cancelled"
         return is_cancelled and child_end in self._records.after(keys.CANCEL)
 
@@ -217,11 +217,11 @@ class Cancellation(Generic[E_contra]):
             await self._calls.hold(call, _gate(call.key))
 
     def holds(self, call: Call) -> bool:
-        """Says whether a call waits at the gate."""
+        """Returns whether a call waits at the gate."""
         return call.wait == _gate(call.key)
 
     def next_released(self, held: Collection[Call]) -> list[str]:
-        """Returns the keys of the calls at the gate that go on when the body is next idle."""
+        """Returns the keys of the calls at the gate that continue when the body is next idle."""
         if self._chosen_call is None:
             return []
         names = [call.key for call in held]
@@ -230,7 +230,7 @@ class Cancellation(Generic[E_contra]):
         return names
 
     def release(self, held: list[Call], branches: Collection[Task]) -> bool:
-        """Lets calls at the gate go on, as the body is idle. Returns whether there were any."""
+        """Lets calls at the gate continue, as the body is idle. Returns whether there were any."""
         if self._chosen_call is None or not held:
             return False
         if self.is_delivered:
@@ -299,7 +299,7 @@ async def cancel_children(
 
 
 async def _is_child(durable: Durable[E_contra], child: object, parent: str) -> bool:
-    """Says whether a `child:` record names a child, and is no step's result. [RUN-OLD-KEYS]"""
+    """Returns whether a `child:` record names a child, and is no step's result. [RUN-OLD-KEYS]"""
     try:
         keys.check_workflow(cast("str", child))  # which refuses anything else
     except (TypeError, ValueError):

@@ -1,9 +1,9 @@
 """The progress of a running step, which its next attempt reads.
 
 [RUN-CHECKPOINT] The next attempt of a step reads its last stored checkpoint, also after a crash.
-    The first hundred of a step are stored at once. After that the time between two writes grows
+    The first hundred of a step are stored immediately. After that the time between two writes grows
     from a tenth of a second by a fiftieth each time, and a checkpoint that comes too soon waits
-    for the next write or for the end of the attempt. So a step that checkpoints all the time for a
+    for the next write or for the end of the attempt. So a step that checkpoints continuously for a
     year has fewer than a thousand records, and a crash loses about a fiftieth of its time.
 """
 
@@ -81,5 +81,5 @@ class StepCheckpoints(Generic[E_contra]):
         self._stop_timer()
         if self._step in self._records:
             self._unwritten.clear()
-        with suppress(Fenced):  # the next write of the pass finds out, and says so
+        with suppress(Fenced):  # the next write of the pass finds out, and reports it
             await self._write()

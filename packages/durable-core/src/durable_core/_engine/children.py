@@ -1,12 +1,12 @@
 """Child workflows: starting one, awaiting its end, and reviving one that has failed.
 
 [RUN-CHILD] It is started once, and its end reaches this workflow whatever becomes of any worker.
-    When it was given up, cancelled or deleted, `StepFailed` says so, with the kind "Failed",
-    "Cancelled" or "Deleted". When this workflow is cancelled, so is every child that has not ended,
-    and the body is told once they have ended. If a child finished anyway, the body gets its result.
-    A child that has not ended when this workflow returns is cancelled too. When a child's failure
-    makes this workflow fail, whoever revives this one lets the child run again, and its new end
-    counts.
+    If it failed permanently, was cancelled or was deleted, the call raises `StepFailed` with the
+    kind "Failed", "Cancelled" or "Deleted". When this workflow is cancelled, so is every child that
+    has not ended, and the workflow receives `Cancelled` once they have ended. If a child finished
+    anyway, the workflow gets its result. A child that has not ended when this workflow returns is
+    cancelled too. When a child's failure makes this workflow fail, reviving this one lets the child
+    run again, and its new end counts.
 [RUN-CHILD-QUEUE] A child with `queue` runs in that queue, and is cancelled and revived there.
 """
 
@@ -185,7 +185,7 @@ class Children(Generic[E_contra]):
         return None if failure is None else self._records[failure]
 
     async def _revive_and_wait(self, call: Call, child: str) -> None:
-        """Revives a failed child, unless somebody has, and waits until its new end is recorded."""
+        """Revives a failed child if needed, and waits until its new end is recorded."""
         await self._replay.before_write(call)
         key = call.key
         records = self._records

@@ -99,15 +99,15 @@ class Claim:
     async def ready(self, checkpointer: Checkpointer, key: str, within: timedelta | None) -> None:
         """Extends the claim if needed, so that it covers the effect that is about to run."""
         while self._is_short(within):
-            async with self._asking:  # many branches at once need one answer
+            async with self._asking:  # concurrent branches share one request
                 if self._is_short(within):
                     await self._extend(checkpointer, key, within)
         if within is None:
             self._promised = self.monotonic() + self.budget.total_seconds()
 
     async def _extend(self, checkpointer: Checkpointer, key: str, within: timedelta | None) -> None:
-        # A window more than `within`, because the effect starts after the reply and is covered
-        # from the request.
+        # One lease duration more than `within`, because the effect starts after the reply and is
+        # covered from the request.
         granted = self.budget if within is None else max(self.budget, within + self.alive)
         sent = self.monotonic()
         extend = partial(checkpointer.extend, self.holder, granted, self.alive)
@@ -133,16 +133,16 @@ class Claim:
             self._end = max(self._end, promised)
 
     async def insist(self, key: str | None, ask: Callable[[], Awaitable[T]]) -> T:
-        """Asks the store until it answers, for as long as a claim lives without a heartbeat.
+        """Retries a request until the store replies, for at most one lease duration.
 
-        [RUN-STORE] An unreachable store is not a failure of the body. The pass repeats its request
-            for a whole liveness window. If the store still does not answer, or still refuses a
-            record, the pass ends, and the body gets no error that it could catch. A worker then
-            hands the workflow back, or counts a failed attempt if the store accepts all other
-            requests.
+        [RUN-STORE] An unreachable store is not a failure of the workflow. The pass retries its
+            request for a whole lease duration. If the store is still unavailable, or still refuses
+            a record, the pass ends, and the workflow function gets no error that it could catch. A
+            worker then requeues the workflow, or counts a failed attempt if the store accepts all
+            other requests.
 
-        Why not raise what the store raises: the body would take it for a failure of its step, and
-        what the effect did should not be done again. Errors of this library, `ValueError` and
+        Why not raise what the store raises: the body would mistake it for a failure of its step,
+        and what the effect did should not be done again. Errors of this library, `ValueError` and
         `TypeError` are not retried: they would only come again.
         """
         failures = 0

@@ -83,7 +83,7 @@ class Window(Generic[A]):
             self._ended = []  # avoids a reference cycle through the tracebacks of errors
 
     def make_room(self, name: str) -> None:
-        """Lets another step begin in place of one that has ended, or waits for its next attempt."""
+        """Lets another step begin instead of one that has ended, or waits for its next attempt."""
         self._begun.discard(name)
         task = asyncio.current_task()
         if task is not None and not task.cancelling():

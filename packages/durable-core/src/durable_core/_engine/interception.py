@@ -1,4 +1,4 @@
-"""The hooks with which a test tool observes a pass, replaces its effects, or stops its calls."""
+"""Hooks for test tools: observe a pass, replace its step functions, or stop its calls."""
 
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
@@ -41,14 +41,14 @@ class StepInterceptor(Generic[E]):
         """
 
     def may_run(self, key: str) -> bool:
-        """Says whether a step or a transaction without a record may run.
+        """Returns whether a step or a transaction without a record may run.
 
         If not, it waits as if for an answer, and the pass suspends.
         """
         return True
 
     def may_record(self, key: str) -> bool:
-        """Says whether a call that is no step may write: a deadline, the time, a child's start.
+        """Returns whether a call that is no step may write: a deadline, the time, a child's start.
 
         If not, it waits as if for an answer, and the pass suspends.
         """

@@ -1,9 +1,9 @@
 """Everything that the engine reads from the inside of CPython and asyncio.
 
-asyncio does not say when a task comes to rest, what it waits for, or which timers are around it.
+asyncio does not report when a task becomes idle, what it waits for, or which timers are around it.
 A sandbox would know, but workflows run on the application's own event loop. So the engine looks,
-and only here. Each function says why it is needed, and what it answers on a Python that lacks the
-detail. Those answers are safe: the engine waits longer than needed, or reports less.
+and only here. Each function says why it is needed, and what it returns on a Python that lacks the
+detail. Those fallbacks are safe: the engine waits longer than needed, or reports less.
 `test_introspection.py` fails when a detail changes. On a Python newer than the tested ones, the
 import fails if asyncio lacks a detail that suspension or the order of a replay depends on.
 """
@@ -99,7 +99,7 @@ def collect_cycles() -> None:
 
 
 def is_part_of_context(one: object) -> bool:
-    """Says whether an object is a context, a token, or a node of the tree behind a context.
+    """Returns whether an object is a context, a token, or a node of the tree behind a context.
 
     If the nodes have other names, what a context holds counts as shared.
     """
@@ -162,12 +162,12 @@ def awaited_by(task: Task) -> asyncio.Future[object] | None:
 
 
 def has_unretrieved_error(future: object) -> bool:
-    """Says whether a future has failed and nobody has asked it why; `False` if it does not say."""
+    """Returns whether a future has an exception that was never retrieved; `False` if unknown."""
     return getattr(future, "_log_traceback", False)
 
 
 def awaited_futures(task: Task) -> list[object]:
-    """Returns what has yet to end for a task to go on.
+    """Returns what has yet to end for a task to continue.
 
     It looks through `wait`, `wait_for`, `gather`, `shield` and task groups. Where it cannot, it
     returns their own future, which the engine takes for something outside the workflow.
@@ -201,19 +201,19 @@ def _unwrap(future: object) -> list[object]:
 
 
 def is_in_wait(task: Task) -> bool:
-    """Says whether a task waits in `asyncio.wait`."""
+    """Returns whether a task waits in `asyncio.wait`."""
     frame = _innermost_library_frame(task)
     return frame is not None and frame.f_code.co_qualname == "_wait"
 
 
 def is_in_task_group(task: Task) -> bool:
-    """Says whether a task waits in a method of a task group, of asyncio or anyio."""
+    """Returns whether a task waits in a method of a task group, of asyncio or anyio."""
     frame = _innermost_library_frame(task)
     return frame is not None and frame.f_code.co_qualname.startswith("TaskGroup.")
 
 
 def is_in_function(task: Task, qualified_name: str) -> bool:
-    """Says whether a task waits inside a function."""
+    """Returns whether a task waits inside a function."""
     return any(frame.f_code.co_qualname == qualified_name for frame in _frames(task))
 
 
@@ -337,7 +337,7 @@ def suspended_frames(task: Task) -> list[tuple[FrameType, int]] | None:
 
 
 def is_called_by_asyncio() -> bool:
-    """Says whether asyncio or anyio has called the function that asks; `False` if unknown."""
+    """Returns whether asyncio or anyio has called the function that asks; `False` if unknown."""
     frame_at: Callable[[int], FrameType] | None = getattr(sys, "_getframe", None)
     return frame_at is not None and _is_library(frame_at(2))
 
@@ -386,9 +386,9 @@ def _is_library(frame: FrameType) -> bool:
 class until_done:
     """Waits until a task has ended; what came of it is then read from the task.
 
-    When the waiting task is cancelled meanwhile, `when_cancelled` is called, and the wait goes on.
-    The cancellation is raised at its end, with its message: anyio knows by that whether it was a
-    timeout of its own.
+    When the waiting task is cancelled meanwhile, `when_cancelled` is called, and the wait
+    continues. The cancellation is raised at its end, with its message: anyio knows by that whether
+    it was a timeout of its own.
 
     To asyncio this is a future that cannot be cancelled. Why not a plain future that the task sets
     when it ends: every step would take one more turn of the event loop. It needs no fallback:
@@ -415,8 +415,8 @@ class until_done:
         """Never raises: the waiting task reads the result from the task itself."""
 
     def cancel(self, msg: object = None) -> bool:
-        """Returns `False`, so the wait goes on, and asyncio raises the cancellation afterwards."""
-        # Not at once: the task itself may be the one that cancels, and go on to its end in this
+        """Returns `False`, so the wait continues, and asyncio raises the cancellation later."""
+        # Not immediately: the task itself may be the one that cancels, and run to its end in this
         # turn.
         self.get_loop().call_soon(self._when_cancelled)
         return False

@@ -1,18 +1,19 @@
-"""Keeps the body of a suspended workflow alive, so that its next turn needs no replay.
+"""Keeps a suspended workflow function (its *body*) in memory, so that it needs no replay.
 
 To the order of calls, a kept body is one long pass whose waits end late. So it records what such a
 pass would, and a replay takes the same path.
 
-[RUN-CACHE-SAME] By default a body is kept only if its suspension would run none of its code: no
-    `finally`, no `with` other than a `TaskGroup`, and no `except` that could catch it is around a
-    wait. A body that is cancelled, waits for anything outside the run, or has a timer of asyncio
-    pending is never kept. One that moves while it is kept is suspended at once, and begins nothing.
-[RUN-CACHE-FRESH] A kept body goes on only if the history is still its own, and all that others
-    have added are messages, ends of children, and answers that it waits for. After anything else,
-    such as a record of another pass, a cancellation, a restart or a deletion, and after its
+[RUN-CACHE-SAME] By default a workflow is cached only if its suspension would run none of its code:
+    no `finally`, no `with` other than a `TaskGroup`, and no `except` that could catch it is around
+    a wait. A workflow that is cancelled, waits for anything outside the run, or has an asyncio
+    timer pending is never cached. One that runs code while it is cached is suspended immediately,
+    and begins nothing.
+[RUN-CACHE-FRESH] A cached workflow resumes only if the history is still its own, and all that
+    others have added are messages, ends of children, and answers that it waits for. After anything
+    else, such as a record of another pass, a cancellation, a restart or a deletion, and after its
     deadline, the workflow is replayed.
-[RUN-CACHE-COST] A turn of a kept body loads only the records since its last turn, and does not
-    look at the calls that go on waiting.
+[RUN-CACHE-COST] A turn of a cached workflow loads only the records since its last turn, and does
+    not inspect the calls that keep waiting.
 """
 
 import asyncio
@@ -34,7 +35,7 @@ from durable_core.errors import NotParsed
 from durable_core.signalling import holds_signals, signals_at
 
 _EVERY_TURN = "every turn:"  # the cause of a step that asks for a slot of its limit again
-_EXPENSIVE = 500  # records, from which on the log says why a workflow is replayed
+_EXPENSIVE = 500  # the length of history at which the log explains why a workflow is replayed
 # Estimates of memory, in bytes. A value is there as it was loaded, and as the body has parsed it.
 _PER_BODY = 20_000
 _PER_WAIT = 8_000
@@ -100,7 +101,7 @@ class Keeping(Generic[E_contra]):
         return True
 
     def _is_worthwhile(self, waits: Collection[Wait]) -> bool:
-        """Says whether a replay is expensive, and a wakeup may come before the body is evicted."""
+        """Returns whether a replay is expensive, and a wakeup may come before the eviction."""
         if len(self._records) < self._policy.min_records:
             return False
         evicted_at = self._records.claim.now() + self._policy.max_idle
@@ -110,7 +111,7 @@ class Keeping(Generic[E_contra]):
         return ends_soon or len(timers) < len(waits) + len(self._calls.dormant.calls)
 
     def _is_at_rest(self) -> bool:
-        """Says whether the replay is over, and only the end of a wait can move the body."""
+        """Returns whether the replay is over, and only the end of a wait can move the body."""
         records = self._records
         if keys.CANCEL in records or records.has_former_names:
             return False
@@ -185,7 +186,7 @@ class Keeping(Generic[E_contra]):
         return news
 
     def _has_own_values(self, news: Mapping[str, object]) -> bool:
-        """Says whether no other pass has written a record again that a failover had lost."""
+        """Returns whether no other pass has written a record again that a failover had lost."""
         return all(is_same_value(news[key], own) for key, own in self._records.since.items())
 
     def _is_expected(self, key: str) -> bool:

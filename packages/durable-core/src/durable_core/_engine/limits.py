@@ -25,7 +25,7 @@ class Entrance(Protocol):
 
 
 class Limiting(Protocol):
-    """Decides when the effect of a step may run. Limits that are equal share their entrance."""
+    """Decides when a step function may run. Limits that are equal share their entrance."""
 
     def entrance(self, claim: Claim, checkpointer: object, /) -> Entrance:
         """Returns a new entrance for a pass."""

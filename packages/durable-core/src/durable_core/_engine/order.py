@@ -7,18 +7,18 @@ the store: a sleep has no result, an answer may arrive while the pass does not l
 writes may be confirmed in another order than they were stored.
 
 [RUN-ORDER] Parallel calls return, raise and end their cancellation one at a time, and in the same
-    order on every pass. The order is recorded before an effect or a record follows from it, and
-    before the pass suspends or returns. Of results that arrived between two passes, the one that
-    was stored first wins; then come messages and signals, in the order of the inbox; then timers,
-    by their deadlines.
+    order on every pass. The order is recorded before a step function or a record follows from it,
+    and before the pass suspends or returns. Of results that arrived between two passes, the one
+    that was stored first wins; then come messages and signals, in the order of the inbox; then
+    timers, by their deadlines.
 [RUN-ORDER-ALONE] A call that overlaps with no other one, and is not cancelled, adds no record. But
     if other branches run meanwhile, or take turns with it at a lock, one empty record says that the
     history has an order: see RUN-ORDER-OLD.
 [RUN-ORDER-LOSER] A call without a result does not begin before the recorded order has been
-    replayed. So the effect of a step that lost a race and was cancelled does not run again.
+    replayed. So the function of a step that lost a race and was cancelled does not run again.
 [RUN-ORDER-CHANGED] A call that the order does not know is new: it runs, and is inserted. One that
-    the body no longer makes is skipped once the body is at rest. Both are recorded, so they happen
-    once.
+    the workflow no longer makes is skipped once the workflow is idle. Both are recorded, so they
+    happen once.
 [RUN-ORDER-OLD] In a history without an order, recorded calls return without waiting, as they did
     when it was written. That is recorded too, so that an answer which arrives later changes
     nothing.
@@ -72,7 +72,7 @@ class Order(Generic[E_contra]):
         self._by_key: dict[str, Ticket] = {}
         self._held: dict[Ticket, asyncio.Future[None]] = {}  # calls that may not begin yet
         self._held_new: list[Ticket] = []  # those of them that the order does not know
-        self._listed: dict[Event, Parked] = {}  # parked calls that have a place in the order
+        self._listed: dict[Event, Parked] = {}  # parked calls that have a position in the order
         self._unlisted: list[Parked] = []  # a heap of those that come after the recorded order
         self._new: list[Parked] = []  # a heap of those that may come in between
         # waits that may yet find something, and their rank if they do
@@ -94,13 +94,13 @@ class Order(Generic[E_contra]):
     # What a call does
 
     def is_alone(self, key: str) -> bool:
-        """Says whether a recorded call can return at once, as nothing else is going on."""
+        """Returns whether a recorded call can return immediately, as nothing else is running."""
         if not self._open and key not in self.log.known and self._quiet.now():
             return True
-        return key in self._calls.together  # only the whole `each` has a place in the order
+        return key in self._calls.together  # only the whole `each` has a position in the order
 
     def open_alone(self, key: str) -> Ticket | None:
-        """A shorter `open`, for a step without a record of which `is_alone` has just said yes."""
+        """A shorter `open`, for an unrecorded step for which `is_alone` has just returned true."""
         calls = self._calls
         is_ordered = scope.get() is calls.mark and key not in calls.together
         if not is_ordered or calls.is_over or self._outside.is_unexplained:
@@ -154,7 +154,7 @@ class Order(Generic[E_contra]):
         return ticket
 
     def may_begin(self, ticket: Ticket) -> bool:
-        """Says whether a call may do its work now. If not, it awaits `hold`. [RUN-ORDER-LOSER]"""
+        """Returns whether a call may run now. If not, it awaits `hold`. [RUN-ORDER-LOSER]"""
         ticket.has_begun = ticket.rank is not LIVE or not self.log.is_replaying
         return ticket.has_begun
 
@@ -173,7 +173,7 @@ class Order(Generic[E_contra]):
             self._held.pop(ticket, None)
 
     def waits(self, key: str) -> None:
-        """Notes that a call waits for a moment or for somebody else."""
+        """Notes that a call waits for a time or for an external event."""
         if (ticket := self._by_key.get(key)) is not None:
             self._has_new_wait = True
             if self._looking.pop(ticket, None) is not None and ticket.overlaps:
@@ -192,14 +192,14 @@ class Order(Generic[E_contra]):
     def writes(self, key: str) -> None:
         """Notes that a step is about to record its result.
 
-        If it needs a place in the order, both can share one commit.
+        If it needs a position in the order, both can share one commit.
         """
         if (ticket := self._by_key.get(key)) is not None and (ticket.overlaps or self.is_moving):
             self._writing.append(ticket)
             self._book()
 
     def may_return(self, ticket: Ticket) -> bool:
-        """Lets a call return at once if it is the only one.
+        """Lets a call return immediately if it is the only one.
 
         If not, it awaits `finish`. [RUN-ORDER-ALONE]
         """
@@ -213,7 +213,7 @@ class Order(Generic[E_contra]):
     async def finish(self, ticket: Ticket, error: BaseException | None = None) -> None:
         """Waits until the call may return to the body, or raise its error there."""
         event = Event("returned", ticket.key)
-        # the other calls wait for it, whatever their places
+        # the other calls wait for it, whatever their positions
         if isinstance(error, Cancelled) and not self.log.expects(event):
             self.log.put_first(event)
         elif isinstance(error, Exception) and self._records.result_of(ticket.key) is None:
@@ -300,7 +300,7 @@ class Order(Generic[E_contra]):
             self.log.unnoted[ticket.key] = None
 
     def _returns_inline(self, key: str) -> bool:
-        """Says whether a call that has its result returns without waiting. [RUN-ORDER-OLD]"""
+        """Returns whether a call that has its result returns without waiting. [RUN-ORDER-OLD]"""
         event, head = Event("returned", key), self.log.head
         if head is not None and head.event == event and head.is_inline:
             self.log.advance()
@@ -356,7 +356,7 @@ class Order(Generic[E_contra]):
         self._calls.look_soon()
 
     def _book(self) -> None:
-        """Gives steps their places while they write, unless another call waits for a place."""
+        """Gives steps their positions while they write, unless another call waits for one."""
         if not self._writing:
             return
         if self.log.is_replaying or self._has_unplaced_calls() or self._outside.is_unexplained:
@@ -372,7 +372,7 @@ class Order(Generic[E_contra]):
         return first_parked(self._unlisted) is not None or first_parked(self._new) is not None
 
     def _advance(self) -> bool:
-        """Lets the next call go on, and returns whether there is one."""
+        """Lets the next call continue, and returns whether there is one."""
         while (head := self.log.head) is not None and self._has_happened(head.event):
             self.log.advance()
         if head is not None and (parked := self._listed.get(head.event)) is not None:
@@ -395,7 +395,7 @@ class Order(Generic[E_contra]):
         return self._begin(held_new) or self._release_first(self._new)
 
     def _is_preceded(self, parked: Parked) -> bool:
-        """Says whether a call without a place was recorded before this one.
+        """Returns whether a call without a position was recorded before this one.
 
         A shared semaphore may once have made it run alone.
         """
@@ -405,7 +405,7 @@ class Order(Generic[E_contra]):
         return unplaced.rank < parked.rank
 
     def _has_happened(self, event: Event) -> bool:
-        """Says whether the body has done again what it once did by itself."""
+        """Returns whether the body has done again what it once did by itself."""
         if event.kind == "began":
             return event.key in self._by_key
         if event.kind == "interrupted":
@@ -424,7 +424,7 @@ class Order(Generic[E_contra]):
         return has_begun
 
     def _release_first(self, *heaps: list[Parked]) -> bool:
-        """Releases the first of the calls that have no place in the order, and gives it one."""
+        """Releases the first call that has no position in the order, and assigns it one."""
         heap = min(filter(first_parked, heaps), key=lambda heap: heap[0], default=None)
         if heap is None:
             return False
@@ -446,7 +446,7 @@ class Order(Generic[E_contra]):
         return True
 
     def _release_all(self) -> None:
-        """Lets every call go on, because the pass is over: none can begin anything any more."""
+        """Releases every call, because the pass is over: none can begin anything any more."""
         self._begin(list(self._held))
         for parked in (*self._listed.values(), *self._unlisted, *self._new):
             if not parked.released.done():
@@ -483,10 +483,10 @@ class Order(Generic[E_contra]):
         self._calls.abort(error)
         self._release_all()
 
-    # When the body is at rest
+    # When the body is idle
 
     def is_blocked(self) -> bool:
-        """Says whether calls wait for a recorded event that has not happened."""
+        """Returns whether calls wait for a recorded event that has not happened."""
         return bool(self._held or self._listed) or self._has_unplaced_calls()
 
     def fire_timer(self, branches: Collection[Task], *, waits_outside: bool) -> bool:
@@ -503,9 +503,9 @@ class Order(Generic[E_contra]):
         return self._outside.awaits_interruption
 
     def unblock(self, branches: Collection[Task], *, waits_outside: bool) -> bool:
-        """Skips what will not happen, now that the body is at rest. [RUN-ORDER-CHANGED]
+        """Skips what will not happen, now that the body is idle. [RUN-ORDER-CHANGED]
 
-        Returns whether a call can go on.
+        Returns whether a call can continue.
         """
         first = first_parked(self._unlisted)
         if first is not None and first.event.kind == "cancelled":
@@ -530,7 +530,7 @@ class Order(Generic[E_contra]):
             self.move()
         return has_skipped
 
-    # When a kept pass goes on [RUN-CACHE]
+    # When a kept pass resumes [RUN-CACHE]
 
     def continues(self, news: Collection[str]) -> None:
         """Notes new records. No call is released until all that they wake have ended."""

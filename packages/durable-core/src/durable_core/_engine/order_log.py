@@ -105,11 +105,11 @@ class OrderLog(Generic[E_contra]):
         return bool(self._pending) and (head := self.head) is not None and not head.change
 
     def expects(self, event: Event) -> bool:
-        """Says whether an event is still to come."""
+        """Returns whether an event is still to come."""
         return event in self._pending
 
     def has_ended_sleep(self, key: str) -> bool:
-        """Says whether an earlier pass saw a sleep end.
+        """Returns whether an earlier pass saw a sleep end.
 
         It is over then, whatever the clock says.
         """
@@ -151,7 +151,7 @@ class OrderLog(Generic[E_contra]):
         return False
 
     def book(self, event: Event) -> None:
-        """Gives an event that is about to happen the last place."""
+        """Gives an event that is about to happen the last position."""
         self._add(Entry(event), len(self._entries))
 
     def put_first(self, event: Event) -> None:
@@ -238,7 +238,7 @@ class OrderLog(Generic[E_contra]):
         return writer
 
     def stop_saving(self) -> asyncio.Task[None] | None:
-        """Cancels the write that is under way, and returns its task."""
+        """Cancels the write that is in flight, and returns its task."""
         writer, self._writer = self._writer, None
         if writer is not None:
             writer.cancel()

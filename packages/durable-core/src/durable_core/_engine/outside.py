@@ -44,7 +44,7 @@ class Outside:
     is_contended: bool = False
 
     def log_skipped(self, workflow: str) -> None:
-        """Logs the branches that a replay goes on without."""
+        """Logs the branches that a replay continues without."""
         message = (
             "workflow %r: its replay continues without a branch that awaits something outside "
             "the run, and may diverge: %s"
@@ -192,7 +192,7 @@ def _held_by(task: Task) -> set[int]:
 
 
 def _is_parked(task: Task) -> bool:
-    """Says whether a task waits for its turn in the order of its pass."""
+    """Returns whether a task waits for its turn in the order of its pass."""
     return is_in_function(task, "Calls.park")
 
 

@@ -1,7 +1,7 @@
-"""What a body does by itself, because a timer of asyncio or something else outside the run woke it.
+"""What a workflow does when an asyncio timer or something else outside the run wakes it.
 
-[RUN-ORDER-TIMER] When the body begins or cancels a call because of a timer of asyncio, that has a
-    place in the order too. A later pass fires the same timeout without waiting for it, and waits
+[RUN-ORDER-TIMER] When the workflow begins or cancels a call because of an asyncio timer, that has a
+    position in the order too. A later pass fires the same timeout without waiting for it, and waits
     for any other timer. If it cannot repeat what happened, it raises `Nondeterministic` and begins
     nothing.
 """
@@ -56,7 +56,7 @@ class OutsideEvents(Generic[E_contra]):
             self._insert(Entry(Event("began", key)))
 
     def explain_interruptions(self, branches: Collection[Task]) -> Nondeterministic | None:
-        """Notes which timers have cancelled calls, and gives up the places of cancelled calls.
+        """Notes which timers have cancelled calls, and frees the positions of cancelled calls.
 
         Returns an error if a timer has cancelled a call that an earlier pass saw return.
         """
@@ -85,7 +85,7 @@ class OutsideEvents(Generic[E_contra]):
         self.interrupted.clear()
 
     def is_unexpected(self, ticket: Ticket) -> bool:
-        """Says whether the order lacks the cancellation of a call."""
+        """Returns whether the order lacks the cancellation of a call."""
         is_listed = self._log.expects(Event("cancelled", ticket.key))
         return not is_listed and not self._log.expects(Event("interrupted", ticket.key))
 

@@ -29,9 +29,7 @@ class _Race:
 
 
 class Overlooked:
-    """Watches the calls of `asyncio.wait` that were under way when the body was told of the
-    cancellation.
-    """
+    """Watches the calls of `asyncio.wait` that were in flight when `Cancelled` was raised."""
 
     def __init__(self) -> None:
         self._races: list[_Race] = []

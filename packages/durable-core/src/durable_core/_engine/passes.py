@@ -1,4 +1,4 @@
-"""One pass: call the body, and find out how that ended."""
+"""One pass: calls the workflow function (its *body*), and finds out how that ended."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping
@@ -131,7 +131,7 @@ class ActivePass(Generic[E_contra]):
 
     @property
     def retrying(self) -> tuple[str, str] | None:
-        """A step that this pass waits to try again, and why."""
+        """A step that this pass waits to retry, and why."""
         for wait in self.calls.suspended:
             last = history.last_attempt(self.records, wait.key) if wait.kind == "time" else None
             if last is not None and last.due is not None:
@@ -181,7 +181,7 @@ class ActivePass(Generic[E_contra]):
     async def news(
         self, holder: Pass, given: Mapping[str, object] | None
     ) -> Mapping[str, object] | None:
-        """Returns the new records with which a kept pass can go on, or `None` if it cannot."""
+        """Returns the new records with which a kept pass can resume, or `None` if it cannot."""
         if self._keeping is None or self._kept is None:
             return None
         news = await self._keeping.news(holder, given)
@@ -235,17 +235,18 @@ class ActivePass(Generic[E_contra]):
 
         Cancelling this cancels the body, and waits for its calls.
 
-        [RUN-RESUME-OUTCOME] It returns the body's value, as it would come back from the store, or
-            all that the pass waits for, the same on every pass. A lost claim wins over everything;
-            failures propagate without the suspensions that came along. On a workflow with an
-            outcome it returns that without calling the body.
+        [RUN-RESUME-OUTCOME] It returns the workflow's result, as it would come back from the store,
+            or all that the pass waits for, the same on every pass. A lost claim wins over
+            everything; failures propagate without the suspensions that came along. On a workflow
+            with an outcome it returns that without calling the workflow function.
         [RUN-SUSPEND-BASE] `Fenced` and `Suspended` are `BaseException`s: `except Exception` does
-            not absorb them. Those of another workflow, which an effect or a body may meet, are an
-            ordinary failure.
-        [RUN-SUSPEND-NOTED] From the moment the pass suspends its waits are final, whatever the body
-            does with what they raise: `gather`, `wait` and `except BaseException` may hide it. If
-            the body then returns, or raises an error of its own, that is ignored, and the next pass
-            calls it again. If it returns after the workflow was lost, `Fenced` is raised.
+            not catch them. Those of another workflow, which a step or a workflow function may
+            encounter, are an ordinary failure.
+        [RUN-SUSPEND-NOTED] From the moment the pass suspends its waits are final, whatever the
+            workflow function does with what they raise: `gather`, `wait` and `except BaseException`
+            may swallow it. If the function then returns, or raises an error of its own, that is
+            ignored, and the next pass calls it again. If it returns after the workflow was lost,
+            `Fenced` is raised.
 
         Raises: `Fenced`, `NotEncodable` for the body's value, and whatever the body raises.
         """
@@ -286,7 +287,7 @@ class ActivePass(Generic[E_contra]):
         await self._cancellation.choose_call()
 
     def _is_ending_final(self, task: asyncio.Task[T]) -> bool:
-        """Says whether a later pass has to end in the same way.
+        """Returns whether a later pass has to end in the same way.
 
         A retry after any other error may go another way. [RUN-ORDER]
         """
@@ -394,7 +395,7 @@ class ActivePass(Generic[E_contra]):
 
 
 def _follows_hidden_suspension(error: BaseException) -> bool:
-    """Says whether the body raised this itself, after it took a suspension for a result.
+    """Returns whether the body raised this itself, after it mistook a suspension for a result.
 
     `asyncio.wait` invites it to. What a call raised does not count, nor what went wrong while a
     suspension was passing through. [RUN-SUSPEND-NOTED]

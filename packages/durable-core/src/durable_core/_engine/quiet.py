@@ -60,7 +60,7 @@ class Quiet:
         If in doubt, it returns false.
         """
         if self._may_be_eager and asyncio.current_task() is not self._marked.body:
-            # it may run inside the task that made it, which goes on without being in the queue
+            # it may run inside the task that made it, which continues without being in the queue
             return False
         ready = self._ready
         if ready is None:

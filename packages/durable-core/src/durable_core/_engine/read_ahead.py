@@ -1,9 +1,9 @@
-"""Recorded results for a body in another thread, so that its replay need not switch threads.
+"""Recorded results for a workflow in another thread, so that its replay need not switch threads.
 
-[RUN-READ-AHEAD] Only a step that would return its record at once is answered ahead. Any other is
-    left to the run: one with a failure, a used name or a record that its parser refuses, and all in
-    a pass that has parallel calls, a cancellation or an interceptor. The run learns of the answered
-    steps, in their order, before its next call.
+[RUN-READ-AHEAD] Only a step that would return its record immediately is replayed ahead. Any other
+    is left to the run: one with a failure, a used name or a record that its parser refuses, and all
+    in a pass that has parallel calls, a cancellation or an interceptor. The run learns of the
+    replayed steps, in their order, before its next call.
 """
 
 from itertools import islice
@@ -39,7 +39,7 @@ class ReadAhead(Generic[E_contra]):
     def take(
         self, key: str, effect: object, args: tuple[object, ...], returns: Returns
     ) -> Finished[object] | None:
-        """Returns the result of a step, or `None` if only `Run.step` can answer it."""
+        """Returns the result of a step, or `None` if only `Run.step` can replay it."""
         workflow = self._replay.workflow
         if type(key) is not str:
             return None
@@ -63,7 +63,7 @@ class ReadAhead(Generic[E_contra]):
         return Finished(value)
 
     def catch_up(self) -> None:
-        """Lets the run know of the steps that `take` has answered."""
+        """Lets the run know of the steps that `take` has replayed."""
         taken, self._taken = self._taken, []
         for key, effect, args in taken:
             self._replay.reserve(key, effect, args)
@@ -71,7 +71,7 @@ class ReadAhead(Generic[E_contra]):
                 self._records.events.emit_replayed(key)
 
     def prepare(self) -> None:
-        """Decodes the next records, before the thread goes on."""
+        """Decodes the next records, before the thread continues."""
         if not self._is_sequential():
             self._decoded.clear()
             return
@@ -84,7 +84,7 @@ class ReadAhead(Generic[E_contra]):
         self._decoded = results or self._decoded
 
     def _is_sequential(self) -> bool:
-        """Says whether each recorded step of this pass returns at once."""
+        """Returns whether each recorded step of this pass returns immediately."""
         replay = self._replay
         is_watched = replay.interceptor is not None or replay.cancellation.is_noticed
         return not (is_watched or replay.calls.is_over or replay.order.log.exists)

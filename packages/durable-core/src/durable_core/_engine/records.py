@@ -145,7 +145,7 @@ class Records(Generic[E_contra]):
     def check_length(self, key: str) -> None:
         """Refuses a new call if the history is at its limit, and warns of a long one. [RUN-SIZE]
 
-        A workflow that was told of its cancellation may always clean up.
+        A workflow that has received its cancellation may always clean up.
         """
         length = len(self)
         limit = self.limits.records
@@ -202,17 +202,17 @@ class Records(Generic[E_contra]):
         return self._former_names is not None
 
     def allows_reserved(self, name: str) -> bool:
-        """Says whether a call may have a reserved name, as in data format 1. [RUN-OLD-KEYS]"""
+        """Returns whether a call may have a reserved name, as in data format 1. [RUN-OLD-KEYS]"""
         return self._former_names is not None and self._former_names.allow(name)
 
     @property
     def life(self) -> object:
-        """The id of the workflow's current life, or `None` in the first one.
+        """The id of the workflow's current iteration, or `None` in the first one.
 
-        Each `Again` begins a new life. [DUR-RESTART]
+        Each `Again` begins a new iteration. [DUR-RESTART]
 
-        Only the loaded records count: a superseded pass may later see records of the next life, to
-        which it does not belong.
+        Only the loaded records count: a superseded pass may later see records of the next
+        iteration, to which it does not belong.
         """
         return self.loaded.get(LIFE)
 
@@ -231,7 +231,7 @@ class Records(Generic[E_contra]):
         return self.deadline is not None and self.deadline <= self.claim.now()
 
     async def cancel_for_deadline(self) -> None:
-        """Cancels the workflow, unless somebody has. [RUN-START-DEADLINE]"""
+        """Cancels the workflow, unless that is done already. [RUN-START-DEADLINE]"""
         await self.note(CANCEL, "its deadline has passed")
 
     def after(self, key: str) -> set[str]:
@@ -250,7 +250,7 @@ class Records(Generic[E_contra]):
         return history.children(self) if CHILD in names else {}
 
     def failure_of(self, key: str) -> str | None:
-        """Returns the key of the record that says that the step has failed for good, or `None`."""
+        """Returns the key of the record that marks the step as permanently failed, or `None`."""
         return history.failure_key(self, key)
 
     def result_of(self, key: str) -> str | None:
@@ -303,7 +303,7 @@ class Records(Generic[E_contra]):
         return StepFailed(self.claim.holder.workflow, key, failure.kind, failure.message)
 
     def wrote(self, sent: float, key: str, recorded: Recorded) -> None:
-        """Notes what the store answered to a write that was sent then."""
+        """Notes the store's reply to a write that was sent then."""
         self.claim.wrote(sent)
         self._since[key] = recorded.value
         self.written.add(key)

@@ -1,8 +1,8 @@
 """Recorded results that a library found unusable, such as a malformed answer of a model.
 
 [RUN-REJECT] A result that is added to `run.rejections` is rejected for later passes if this pass
-    fails before the body makes another call. A worker counts rejected results as failures in a row,
-    although each is a new record.
+    fails before the workflow makes another call. A worker counts rejected results as consecutive
+    failures, although each is a new record.
 """
 
 from __future__ import annotations
@@ -18,7 +18,8 @@ class Rejections(Generic[E_contra]):
     """Lets a library repeat a step, under another name, whose result has made a pass fail.
 
     A rejection is recorded only if the pass fails before the body makes another call. A body that
-    caught the error and went on has acted on the result, so later passes have to see the same one.
+    caught the error and continued has acted on the result, so later passes have to see the same
+    one.
 
     The record is the one that begins a new round of attempts, so this is only for steps without
     `retry`.
@@ -30,7 +31,7 @@ class Rejections(Generic[E_contra]):
         self.pending: dict[str, int] = {}
 
     def __contains__(self, key: str) -> bool:
-        """Says whether an earlier pass rejected the result of the step."""
+        """Returns whether an earlier pass rejected the result of the step."""
         return history.attempt_count(self._records, key) > 0
 
     def add(self, key: str, attempt: int) -> None:

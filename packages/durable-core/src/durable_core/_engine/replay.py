@@ -3,10 +3,10 @@
 `steps`, `waits`, `children` and `versions` supply the *work*, which runs only without a record.
 
 [RUN-STEP-NAME] A name stands for one call in a pass: another one is `DuplicateStep`, and runs
-    nothing. The name is free again when the call was cancelled, as by a timeout of the body, or
-    raised and recorded nothing. After that the body may also repeat the calls that it made before,
-    as a loop around a `TaskGroup` does: the same function with equal arguments gives what is
-    recorded.
+    nothing. The name is free again when the call was cancelled, for example by a timeout in the
+    workflow, or raised and recorded nothing. After that the workflow may also repeat the calls that
+    it made before, as a loop around a `TaskGroup` does: the same function with equal arguments
+    returns what is recorded.
 [RUN-PARSE] The record is written before the parser is asked; its refusal names workflow, key and
     what was stored.
 """
@@ -57,7 +57,9 @@ class Replay(Generic[E_contra]):
         calls.order = self.order
         self.rejections: Rejections[E_contra] = Rejections(records)
         self.not_awaited: NotAwaited = {}
-        self.just_failed: set[str] = set()  # calls that failed for good since the body's last call
+        self.just_failed: set[str] = (
+            set()
+        )  # calls that failed permanently since the body's last call
         self.empty_reads: dict[str, None] = {}  # unrecorded inbox reads that found nothing
         self._names: dict[str, _Reservation | None] = {}  # `None` if the name is free again
         self._freed = 0  # after each name that is freed, a body may repeat what it did
@@ -95,7 +97,7 @@ class Replay(Generic[E_contra]):
         return self.cancellation.must_wait(key)
 
     def _may_reuse(self, key: str, what: object, given: object) -> bool:
-        """Says whether a name is free again, or a call repeats an ended one after a failure."""
+        """Returns whether a name is free again, or a call repeats an ended one after a failure."""
         earlier = self._names[key]
         if earlier is None:
             return True

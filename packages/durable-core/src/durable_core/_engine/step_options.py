@@ -14,25 +14,25 @@ from durable_core.errors import Misconfigured, shortened
 from durable_core.keys import check_duration
 from durable_core.parsing import Parser, check_parser, function_of, returned_by
 
-# without one, the annotation of the effect says what it returns
+# without one, the step function's return annotation is used
 Returns: TypeAlias = Parser[object] | None
 
 
 class Options(TypedDict, total=False):
-    """How a step runs its effect: see `Run.step`."""
+    """The options of a step: see `Run.step`."""
 
     within: timedelta | None
-    """How long the effect may take. The claim covers it before the effect runs."""
+    """How long the step may take. The claim covers it before the step function runs."""
     timeout: timedelta | None
-    """When to end the effect."""
+    """When to cancel an attempt."""
     at_most_once: bool
-    """Whether the effect must not run again when nobody knows how it ended."""
+    """Whether the step must not run again when its outcome is unknown."""
     cancellable: bool
-    """Whether the effect is stopped when the workflow is cancelled."""
+    """Whether the step is stopped when the workflow is cancelled."""
     failures: tuple[type[Exception], ...]
-    """The exceptions that are a result: they are recorded, and the effect does not run again."""
+    """The exceptions that are a result: they are recorded, and the step does not run again."""
     retry: Retry | None
-    """How often to try the effect, and when."""
+    """The maximum number of attempts, and the backoff between them."""
     limit: Limiting | None
     """A concurrency or rate limit over all processes: a `durable_flow.limit.Limit`."""
 
@@ -41,7 +41,7 @@ class EachOptions(Options, total=False):
     """How `Run.each` runs its steps."""
 
     at_once: int
-    """How many effects run at the same time: 10 unless you say another number."""
+    """The maximum number of concurrent steps, 10 by default."""
 
 
 def check_options(key: str, options: Options) -> None:

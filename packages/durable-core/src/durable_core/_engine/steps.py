@@ -1,4 +1,4 @@
-"""Steps: `Steps` replays or retries them, and a `StepAttempt` runs an effect and records it."""
+"""Steps: `Steps` replays or retries them, and a `StepAttempt` runs a step function."""
 
 import asyncio
 import sys
@@ -101,7 +101,7 @@ class Steps(Generic[E_contra]):
     ) -> object:
         """Implements `Run.step`.
 
-        [RUN-STEP] The effect runs until a result is recorded, never after it.
+        [RUN-STEP] The step function runs until a result is recorded, never after it.
         """
         if effect is not self._last_effect or returns is not self._last_returns:
             self._last_parser = parser_of(self._workflow, key, effect, returns)
@@ -140,11 +140,11 @@ class Steps(Generic[E_contra]):
         """Runs an effect until it has a result. While it waits, it holds no slot.
 
         [RUN-STEP-RETRY] With `retry`, an exception that is neither in `failures` nor a
-            `DurableError` is recorded as a failed attempt, and the effect runs again when the next
-            one is due. The pass sleeps meanwhile, unless another branch is at work. A crash inside
-            the effect does not count. After the last attempt `StepFailed` is raised on this pass
-            and on every later one. If that makes the workflow fail, and the body did nothing else
-            in between, reviving the workflow gives the step all its attempts again.
+            `DurableError` is recorded as a failed attempt, and the step function runs again when
+            the next one is due. The pass sleeps meanwhile, unless another branch is running. A
+            crash inside the step function does not count. After the last attempt `StepFailed` is
+            raised on this pass and on every later one. If that makes the workflow fail, and it did
+            nothing else in between, reviving the workflow gives the step all its attempts again.
         """
         key = call.key
         replay = self._replay
@@ -313,7 +313,7 @@ async def publish(value: object) -> None:
 def _rank_error(error: BaseException) -> int:
     """Ranks the errors in `each`, which raises the lowest.
 
-    A body may go on after a `StepFailed`, and must not while a sibling has yet to be retried.
+    A body may continue after a `StepFailed`, and must not while a sibling has yet to be retried.
     """
     match error:
         case StepFailed():
@@ -333,13 +333,12 @@ class StepAttempt(Generic[E_contra]):
     of the step, and what an effect does to its context variables must not reach the body, which
     would see it on the first pass only.
 
-    [RUN-STEP-KEPT] Once the effect has returned, its record is written, even if the step is
-        cancelled meanwhile, any number of times. If the store refuses the write, it is repeated for
-        a whole liveness window. An error of this library is the exception: it would only come
-        again.
-    [RUN-STEP-TIMEOUT] `timeout` ends the effect, not its record, and counts as `TimeoutError` for
-        `failures`. If it fires after the effect returned, the step returns the value; a
-        cancellation from outside is raised once the record has landed.
+    [RUN-STEP-KEPT] Once the step function has returned, its record is written, even if the step is
+        cancelled meanwhile, any number of times. If the store refuses the write, it is retried for
+        a whole lease duration. An error of this library is the exception: it would only come again.
+    [RUN-STEP-TIMEOUT] `timeout` ends the step function, not the write of its record, and counts as
+        `TimeoutError` for `failures`. If it fires after the function returned, the step returns the
+        value; a cancellation from outside is raised once the record is committed.
     """
 
     def __init__(
@@ -482,15 +481,15 @@ class StepAttempt(Generic[E_contra]):
 
         No other task runs between the last check and the effect.
 
-        [RUN-STEP-MAYBE] `at_most_once` records that the effect is about to run. A pass that finds
-            this without value or failure raises `OutcomeUnknown`; so does an exception outside
-            `failures`, on the same pass. From that record on a failing sibling does not cancel the
-            step, which goes on to its end; only the end of the pass does, and `timeout`.
-        [RUN-STEP-BUDGET] Before the effect runs the claim covers all of `within`, or at least half
-            of the budget where none is given; a worker then extends it while the effect runs, to
-            the whole budget.
-        [RUN-STEP-FRESH] A pass whose last confirmed sign of life is older than its window renews
-            before it starts an effect.
+        [RUN-STEP-MAYBE] `at_most_once` records that the step function is about to run. A pass that
+            finds this without value or failure raises `OutcomeUnknown`; so does an exception
+            outside `failures`, on the same pass. From that record on a failing sibling does not
+            cancel the step, which runs to completion; only the end of the pass does, and `timeout`.
+        [RUN-STEP-BUDGET] Before the step function runs, the claim covers all of `within`, or at
+            least half of the budget where none is given; a worker then extends it while the
+            function runs, to the whole budget.
+        [RUN-STEP-FRESH] A pass whose last confirmed heartbeat is older than its lease duration
+            renews the claim before it starts a step function.
         """
         records = self._records
         within = self._options.get("within")
@@ -505,7 +504,7 @@ class StepAttempt(Generic[E_contra]):
             await gate.stop()
         if self._options.get("at_most_once"):
             self._calls.raise_if_over()
-            self._call.once = True  # from now on a cancellation lets it go on to its end
+            self._call.once = True  # from now on a cancellation lets it run to completion
             start = await records.record(keys.START + self._key, records.claim.holder.token)
             if not start.first:
                 raise OutcomeUnknown(self._workflow, self._key)
@@ -568,10 +567,10 @@ class StepAttempt(Generic[E_contra]):
     def _translate(self, raised: BaseException) -> BaseException:
         """Returns what an exception of the effect means for the step.
 
-        [RUN-STEP-EXIT] `SystemExit` and `GeneratorExit` out of the effect are a failure of the
-            step; `KeyboardInterrupt` passes. In a task that the effect made, asyncio lets
-            `SystemExit` end the process. The workflow then counts as one that kills its process,
-            see RUN-WORK-SUSPECT.
+        [RUN-STEP-EXIT] `SystemExit` and `GeneratorExit` raised by the step function are a failure
+            of the step; `KeyboardInterrupt` propagates. In a task that the step function created,
+            asyncio lets `SystemExit` end the process. The workflow then counts as one that kills
+            its process, see RUN-WORK-SUSPECT.
         """
         match raised:
             case Exception():
@@ -603,7 +602,7 @@ def _is_retryable(error: BaseException) -> TypeGuard[Exception]:
 
 
 # Not through the loop's task factory, which costs more. An eager task runs to its first real wait
-# at once.
+# immediately.
 if sys.version_info >= (3, 12):
     _start_task = partial(asyncio.Task, eager_start=True)
 else:

@@ -1,9 +1,9 @@
-"""The stream of a workflow: what its effects publish with `tell`, buffered and sent in batches.
+"""The stream of a workflow: what its steps publish with `tell`, buffered and sent in batches.
 
 [RUN-TELL] Entries are published together several times a second, in their order, under the name
-    of the step, and before its result is recorded. An effect that runs again tells again: its
-    entries have a higher token, and from the second attempt of a `retry` on they say so in
-    the name: `answer, attempt 2`. While the store is unreachable they are kept, and sent later.
+    of the step, and before its result is recorded. A step that runs again publishes again: its
+    entries have a higher token, and from the second attempt of a `retry` on the name includes the
+    attempt: `answer, attempt 2`. While the store is unreachable they are kept, and sent later.
 """
 
 import asyncio
@@ -52,7 +52,7 @@ class Stream(Generic[E_contra]):
     def add(self, step: str, value: object) -> None:
         """Adds a value, which is published soon."""
         streams_of(self._checkpointer)
-        # A copy, because the effect may go on to change the value.
+        # A copy, because the effect may later change the value.
         stored = plain_form_in(self._checkpointer, self._holder.workflow, step, value)
         copy = without_notes(stored)  # readers have no parser
         self.entries.append((self.names.get(step, step), copy))
@@ -82,7 +82,7 @@ class Stream(Generic[E_contra]):
                     )
                     del batch[: len(values)]
             except Fenced:
-                pass  # the next write of the pass finds out, and says so
+                pass  # the next write of the pass finds out, and reports it
             except Exception:
                 self.entries.extendleft(reversed(batch))
 
@@ -93,9 +93,9 @@ current: ContextVar[Stream[Never] | None] = ContextVar("durable_stream", default
 def tell(value: object, /) -> None:
     """Publishes a value to the workflow's stream: progress, or the next token of an answer.
 
-    Call it in a step's effect, also from its thread; a workflow itself has `run.tell`. Outside a
-    workflow it does nothing, so that an effect can be called by itself. `durable_core.told` reads
-    the stream. An effect that runs again publishes again.
+    Call it in a step function, also from its thread; a workflow itself has `run.tell`. Outside a
+    workflow it does nothing, so that a step function can be called directly. `durable_core.told`
+    reads the stream. A step that runs again publishes again.
 
     Args:
         value: What to publish.

@@ -1,27 +1,27 @@
 """The calls of one pass, and when the pass ends: as soon as no branch can make progress.
 
-[RUN-CLOSED] A pass ends only when none of its calls is working. If the body returns, calls that are
-    still working are waited for, and their failure counts as the body's; calls that are still
-    waiting are cancelled. In every other ending the tasks inside its calls are cancelled and waited
-    for. A pass that is cancelled, as at a deploy, begins nothing more: no effect, no record, no
-    wait, not in a `finally` either. Afterwards every call of the run ends its task quietly
-    (`Ended`) and writes nothing.
+[RUN-CLOSED] A pass ends only when none of its calls is in flight. If the workflow function returns,
+    calls that are still in flight are waited for, and their failure counts as the workflow's; calls
+    that are still waiting are cancelled. In every other ending the tasks inside its calls are
+    cancelled and waited for. A pass that is cancelled, as at a deploy, begins nothing more: no step
+    function, no record, no wait, not in a `finally` either. Afterwards every call of the run ends
+    its task quietly (`Ended`) and writes nothing.
 [RUN-SUSPEND-SETTLE] A wait that cannot be answered holds its branch until every other branch of the
-    body has ended, waits in the run too, or waits for another branch; then the pass suspends at
-    once, and every held wait raises. From then on a call that would begin something raises the
-    suspension. A wait cancelled while held is withdrawn.
-[RUN-SUSPEND-OUTSIDE] A branch that awaits anything else (a timer, a thread, an answer from the
-    network) is waited for, up to a window after the last call of the run; then it is cut off, and
+    workflow has ended, waits in the run too, or waits for another branch; then the pass suspends
+    immediately, and every held wait raises. From then on a call that would begin something raises
+    the suspension. A wait cancelled while held is withdrawn.
+[RUN-SUSPEND-OUTSIDE] A branch that awaits anything else (a timer, a thread, a network response) is
+    waited for, up to one lease duration after the last call of the run; then it is cancelled, and
     the log names its line. To wait for a branch is to await its task, a `TaskGroup`, `gather`,
     `wait`, `wait_for` or `shield` of tasks, or a lock, semaphore, event, condition or queue of
     asyncio that nothing outside the pass refers to.
 [RUN-SUSPEND-SHARED] A branch at a lock, semaphore, event, condition or queue that other workflows
-    may use is never dropped. It is waited for; if the pass has to suspend all the same, it logs
-    that line, and the workflow runs again after a window. A replay that needs a slot of a lock or
-    semaphore which others hold does the same: it never changes the recorded order.
+    may use is never dropped. It is waited for; if the pass has to suspend anyway, it logs
+    that line, and the workflow runs again after one lease duration. A replay that needs a slot of a
+    lock or semaphore which others hold does the same: it never changes the recorded order.
 [RUN-SUSPEND-TIMED] A pass that would suspend inside an `asyncio.timeout` or `wait_for` raises
     `Misconfigured` in that wait instead. Such a timeout ends with the pass, and the workflow would
-    wait for ever: give `timeout=` to the wait.
+    wait forever: pass `timeout=` to the wait.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ _QUIET_TURNS = 10
 _HANGING = 1.0
 _SHORTEST_POLL = 0.001  # seconds between checks of a branch that waits outside the run
 _LONGEST_POLL = 0.25
-_UNWINDING = 0.01  # seconds that most bodies need to let a suspension through
+_UNWINDING = 0.01  # seconds that most bodies need to let a suspension propagate
 _SHARED = "a shared lock or queue"  # what operators see that the workflow waits for
 
 
@@ -73,7 +73,7 @@ class Calls:
     Clauses: [RUN-SUSPEND-SETTLE] [RUN-SUSPEND-NOTED] [RUN-CLOSED]
 
     The branches of a body are its own task and all that were made in it. The body is *idle* when
-    no call is at work, and each branch has ended, waits in the run, or waits for another branch.
+    no call is in flight, and each branch has ended, waits in the run, or waits for another branch.
     What follows depends on how far the body is:
 
     - still running: the pass is suspended, and every wait raises `Suspended`;
@@ -81,9 +81,9 @@ class Calls:
     - returned: the pass is over.
 
     asyncio does not report that a task is idle. So `_check_idle` inspects the branches when no call
-    is at work, and again as long as one of them can move.
+    is in flight, and again as long as one of them can move.
 
-    A *kept* pass is suspended, but its waits have not raised yet. It may go on in a later turn.
+    A *kept* pass is suspended, but its waits have not raised yet. It may resume in a later turn.
     """
 
     def __init__(self, holder: Pass, clock: Callable[[], datetime], patience: float) -> None:
@@ -128,21 +128,21 @@ class Calls:
 
     @property
     def is_steady(self) -> bool:
-        """Whether the pass goes on, and the body is not in the middle of reacting to a result."""
+        """Whether the pass continues, and the body is not in the middle of reacting to a result."""
         return not self.is_over and self.order is not None and not self.order.is_moving
 
     @property
     def questions(self) -> tuple[Wait, ...]:
-        """The values that the body waits for now, beside steps that are at work."""
+        """The values that the body waits for now, beside steps that are in flight."""
         awake = (wait for wait in self._waits().values() if wait.kind == "value")
         return (*self.dormant.questions.values(), *awake)
 
     def is_under_way(self, key: str) -> bool:
-        """Says whether a call of this name has not ended."""
+        """Returns whether a call of this name has not ended."""
         return any(call.key == key for call in (*self._calls, *self.dormant.calls))
 
     def is_gated(self, key: str) -> bool:
-        """Says whether the gate releases a call, or a step of an `each`, when the body is idle."""
+        """Returns whether the gate releases a call or a step of an `each` when the body is idle."""
         if self.gate is None:
             return False
         return key in map(self.whole_of, self.gate.next_released(self._at_gate()))
@@ -222,7 +222,7 @@ class Calls:
         if error is not None:
             self._note_failure(call, error)
         if not self._is_closed:
-            # otherwise the body simply goes on
+            # otherwise the body simply continues
             if self._calls or self.dormant.calls or self.has_returned or self.is_over:
                 self._check_soon()
         elif not self._calls and self._over is not None:
@@ -285,7 +285,7 @@ class Calls:
     ) -> None:
         """Holds a branch until `Order` releases it.
 
-        Meanwhile its call is neither at work nor a reason to suspend.
+        Meanwhile its call is neither in flight nor a reason to suspend.
 
         `waiting` is how to wait for that, if not by awaiting the future itself.
         """
@@ -352,7 +352,7 @@ class Calls:
         self._is_draining = True
 
     def spares(self, call: Call) -> bool:
-        """Says whether a cancelled effect may finish, so that its outcome is not unknown."""
+        """Returns whether a cancelled effect may finish, so that its outcome is not unknown."""
         return call.once and self.lost is None and (self._is_draining or not self._is_cancelled)
 
     def cancel(self) -> None:
@@ -449,14 +449,14 @@ class Calls:
             self._next_check = self._loop.call_later(delay, self._check_idle)
 
     def _can_be_idle(self) -> bool:
-        """Says whether no call is working, and the pass may have to suspend or end."""
+        """Returns whether no call is working, and the pass may have to suspend or end."""
         if self._at_work or self.is_kept or (self.order is not None and self.order.is_moving):
             return False
         has_calls = self._calls or self.dormant.calls
         return bool(has_calls or self.has_returned or self._is_ending() or self._is_cancelled)
 
     def _is_ending(self) -> bool:
-        """Says whether the pass is suspended, lost or aborted, so that the body should end."""
+        """Returns whether the pass is suspended, lost or aborted, so that the body should end."""
         return bool(self.suspended) or self.lost is not None or self.aborted is not None
 
     def _check_idle(self, before: Mapping[Task, object] | None = None, turns: int = 0) -> None:
@@ -521,7 +521,7 @@ class Calls:
             self._suspend(() if outside.tasks else branches, outside)
 
     def _has_branches(self) -> bool:
-        """Says whether the body may have branches besides those that wait in the run.
+        """Returns whether the body may have branches besides those that wait in the run.
 
         If so, something else refers to its mark.
 
@@ -535,7 +535,7 @@ class Calls:
         )
 
     def _suspend(self, branches: Collection[Task], outside: Outside) -> None:
-        """Suspends the pass, unless a call that waits can go on."""
+        """Suspends the pass, unless a call that waits can continue."""
         now = self._clock()
         waits = self._waits()
         overdue = [call for call, wait in waits.items() if wait.due is not None and wait.due <= now]

@@ -1,8 +1,8 @@
-"""Blocking functions as effects: in a thread, and waited for.
+"""Runs blocking step functions in a thread, and waits for them.
 
-[RUN-STEP-PLAIN] An effect that is not async runs in a thread, with the context variables of its
-    step. If it returns an awaitable, that is awaited, and what it gives is the result.
-[RUN-STEP-EXECUTOR] Inside `step_executor`, every such effect runs in that executor.
+[RUN-STEP-PLAIN] A step function that is not async runs in a thread, with the context variables of
+    its step. If it returns an awaitable, that is awaited, and its value is the result.
+[RUN-STEP-EXECUTOR] Inside `step_executor`, every such function runs in that executor.
 """
 
 import asyncio
@@ -38,7 +38,7 @@ _supplied: contextvars.ContextVar[Executor | None] = contextvars.ContextVar(
 
 
 class ReturnedLate(asyncio.CancelledError):
-    """The effect was cancelled and could not be stopped; this is what it gave."""
+    """The effect was cancelled and could not be stopped; this is what it returned."""
 
     def __init__(self, effect: object, value: object) -> None:
         super().__init__()
@@ -84,7 +84,7 @@ def as_async(effect: Callable[P, object]) -> Callable[P, Awaitable[object]]:
 
 
 def is_blocking(function: object) -> bool:
-    """Says whether a step function was made by `in_thread`, or is marked as awaiting one."""
+    """Returns whether a step function was made by `in_thread`, or is marked as awaiting one."""
     is_marked = getattr(function, USES_THREAD, False) is True
     return is_marked or getattr(function, "__code__", None) is _EFFECT_CODE
 

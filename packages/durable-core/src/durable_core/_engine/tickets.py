@@ -35,7 +35,7 @@ class Source(IntEnum):
 
 
 class Rank(NamedTuple):
-    """The place of a call among those that could be released.
+    """The position of a call among those that could be released.
 
     `place` is its position in the store or the inbox, or its deadline.
     """

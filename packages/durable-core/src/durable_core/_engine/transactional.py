@@ -192,7 +192,7 @@ class _Attempt(Generic[E_contra]):
         return dry_run.value
 
     async def _has_landed(self) -> bool:
-        """Says whether the commit went through: only its reply may be lost, or a hook has raised.
+        """Returns whether the commit succeeded: its reply may be lost, or a hook may have raised.
 
         A cancellation does not interrupt this, because a failure recorded in error would outrank
         the result.
@@ -215,7 +215,7 @@ class _Attempt(Generic[E_contra]):
 
 
 class _DryRun(Generic[E_contra]):
-    """Takes the place of the records in `record_result`, and keeps what would be written."""
+    """Stands in for the records in `record_result`, and keeps what would be written."""
 
     def __init__(self, records: Records[E_contra]) -> None:
         self.claim = records.claim

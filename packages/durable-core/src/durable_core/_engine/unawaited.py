@@ -1,8 +1,8 @@
-"""Detects a call of the run that the body forgot to await.
+"""Detects a call of the run that the workflow forgot to await.
 
-[RUN-AWAIT] A body fails if it returns and never awaited a call that it made: that call did nothing.
-    It also fails if it uses such a call as a bool or a str before it awaits it. The error names the
-    call.
+[RUN-AWAIT] A workflow fails if it returns and never awaited a call that it made: that call did
+    nothing. It also fails if it uses such a call as a bool or a str before it awaits it. The error
+    names the call.
 """
 
 from __future__ import annotations
@@ -27,8 +27,8 @@ NotAwaited: TypeAlias = "dict[str, Unawaited]"
 class Unawaited(Coroutine[object, object, object]):
     """A call of the run: a coroutine that raises when it is used as a bool or a str.
 
-    Without that, `if run.awaiting("approved", bool):` would always be true, and the body would go
-    on to the payment.
+    Without that, `if run.awaiting("approved", bool):` would always be true, and the workflow would
+    proceed to the payment.
     """
 
     __slots__ = ("coroutine",)

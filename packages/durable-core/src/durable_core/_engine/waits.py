@@ -40,7 +40,7 @@ class Waits(Generic[E_contra]):
         """Implements `Run.sleep`.
 
         [RUN-SLEEP] The deadline is recorded, not the duration. That includes a sleep of zero, which
-            returns at once. So a sleep that is over stays over, even if a later version sleeps
+            returns immediately. So a sleep that is over stays over, even if a later version sleeps
             longer. A deadline past the year 9999 is a `ValueError` before anything is recorded.
         """
         if not isinstance(duration, timedelta):  # pyright: ignore[reportUnnecessaryIsInstance]
@@ -80,7 +80,7 @@ class Waits(Generic[E_contra]):
     async def now(self, key: str) -> datetime:
         """Implements `Run.now`.
 
-        [RUN-CLOCK] It is the only clock in a body, recorded like a step, and never ahead of the
+        [RUN-CLOCK] It is the only clock in a workflow, recorded like a step, and never ahead of the
             store's.
         """
         self._records.adopt(keys.CLOCK, key)
@@ -187,10 +187,10 @@ class Waits(Generic[E_contra]):
 
         [RUN-RECEIVE] Reading is a step that records how far it read. With a timeout it returns
             empty when the recorded deadline passed first.
-        [RUN-RECEIVE-NONE] An empty read is recorded before the next thing that the body does in the
-            run, or before the pass suspends. It is not recorded when the body returns, so a message
-            that comes just then is read by another pass.
-        [RUN-PENDING-FRESH] On the pass that first reaches it, it looks at the store and not at what
+        [RUN-RECEIVE-NONE] An empty read is recorded before the next thing that the workflow does in
+            the run, or before the pass suspends. It is not recorded when the workflow returns, so a
+            message that comes just then is read by another pass.
+        [RUN-PENDING-FRESH] On the pass that first reaches it, it reads the store, and not what
             was loaded when the pass began.
         """
         check_parser(returns)

@@ -1,4 +1,4 @@
-"""Finds whether an effect is async, and the type that it says it returns."""
+"""Finds whether a step function (an *effect*) is async, and its declared return type."""
 
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
@@ -22,7 +22,7 @@ def function_of(effect: object) -> object:
 
 
 def is_async(effect: object) -> bool:
-    """Says whether an effect is to be called in the event loop, because it returns an awaitable.
+    """Returns whether an effect is to be called in the event loop, because it returns an awaitable.
 
     A decorator may wrap a plain function in an async one, or the other way round.
     """
@@ -41,7 +41,7 @@ def is_async(effect: object) -> bool:
 
 
 def _promises_awaitable(function: object) -> bool:
-    """Says whether a function is annotated to return a coroutine, a task or the like."""
+    """Returns whether a function is annotated to return a coroutine, a task or the like."""
     try:
         return issubclass(hints.class_of(hints.return_annotation(function)), Awaitable)
     except (KeyError, TypeError, NameError):

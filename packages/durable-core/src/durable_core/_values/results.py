@@ -2,7 +2,7 @@
 
 Clauses: [RUN-VALUE-STEP]
 
-A result that would come back as something else is recorded all the same, or its effect would run
+A result that would come back as something else is recorded anyway, or its effect would run
 again. Its record notes the refusal, so that a later pass, which no longer has the object to compare
 with, refuses it too.
 """
@@ -92,7 +92,7 @@ async def _record_refused(
 def _refusal(
     comparison: Comparison, value: object, stored: object, parse: object
 ) -> Refusal | None:
-    """Returns why the parser would give something else than the value, or `None`."""
+    """Returns why the parser would return a different value, or `None`."""
     try:
         read = form_of(parse).read(stored)
     except Exception:

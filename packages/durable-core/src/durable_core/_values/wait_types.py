@@ -24,9 +24,7 @@ _PLAIN_TYPES = ("str", "int", "float", "bool", "list", "dict")
 
 
 def type_stored(parse: object) -> str:
-    """Returns what a value for the parser may be in the store, as `Wait.type` has it; empty where
-    nobody can say.
-    """
+    """Returns the `Wait.type` of the stored values that a parser accepts; empty if unknown."""
     declared = declared_type(parse)
     if declared is None:
         return ""

@@ -33,7 +33,7 @@ class _Options(Mapping[str, object]):
 
 
 class _MigratedStore(StoreThread):
-    """Says how a Django project gets the store's tables."""
+    """Explains how a Django project gets the store's tables."""
 
     def _open(self) -> _Session:
         try:
@@ -105,7 +105,7 @@ class DjangoClient(BlockingClient):
 
 
 def _refuse_other_transaction(alias: str) -> None:
-    """Refuses a call that would look as if a rollback could take it back."""
+    """Refuses a call that would look as if a rollback could undo it."""
     for other in connections.all(initialized_only=True):
         if other.in_atomic_block:
             raise Misconfigured(

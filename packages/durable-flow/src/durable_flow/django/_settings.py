@@ -89,7 +89,7 @@ def store_url() -> str:
 
 
 def is_in_memory(alias: str) -> bool:
-    """Says whether it is an SQLite database in memory, as test databases are by default."""
+    """Returns whether it is an SQLite database in memory, as test databases are by default."""
     connection = connections[alias]
     name = str(connection.settings_dict["NAME"])
     return connection.vendor == "sqlite" and (name == ":memory:" or "mode=memory" in name)

@@ -43,7 +43,7 @@ T = TypeVar("T")
 class InMemoryWorker:
     """Gives `client` a store in memory during a `with` block, and runs its workflows on demand.
 
-    A call of `client` is taken back if the atomic block around it is rolled back.
+    A call of `client` is undone if the atomic block around it is rolled back.
 
     Args:
         *workflows: The workflows to run. For tasks, add `durable_flow.django.tasks.run_task`.
@@ -181,7 +181,7 @@ class _Call:
 
 
 class _UndoableMemory(Memory):
-    """Takes back the calls whose `on_commit` hook Django has dropped in a rollback."""
+    """Undoes the calls whose `on_commit` hook Django has dropped in a rollback."""
 
     def __init__(self, clock: ManualClock) -> None:
         super().__init__(clock)
@@ -204,7 +204,7 @@ class _UndoableMemory(Memory):
         return super().change(workflow, queue, step)
 
     def run_in_transaction(self, function: Callable[[Client], Awaitable[T]]) -> T:
-        """Makes a call of the client, and remembers how to take it back."""
+        """Makes a call of the client, and remembers how to undo it."""
         self.undo_rolled_back()
         call = _Call(connections[configuration().alias])
         self._calls.append(call)
@@ -216,7 +216,7 @@ class _UndoableMemory(Memory):
             self._current.reset(token)
 
     def undo_rolled_back(self) -> None:
-        """Takes back the last calls, as far as they were rolled back."""
+        """Undoes the last calls, as far as they were rolled back."""
         while self._calls and self._calls[-1].is_rolled_back:
             for made in reversed(self._calls.pop().changes):
                 super().change(made.workflow, made.queue, partial(_restore, made.state_before))
