@@ -26,9 +26,9 @@ ROOT = Path(__file__).parent
 # see `pytest_collection_finish`.
 gc.disable()
 
-# The one server that no wheel brings; where it is not installed, the report names the tests that
+# The servers that no wheel brings; where one is not installed, the report names the tests that
 # went without.
-os.environ.setdefault("DURABLE_TEST_ALLOW_MISSING", "pgbouncer")
+os.environ.setdefault("DURABLE_TEST_ALLOW_MISSING", "pgbouncer,citus")
 
 # The OpenAI Agents SDK would send its spans to OpenAI.
 os.environ.setdefault("OPENAI_AGENTS_DISABLE_TRACING", "true")

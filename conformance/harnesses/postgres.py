@@ -189,6 +189,7 @@ class PostgresHarness(Harness[SqlEffect]):
     }
     options: ClassVar[dict[str, object]] = {"autocommit": True}
     connections: ClassVar[int] = 5
+    empty: ClassVar[str] = EMPTY
 
     def __init__(self) -> None:
         self._exits = ExitStack()
@@ -244,7 +245,7 @@ class PostgresHarness(Harness[SqlEffect]):
     async def open(self, at: Opening, /) -> AsyncGenerator[Durable[SqlEffect]]:
         async with self.pool(at) as pool, self.built(at, pool) as durable:
             async with pool.connection() as connection:
-                await connection.execute(EMPTY.format(case=at.name).encode())
+                await connection.execute(self.empty.format(case=at.name).encode())
             yield self.given(durable)
 
     def given(self, durable: PostgresDurable) -> Durable[SqlEffect]:

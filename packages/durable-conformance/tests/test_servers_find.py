@@ -227,7 +227,7 @@ def test_the_command_shows_what_would_be_used(
     assert main(["pgbouncer"]) == 0
 
     shown = capsys.readouterr().out.splitlines()
-    assert [line.split()[0] for line in shown[:4]] == list(servers.KINDS)
+    assert [line.split()[0] for line in shown[:5]] == list(servers.KINDS)
     assert shown[3].split()[:3] == ["pgbouncer", "1.22.0", "DURABLE_TEST_PGBOUNCER_BIN:"]
 
 

@@ -38,7 +38,7 @@ def functions() -> dict[str, str]:
     text = "".join(body for _, _, body in migrations())
     return dict(
         re.findall(
-            r"CREATE (?:OR REPLACE )?FUNCTION @schema@\.(\w+)(.*?)END \$durable\$;", text, re.DOTALL
+            r"CREATE (?:OR REPLACE )?FUNCTION @schema@\.(\w+)(.*?)\$durable\$;", text, re.DOTALL
         )
     )
 
@@ -112,6 +112,10 @@ def test_every_function_that_writes_asks_for_the_isolation() -> None:
         "workflow_vacancy_v1",
         "workflow_bring_forward_v1",
         "workflow_advance_v1",
+        "workflow_lock_v1",
+        "workflow_try_lock_v1",
+        "workflow_state_v1",
+        "workflow_tagged_v1",
     }  # called by the others only, or reading
     for name, body in functions().items():
         assert name in relying or re.search(

@@ -2,13 +2,21 @@
 create it.
 
 NAME is `public` where it is not given; PARTITIONS is the number of partitions of each large table.
+
+On Citus, `--layout=citus` distributes the tables by workflow, also those of an existing store.
+`--on-coordinator` makes effects atomic for an existing store that stays undistributed.
 """
 
 from __future__ import annotations
 
 import sys
 
-from durable_postgres.schema import printed
+from durable_postgres.schema import printed, printed_for_coordinator
+
+_USAGE = (
+    "usage: python -m durable_postgres schema [NAME] "
+    "[PARTITIONS | --layout=citus | --on-coordinator]"
+)
 
 
 def main(arguments: list[str]) -> int:
@@ -16,12 +24,18 @@ def main(arguments: list[str]) -> int:
     match arguments:
         case ["schema"]:
             print(printed())
-        case ["schema", name]:
+        case ["schema", *names, "--layout=citus"] | ["schema", *names, "--layout", "citus"] if (
+            len(names) <= 1
+        ):
+            print(printed(*names, layout="citus"))
+        case ["schema", *names, "--on-coordinator"] if len(names) <= 1:
+            print(printed_for_coordinator(*names))
+        case ["schema", name] if not name.startswith("--"):
             print(printed(name))
         case ["schema", name, partitions] if partitions.isdigit():
             print(printed(name, partitions=int(partitions)))
         case _:
-            print("usage: python -m durable_postgres schema [NAME] [PARTITIONS]", file=sys.stderr)
+            print(_USAGE, file=sys.stderr)
             return 2
     return 0
 

@@ -119,7 +119,7 @@ class PostgresClient:
         Clauses: [DUR-DELETE]
         """
         check_workflow(workflow)
-        params = workflow, workflow, self._queue, self._queue, self._alone
+        params = workflow, self._queue, self._alone
         return number((await self._call(sql.DELETE, params, locks=True))[0][0])
 
     async def revive(self, workflow: str, /) -> bool:
@@ -128,7 +128,8 @@ class PostgresClient:
         Clauses: [DUR-REVIVE]
         """
         check_workflow(workflow)
-        return bool(await self._call(sql.REVIVE, (self._alone, workflow), locks=False))
+        ((had_failed,),) = await self._call(sql.REVIVE, (workflow, self._alone), locks=False)
+        return bool(had_failed)
 
     async def _call(self, statement: str, params: tuple[object, ...], *, locks: bool) -> Rows:
         """Makes a call.

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Literal, TypeAlias
-
 from durable_postgres import schema, sql
+from durable_postgres._citus_diagnosis import Finding, diagnose_citus
 from durable_postgres._connection import ANSWER, Connections
 from durable_postgres._driver import fetched
+from durable_postgres._layout import Layout, fetching
 from durable_postgres._notifications import POLL_WITHOUT_LISTEN, is_pooled
-
-Finding: TypeAlias = tuple[Literal["good", "warning", "bad", "unknown"], str]
 
 
 async def diagnose(connections: Connections) -> list[Finding]:
@@ -30,6 +28,8 @@ async def diagnose(connections: Connections) -> list[Finding]:
         if awaits_standby and not is_standby:
             rows = await fetched(connection, sql.STANDBYS.encode(), ())
             findings.append(_check_standbys([state for (state,) in rows]))
+        fetch = fetching(connection)
+        findings += await diagnose_citus(fetch, await Layout.read(fetch, name))
     if idle_timeout != "0":
         findings.append(_warn_of_idle_timeout(str(idle_timeout)))
     return findings

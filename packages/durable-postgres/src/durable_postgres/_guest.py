@@ -12,7 +12,7 @@ from weakref import WeakSet
 from durable_core.contract import Client, Guest, Pass, Recorded, Starter
 from durable_core.errors import DurableError, Fenced, Misconfigured
 from durable_core.keys import check_key, check_workflow
-from durable_postgres import schema
+from durable_postgres import sql
 from durable_postgres._borrowed import (
     Borrowed,
     borrow,
@@ -23,10 +23,11 @@ from durable_postgres._borrowed import (
 )
 from durable_postgres._client import PostgresClient
 from durable_postgres._coding import span, text
-from durable_postgres._connection import FIRST_PAUSE, LONGEST_PAUSE, NOT_READ_COMMITTED, PATIENCE
+from durable_postgres._connection import NOT_READ_COMMITTED, PATIENCE
 from durable_postgres._driver import Rows
 from durable_postgres._notifications import READY
-from durable_postgres._statements import held, quoted
+from durable_postgres._routing import PIN
+from durable_postgres._statements import FIRST_PAUSE, LONGEST_PAUSE, held, quoted
 from durable_postgres.checkpointer import PostgresCheckpointer
 from durable_postgres.effect import ENDED, FENCED, RECORDED
 
@@ -46,7 +47,6 @@ _RECORD_STEP = """
 SELECT set_config('idle_in_transaction_session_timeout', '10s', true)
 FROM {schema}workflow_transacted_v1(%s, %s, %s, %s, %s)
 """
-_IS_UNLOCKED = "SELECT pg_try_advisory_xact_lock(hashtextextended(%s, %s))"
 
 
 class PostgresHost:
@@ -65,6 +65,7 @@ class PostgresHost:
         connections = self._checkpointer.connections
         connections.home.check()
         if self._guest is None:
+            (connections.layout or await connections.read_layout()).check_effects()
             ((database,),) = await connections.call(_DATABASE)
             self._guest = PostgresGuest(
                 self._checkpointer,
@@ -82,10 +83,10 @@ class PostgresHost:
         """
         check_workflow(workflow)
         connections = self._checkpointer.connections
-        params = workflow, int(schema.rendered("@lock@", await connections.located()))
+        params = (workflow,)
         until = time.monotonic() + PATIENCE
         pause = FIRST_PAUSE
-        while await connections.call(_IS_UNLOCKED, params) != [(True,)]:
+        while await connections.call(sql.TRY_LOCK, params) != [(True,)]:
             if time.monotonic() > until:
                 raise held("wait_for_guests", params, PATIENCE)
             await asyncio.sleep(pause)
@@ -151,6 +152,8 @@ class PostgresGuest:
         if text(state).startswith(":"):
             return Recorded(coding.decode(workflow, key, text(state)[1:]), False)
 
+        if self._checkpointer.connections.pins_effects:
+            await self._fetch(borrowed, PIN, (workflow,))
         step = f"step {key!r} of workflow {workflow!r}"
         began = time.monotonic()
         try:

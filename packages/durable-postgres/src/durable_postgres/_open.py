@@ -16,6 +16,7 @@ from durable_core.contract import CheckpointCodec
 from durable_core.errors import Misconfigured
 from durable_core.keys import check_url
 from durable_core.urls import normalize
+from durable_postgres._layout import LayoutName
 from durable_postgres._notifications import is_pooled
 from durable_postgres._pool import WarmPool
 from durable_postgres.durable import PostgresDurable
@@ -47,6 +48,21 @@ def _normalized(url: str) -> str:
     return normalize(url) if is_url else url
 
 
+def _without_layout(url: str, layout: LayoutName | None) -> tuple[str, LayoutName | None]:
+    """Takes the parameter `layout` out of a URL, because libpq does not know it."""
+    address, _, query = url.partition("?")
+    parameters = query.split("&")
+    named = [one for one in parameters if one.startswith("layout=")]
+    if not named:
+        return url, layout
+    in_url = named[-1].removeprefix("layout=")
+    if layout not in (None, in_url):
+        raise Misconfigured(f"the URL has layout={in_url}, and the option says {layout!r}")
+    others = "&".join(one for one in parameters if one not in named)
+    rest = f"{address}?{others}" if others else address
+    return rest, cast("LayoutName", in_url)  # the store checks it
+
+
 @asynccontextmanager
 async def open(
     url: str,
@@ -58,6 +74,8 @@ async def open(
     create: bool = True,
     connections: int = 8,
     retention: timedelta | None = None,
+    layout: LayoutName | None = None,
+    single_node: bool = False,
 ) -> AsyncGenerator[PostgresDurable]:
     """Opens the store at a URL, with a pool of its own.
 
@@ -66,9 +84,13 @@ async def open(
     `connections` is the size of the pool; `create=False` verifies the schema and issues no DDL.
     `retention` is how long a finished workflow is kept: for ever by default.
 
+    `layout="citus"`, or `?layout=citus` in the URL, creates the schema with its tables distributed
+    by workflow. There, `single_node=True` refuses every transactional step that would need a
+    two-phase commit.
+
     An application that has a pool gives it to `PostgresDurable.on(pool)` instead.
     """
-    url = _normalized(url)
+    url, layout = _without_layout(_normalized(url), layout)
     try:
         conninfo_to_dict(url)
     except ProgrammingError:  # its text repeats the address, and with it the password
@@ -94,6 +116,8 @@ async def open(
             codec=codec,
             create=create,
             retention=retention,
+            layout=layout,
+            single_node=single_node,
         ) as durable,
     ):
         yield durable

@@ -16,6 +16,8 @@ Call: TypeAlias = tuple[object, ...]  # the parameters of one call of a statemen
 
 # somebody else is using the workflow: nothing was written, so ask again
 HELD = (LockNotAvailable, DeadlockDetected, UniqueViolation)
+# seconds between two such tries: meanwhile others have the connection
+FIRST_PAUSE, LONGEST_PAUSE = 0.01, 1.0
 # Calls in one statement at most: the server keeps a lock in memory for each.
 _GROUP = 100
 _SIZE = 1_000_000  # and so many characters, unless a single call is larger

@@ -16,8 +16,8 @@ import psycopg
 from durable_core.errors import Fenced
 from durable_postgres import sql
 from durable_postgres._coding import span, text
-from durable_postgres._connection import FIRST_PAUSE, LONGEST_PAUSE, PATIENCE, Connections
-from durable_postgres._statements import HELD, held, together
+from durable_postgres._connection import PATIENCE, Connections
+from durable_postgres._statements import FIRST_PAUSE, HELD, LONGEST_PAUSE, held, together
 
 _GROUP = 256  # records in one statement at most,
 _SIZE = 1_000_000  # and so many characters of values, unless a single value is larger
@@ -72,6 +72,11 @@ class Writer:
         Raises: `Fenced`, and the driver's errors.
         """
         loop, lasted = self._connections.home.check(), None if took is None else span(took)
+        if (self._connections.layout or await self._connections.read_layout()).is_distributed:
+            ((found,),) = await self._connections.call(
+                sql.RECORD, (workflow, token, key, value, lasted)
+            )
+            return _stored_instead(workflow, token, key, None if found is None else text(found))
         if (
             at_once := self._came_alone
             and not (self._waiting or self._held)

@@ -23,6 +23,7 @@ from durable_postgres import sql
 from durable_postgres._coding import span, text
 from durable_postgres._connection import ANSWER, Connections
 from durable_postgres._driver import Connection, close, idle, undone
+from durable_postgres._routing import PINNED_TRANSACT
 
 SqlEffect: TypeAlias = Callable[[AsyncCursor[TupleRow]], Awaitable[object]]
 """An async function that is handed a cursor in an open transaction, and gives what is recorded.
@@ -151,6 +152,7 @@ async def transact(
     workflow, token = holder.workflow, holder.token
     # the first time this needs a connection, and the pool may have only one
     await connections.compare()
+    (connections.layout or await connections.read_layout()).check_effects()
     connection = await connections.take()
     try:
         try:
@@ -162,6 +164,12 @@ async def transact(
         # driver prepare everything anew.
         return await _in_one_commit(connections, connection, coding, holder, key, effect)
     except psycopg.Error as error:
+        if connections.pins_effects and _is_refused_prepare(error):
+            raise Misconfigured(
+                f"the effect {key!r} of workflow {workflow!r} wrote outside the workflow's node, "
+                "and is undone because of single_node=True: write only rows that are distributed "
+                "by the workflow's id, and name that id in each statement"
+            ) from error
         if (misuse := _misuse(error)) is not None:
             raise Misconfigured(f"the effect {key!r} of workflow {workflow!r} {misuse}") from error
         if error.sqlstate not in (FENCED, RECORDED):
@@ -188,8 +196,12 @@ async def _in_one_commit(
     See `workflow_transact_v1` for what the first one gives.
     """
     workflow, token = holder.workflow, holder.token
+    opening = sql.TRANSACT
+    params: tuple[object, ...] = workflow, token, key
+    if connections.pins_effects:
+        opening, params = PINNED_TRANSACT, (workflow, *params)
     try:
-        said = await connections.ask(connection, sql.TRANSACT, (workflow, token, key), ANSWER)
+        said = await connections.ask(connection, opening, params, ANSWER)
         if said == "!":
             raise Fenced(workflow, token, key)
         if said.startswith(":"):
@@ -214,6 +226,11 @@ def _is_stale(error: psycopg.Error) -> bool:
     if isinstance(error, psycopg.errors.InvalidSqlStatementName):
         return "_pg3_" in str(error)  # the driver's prefix for its own statements
     return error.diag.source_function == "RevalidateCachedQuery"  # it has no SQLSTATE of its own
+
+
+def _is_refused_prepare(error: psycopg.Error) -> bool:
+    """Says whether a Citus node refused the first phase of a commit: see `workflow_pin_v1`."""
+    return error.diag.source_function == "ReportResultError" and error.sqlstate == "0A000"
 
 
 def _misuse(error: psycopg.Error) -> str | None:

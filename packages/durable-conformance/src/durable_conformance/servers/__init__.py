@@ -11,6 +11,7 @@ and paused.
 For Linux and macOS. No client library is needed.
 """
 
+from durable_conformance.servers._citus import CitusCluster, citus
 from durable_conformance.servers._cluster import Cluster, redis_cluster
 from durable_conformance.servers._disk import Disk, NoDisk, disk
 from durable_conformance.servers._find import (
@@ -48,6 +49,7 @@ __all__ = [
     "SHAREABLE",
     "Address",
     "Binary",
+    "CitusCluster",
     "Cluster",
     "DidNotStart",
     "Disk",
@@ -70,6 +72,7 @@ __all__ = [
     "Server",
     "Shareable",
     "Watched",
+    "citus",
     "disk",
     "find",
     "free_port",

@@ -33,6 +33,14 @@ CREATE TABLE @schema@.workflow_asked (
 );
 COMMENT ON TABLE @schema@.workflow_asked IS 'When (at) a worker last asked each queue for work, to the minute.';
 
+-- The lock of a workflow, and its state. The planner puts the text of these in the place of their calls. The Citus layout has others.
+CREATE FUNCTION @schema@.workflow_lock_v1(w text) RETURNS void LANGUAGE sql AS $durable$
+    SELECT pg_advisory_xact_lock(hashtextextended(w, @lock@)) $durable$;
+CREATE FUNCTION @schema@.workflow_try_lock_v1(w text) RETURNS boolean LANGUAGE sql AS $durable$
+    SELECT pg_try_advisory_xact_lock(hashtextextended(w, @lock@)) $durable$;
+CREATE FUNCTION @schema@.workflow_state_v1(w text) RETURNS TABLE (state text, waiting jsonb) LANGUAGE sql STABLE AS $durable$
+    SELECT o.state, o.waiting FROM @schema@.workflow_overview o WHERE o.workflow = w $durable$;
+
 -- The `due` of a wakeup at `at_`: earlier by the workflow's priority, if that time has come. Otherwise `workflow_promote_v1` moves it then.
 -- [STA-AHEAD]
 CREATE FUNCTION @schema@.workflow_ranked_v1(w text, q text, at_ timestamptz) RETURNS timestamptz LANGUAGE plpgsql AS $durable$
@@ -88,7 +96,7 @@ END $durable$;
 CREATE FUNCTION @schema@.workflow_tag_v1(w text, t bigint, tags jsonb) RETURNS boolean @owner@ AS $durable$
 BEGIN
     PERFORM @schema@.workflow_check_v1(true);
-    PERFORM pg_advisory_xact_lock(hashtextextended(w, @lock@));
+    PERFORM @schema@.workflow_lock_v1(w);
     IF NOT EXISTS (SELECT FROM @schema@.workflow_claim c WHERE c.workflow = w AND c.token = t) THEN
         RETURN false;
     END IF;
@@ -119,7 +127,7 @@ BEGIN
     is_new_wakeup := FOUND;
     PERFORM 1 FROM @schema@.workflow_queue r WHERE r.workflow = w FOR UPDATE;
     IF alone THEN
-        PERFORM pg_advisory_xact_lock(hashtextextended(w, @lock@));
+        PERFORM @schema@.workflow_lock_v1(w);
     END IF;
     LOOP  -- as in workflow_add_v1: whoever has written the next position is the only writer until the commit
         PERFORM 1 FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.position = 1 FOR KEY SHARE;
@@ -216,7 +224,7 @@ DECLARE
 BEGIN
     PERFORM @schema@.workflow_check_v1(alone);
     PERFORM 1 FROM @schema@.workflow_queue r WHERE r.workflow = w FOR UPDATE;
-    PERFORM pg_advisory_xact_lock(hashtextextended(w, @lock@));
+    PERFORM @schema@.workflow_lock_v1(w);
     is_repeat := EXISTS (SELECT FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.once = sender)
         OR EXISTS (SELECT FROM @schema@.workflow_sent s WHERE s.workflow = w AND s.once = sender);
     is_anew := NOT is_repeat AND EXISTS (SELECT FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.key = 'outcome:');
@@ -253,6 +261,13 @@ BEGIN
     ELSE
         DELETE FROM @schema@.workflow_paused x WHERE x.queue = q;
     END IF;
+END $durable$;
+
+-- Those of some workflows that have a tag.
+CREATE FUNCTION @schema@.workflow_tagged_v1(ids text[], name_ text, value_ text) RETURNS text[] LANGUAGE plpgsql STABLE AS $durable$
+BEGIN
+    RETURN ARRAY(
+        SELECT id FROM unnest(ids) AS id WHERE (SELECT x.value FROM @schema@.workflow_tag x WHERE x.workflow = id AND x.name = name_) = value_);
 END $durable$;
 
 -- A page of the overview, of the workflows that have all `tags` and `part` in their ids. Each round takes the next ids of the tag that is
@@ -297,9 +312,7 @@ BEGIN
         is_last := cardinality(ids) < size_;
         after_ := ids[size_];
         FOR one IN SELECT * FROM jsonb_each_text(tags) LOOP
-            ids := ARRAY(
-                SELECT id FROM unnest(ids) AS id
-                WHERE (SELECT x.value FROM @schema@.workflow_tag x WHERE x.workflow = id AND x.name = one.key) = one.value);
+            ids := @schema@.workflow_tagged_v1(ids, one.key, one.value);
         END LOOP;
         IF cardinality(ids) > 0 THEN
             RETURN QUERY SELECT * FROM @schema@.workflow_overview o
@@ -347,10 +360,10 @@ BEGIN
     END IF;
     IF asked THEN  -- these locks hold off whoever ends, gives up or deletes the workflow
         PERFORM 1 FROM @schema@.workflow_queue r WHERE r.workflow = w AND r.queue = q FOR NO KEY UPDATE;
-        PERFORM pg_advisory_xact_lock(hashtextextended(w, @lock@));
+        PERFORM @schema@.workflow_lock_v1(w);
         IF NOT EXISTS (SELECT FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND (p.key = k OR p.once = sender))
             AND NOT EXISTS (SELECT FROM @schema@.workflow_sent s WHERE s.workflow = w AND s.once = sender) THEN
-            SELECT o.state, o.waiting INTO state, waits FROM @schema@.workflow_overview o WHERE o.workflow = w;
+            SELECT o.state, o.waiting INTO state, waits FROM @schema@.workflow_state_v1(w) o;
             IF NOT FOUND OR state = 'finished' OR (k = 'cancel:' OR k LIKE 'ended:%') IS NOT TRUE AND (  -- [DUR-ARRIVE-ENGINE]
                 state = 'failed' OR k IS NOT NULL AND NOT EXISTS (
                     SELECT FROM jsonb_array_elements(waits) AS x WHERE x ->> 0 = 'value' AND x ->> 1 = k)
@@ -364,7 +377,7 @@ BEGIN
         unused := @schema@.workflow_wake_v1(w, q, least(moment - ahead, CASE WHEN has_priority THEN @schema@.workflow_ranked_v1(w, q, moment) END));
     END IF;
     IF alone THEN
-        unused := pg_advisory_xact_lock(hashtextextended(w, @lock@));
+        unused := @schema@.workflow_lock_v1(w);
     END IF;
     IF k = 'input' AND q IS NOT NULL THEN
         INSERT INTO @schema@.workflow_checkpoint (workflow, key, value, position, at) VALUES (w, k, val, 1, clock_timestamp()) ON CONFLICT DO NOTHING;
@@ -456,7 +469,7 @@ DECLARE
     met boolean;
 BEGIN
     PERFORM @schema@.workflow_cancel_v1(w, q, alone);
-    PERFORM pg_advisory_xact_lock(hashtextextended(w, @lock@));
+    PERFORM @schema@.workflow_lock_v1(w);
     PERFORM 1 FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.position = 1 FOR UPDATE;  -- waits for joined transactions
     DELETE FROM @schema@.workflow_claim c WHERE c.workflow = w RETURNING c.wanted INTO met;
     IF met THEN
@@ -684,7 +697,7 @@ BEGIN
     UPDATE @schema@.workflow_queue r SET due = due_, attempt = 1, lapses = 0, newer = false, receipt = NULL, look = NULL,
         seen = NULL, lease = NULL
     WHERE r.workflow = w AND r.queue = q AND r.receipt = receipt_;
-    PERFORM pg_advisory_xact_lock(hashtextextended(w, @lock@));
+    PERFORM @schema@.workflow_lock_v1(w);
     PERFORM 1 FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.position = 1 FOR UPDATE;  -- waits for joined transactions
     moment := clock_timestamp();
     UPDATE @schema@.workflow_claim c SET held = false, waiting = NULL, reason = NULL, trace = NULL, failed = NULL, moved = moment

@@ -1,0 +1,191 @@
+"""How a store's tables are laid out on Citus, as the catalogs tell it, and what is wrong there."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
+from importlib import resources
+from typing import Literal, TypeAlias, get_args
+
+from durable_core.errors import Misconfigured, SchemaMismatch
+from durable_postgres._coding import text
+from durable_postgres._driver import Connection, Rows, fetched
+from durable_postgres._statements import quoted
+
+LayoutName: TypeAlias = Literal["plain", "citus"]
+Fetch: TypeAlias = Callable[[str, Sequence[object]], Awaitable[Rows]]
+
+_READ_ONLY = ("workflow_schema", "workflow_layout")
+_KIND = """
+SELECT to_regclass('pg_catalog.pg_dist_partition') IS NOT NULL, EXISTS (
+    SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+    WHERE n.nspname = %s AND c.relname = 'workflow_layout')
+"""
+_IS_EXPOSED = """
+SELECT EXISTS (SELECT FROM pg_dist_node WHERE groupid <> 0) AND NOT EXISTS (
+    SELECT FROM pg_namespace n
+    JOIN pg_proc p ON p.pronamespace = n.oid AND p.proname = 'workflow_check_v1'
+    JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = 'workflow_anchor'
+    JOIN pg_dist_partition d ON d.logicalrelid = c.oid
+    WHERE n.nspname = %s AND strpos(p.prosrc, 'workflow_anchor_v1') > 0)
+"""
+# The tables that have shards on worker nodes. A reference table has no column.
+_SPREAD = """
+SELECT c.relname::text, d.colocationid,
+    CASE WHEN d.partmethod = 'h' THEN column_to_column_name(d.logicalrelid, d.partkey) END
+FROM pg_dist_partition d JOIN pg_class c ON c.oid = d.logicalrelid
+JOIN pg_namespace n ON n.oid = c.relnamespace
+WHERE n.nspname = %s AND c.relname = ANY (%s) AND (d.partmethod = 'h' OR d.colocationid <> 0)
+ORDER BY 1
+"""
+_UNWRITABLE = """
+SELECT c.relname::text FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+WHERE n.nspname = %s AND c.relname = ANY (%s) AND NOT (has_table_privilege(c.oid, 'INSERT')
+    AND has_table_privilege(c.oid, 'UPDATE') AND has_table_privilege(c.oid, 'DELETE'))
+ORDER BY 1
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Layout:
+    """What the catalogs say about a schema.
+
+    `is_exposed`: its tables are on a Citus coordinator, where a commit that also writes a
+    distributed table is not atomic.
+    """
+
+    schema: str
+    has_citus: bool
+    is_distributed: bool
+    is_exposed: bool
+
+    @classmethod
+    async def read(cls, fetch: Fetch, schema: str) -> Layout:
+        """Reads it from the catalogs. That needs no rights on the schema."""
+        ((has_citus, is_distributed),) = await fetch(_KIND, (schema,))
+        is_exposed: object = False
+        if has_citus and not is_distributed:
+            ((is_exposed,),) = await fetch(_IS_EXPOSED, (schema,))
+        return cls(schema, bool(has_citus), bool(is_distributed), bool(is_exposed))
+
+    def command(self, option: str) -> str:
+        """Returns the command that applies a script to the schema."""
+        return (
+            f"`python -m durable_postgres schema {shlex.quote(self.schema)} {option} | "
+            "psql -v ON_ERROR_STOP=1 -d DATABASE`"
+        )
+
+    @property
+    def exposure(self) -> str:
+        """What `is_exposed` means, and its remedy."""
+        return (
+            f"schema {self.schema!r} is on a Citus coordinator, where a crash could commit the "
+            "rows of a distributed table without the workflow's record, so transactional steps "
+            f"and joined() are refused: have its owner run {self.command('--on-coordinator')}, "
+            "and open the store again"
+        )
+
+    def check_effects(self) -> None:
+        """Raises `Misconfigured` if a commit with the application's rows may not be atomic."""
+        if self.is_exposed:
+            raise Misconfigured(self.exposure)
+
+    def can_pin(self) -> bool:
+        """Returns whether an effect could leave its workflow's node, and can be kept there.
+
+        Raises: `Misconfigured` if it could, and cannot be kept there.
+        """
+        if self.has_citus and not self.is_distributed:
+            raise Misconfigured(
+                f"on Citus, single_node=True needs the Citus layout, and schema {self.schema!r} "
+                "has the plain one"
+            )
+        return self.is_distributed
+
+    def check_wanted(self, wanted: LayoutName | None, *, exists: bool) -> None:
+        """Raises `SchemaMismatch` if the schema has another layout, or cannot get this one."""
+        where = f"schema {self.schema!r}"
+        if (wanted == "citus" or self.is_distributed) and not self.has_citus:
+            raise SchemaMismatch(
+                f"the Citus layout of {where} needs the extension citus in this database: "
+                "connect to the coordinator of a cluster"
+            )
+        if wanted == "plain" and self.is_distributed:
+            raise SchemaMismatch(f"{where} has the Citus layout: leave out layout='plain'")
+        if wanted == "citus" and exists and not self.is_distributed:
+            raise SchemaMismatch(
+                f"{where} has the plain layout. To move it, stop its programs and run "
+                f"{self.command('--layout=citus')}"
+            )
+
+    async def is_outdated(self, fetch: Fetch, version: int) -> bool:
+        """Returns whether migrations were applied without the layout's files after them."""
+        if not self.is_distributed:
+            return False
+        table = f"{quoted(self.schema)}.workflow_layout".replace("%", "%%")
+        return await fetch(f"SELECT version FROM {table}", ()) != [(version,)]
+
+    async def verify(self, fetch: Fetch, version: int) -> None:
+        """Raises `SchemaMismatch` if the tables are not where the functions expect them."""
+        if not self.has_citus:
+            return
+        where = f"schema {self.schema!r}"
+        distributed, replicated = tables("distributed"), tables("replicated")
+        everything = [*distributed, *replicated, *tables("on_coordinator")]
+        rows = await fetch(_SPREAD, (self.schema, everything))
+        spread = {text(name): (group, column) for name, group, column in rows}
+        if not self.is_distributed:
+            if spread:
+                raise SchemaMismatch(
+                    f"{where} has the plain layout, and Citus has distributed {', '.join(spread)}: "
+                    f"call undistribute_table() for each, and run {self.command('--layout=citus')}"
+                )
+            return
+        if await self.is_outdated(fetch, version):
+            raise SchemaMismatch(
+                f"{where} was upgraded without its layout: run {self.command('--layout=citus')}"
+            )
+        group, _ = spread.get("workflow_checkpoint", (None, None))
+        if apart := [name for name in distributed if spread.get(name) != (group, "workflow")]:
+            raise SchemaMismatch(
+                f"in {where}, {', '.join(apart)} must be distributed by the column workflow and "
+                "co-located with workflow_checkpoint, or each step would be a two-phase commit: "
+                "correct that with alter_distributed_table()"
+            )
+        if local := [name for name in replicated if name not in spread]:
+            raise SchemaMismatch(f"in {where}, {', '.join(local)} must be a reference table")
+        written = [name for name in everything if name not in _READ_ONLY]
+        if rows := await fetch(_UNWRITABLE, (self.schema, written)):
+            raise SchemaMismatch(
+                f"{where} has the Citus layout, whose functions run with the caller's rights: "
+                f"grant INSERT, UPDATE and DELETE on {', '.join(text(name) for (name,) in rows)}"
+            )
+
+
+def fetching(connection: Connection) -> Fetch:
+    """Returns a function that runs statements on a connection."""
+    return lambda statement, params: fetched(connection, statement.encode(), params)
+
+
+def check_layout(name: str | None) -> None:
+    """Raises `Misconfigured` for a name that is no layout's."""
+    if name is not None and name not in get_args(LayoutName):
+        raise Misconfigured(f"layout must be 'plain' or 'citus', and is {name!r}")
+
+
+def script(name: str) -> str:
+    """Returns the text of one of the layout's SQL files."""
+    return (resources.files("durable_postgres") / "citus" / f"{name}.sql").read_text("utf-8")
+
+
+def listed(file: str, array: str) -> list[str]:
+    """Returns the names in an array that one of the layout's SQL files declares."""
+    (names,) = re.findall(rf"\b{array} text\[\] := '\{{(.*?)\}}'", script(file), re.DOTALL)
+    return re.findall(r"\w+", names)
+
+
+def tables(kind: Literal["distributed", "replicated", "on_coordinator"]) -> list[str]:
+    """Returns the names of the tables of one kind."""
+    return listed("tables", kind)

@@ -1,0 +1,248 @@
+"""The store's calls in the Citus layout: no commit writes for two workflows.
+
+Citus delegates only a statement of the form `SELECT function(…)`. So a function with several
+results is called that way here, and its one column is unpacked.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import time
+from collections.abc import Awaitable, Iterable, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import NamedTuple, Protocol, TypeVar, cast
+
+from psycopg.errors import LockNotAvailable
+
+from durable_postgres import sql
+from durable_postgres._coding import number
+from durable_postgres._driver import Params, Rows
+from durable_postgres._statements import FIRST_PAUSE, LONGEST_PAUSE, Call, held
+
+T = TypeVar("T")
+
+_SPARE = 50  # candidates beyond those that are wanted: other workers see the same ones
+
+
+def _delegated(function: str, arguments: int) -> str:
+    return f"SELECT {{schema}}workflow_{function}_v1({', '.join(['%s'] * arguments)})"
+
+
+PIN = _delegated("pin", 1)
+PINNED_TRANSACT = f"""
+BEGIN ISOLATION LEVEL READ COMMITTED;
+{PIN};
+{_delegated("transact", 3)}
+"""
+_DUE = """
+SELECT workflows, is_cut, urgent, at AT TIME ZONE 'UTC', next_due AT TIME ZONE 'UTC'
+FROM {schema}workflow_due_v1(%s, %s, %s, %s)
+"""
+_URGE = _delegated("urge", 2)
+_TAKE = _delegated("take", 6)
+_EXPIRE = _delegated("expire", 2)
+_PACKED = {
+    sql.ADD: _delegated("add", 8),
+    sql.CLAIM: _delegated("claim", 4),
+    sql.DELIVER_OR_START: _delegated("deliver_or_start", 12),
+    sql.FINISH: _delegated("finish", 6),
+    sql.LOAD_SHORT: _delegated("load", 2),
+    sql.RESULT_SHORT: _delegated("result", 1),
+}
+_LISTED = sql.LISTED_COLUMNS + ", {schema}workflow_lapses_v1(workflow, queue, state) "
+_LISTINGS = {
+    sql.WORKFLOWS: _LISTED + sql.FROM_PAGE,
+    sql.FIND: _LISTED + sql.FROM_FOUND,
+    sql.RECENT: _LISTED + sql.FROM_RECENT,
+}
+
+
+class Sender(Protocol):
+    """What a `Router` needs of the store's connections."""
+
+    async def patiently(
+        self, text: str, params: Params, *, own: bool, patience: float, answer: float | None = None
+    ) -> Rows:
+        """Runs a statement, and again while somebody holds its workflow."""
+        ...
+
+
+class _Due(NamedTuple):
+    """The answer of `workflow_due_v1`."""
+
+    workflows: list[str]
+    is_cut: bool
+    urgent: list[str]
+    at: datetime
+    next_due: datetime | None
+
+
+class _Take(NamedTuple):
+    """The answer of `workflow_take_v1`."""
+
+    token: int | None
+    at: datetime | None
+    attempt: int | None
+    lapses: int | None
+    due: datetime | None
+    again: datetime | None
+    keys: list[str] | None
+    values: list[str] | None
+
+    def row(self, workflow: str) -> Call:
+        """Returns it as a row of `sql.BEGIN`."""
+        delivery = self.token, self.at, self.attempt, self.lapses, self.due
+        return workflow, *delivery, None, self.keys, self.values
+
+
+@dataclass(frozen=True, slots=True)
+class Router:
+    """Runs one call of a statement of `sql`, and gives the rows that plain Postgres would.
+
+    `slots` limits the statements under way to the size of the pool. The others wait here: from the
+    pool they would go on to the store's own connection, and delay signs of life.
+    """
+
+    sender: Sender
+    slots: asyncio.Semaphore
+    own: bool
+    patience: float
+    answer: float | None
+
+    async def call(self, text: str, params: Params) -> Rows:
+        """Runs the statement, or those that stand for it."""
+        if text == sql.BEGIN:
+            return await self._begin(*params)
+        if text == sql.SWEEP:
+            return await self._sweep(*params)
+        if text == sql.GROUPED[sql.START]:
+            (calls,) = params
+            return await self._each(sql.START, json.loads(str(calls)))
+        if text not in _PACKED:
+            return await self._send(_LISTINGS.get(text, text), params)
+        row = await self._unpacked(_PACKED[text], params)
+        if text == sql.CLAIM:
+            token, at, _ = row
+            row = token, cast("datetime", at).astimezone(UTC)  # a timestamptz
+        return [row]
+
+    async def _send(self, text: str, params: Params) -> Rows:
+        """Runs a statement. It holds no slot while it waits for a workflow that is locked."""
+        if self.own:
+            return await self.sender.patiently(text, params, own=True, patience=self.patience)
+        until = time.monotonic() + self.patience
+        pause = FIRST_PAUSE
+        while True:
+            try:
+                async with self.slots:
+                    return await self.sender.patiently(
+                        text, params, own=False, patience=0, answer=self.answer
+                    )
+            except LockNotAvailable as error:
+                if time.monotonic() + pause > until:
+                    raise held(text, params, self.patience) from error.__cause__
+            await asyncio.sleep(pause)
+            pause = min(pause * 2, LONGEST_PAUSE)
+
+    async def _unpacked(self, text: str, params: Params) -> Call:
+        ((record,),) = await self._send(text, params)
+        return cast("Call", record)  # the driver loads a record as a tuple
+
+    async def _each(self, text: str, calls: Sequence[Call]) -> Rows:
+        """Makes calls concurrently, and returns the one row of each once all have ended."""
+        sending = (self._send(text, params) for params in calls)
+        rows: Rows = []
+        for answer in await _settled(sending):
+            if isinstance(answer, Exception):
+                raise answer
+            rows += answer
+        return rows
+
+    async def _sweep(self, before: object, *place: object) -> Rows:
+        finished = await self._send(sql.SWEEP, (before, *place))
+        gone = await self._each(_EXPIRE, [(workflow, before) for _, workflow, _ in finished])
+        return [
+            (at, workflow, is_gone)
+            for (at, workflow, _), (is_gone,) in zip(finished, gone, strict=True)
+        ]
+
+    async def _find(self, queue: object, most: int, worker: object, asks: object) -> _Due:
+        """Returns what is due, in the order of priorities."""
+        (row,) = await self._send(_DUE, (queue, most, worker, asks))
+        due = _Due._make(row)
+        if not due.urgent:
+            return due
+        await self._each(_URGE, [(workflow, queue) for workflow in due.urgent])
+        (row,) = await self._send(_DUE, (queue, most, worker, False))
+        return _Due._make(row)
+
+    async def _begin(self, *params: object) -> Rows:
+        """Finds what is due in all shards, and takes each workflow in a commit of its own."""
+        queue, lease, budget, most, room, worker, asks = params
+        taking = _Taking(number(most))
+        size = taking.most + _SPARE
+        while True:
+            due = await self._find(queue, size, worker, asks)
+            while part := taking.next_of(due.workflows):
+                calls = [(workflow, queue, lease, budget, room, worker) for workflow in part]
+                takes = (self._unpacked(_TAKE, call) for call in calls)
+                taking.note(part, await _settled(takes))
+            if taking.rows or not due.is_cut:
+                return taking.answer(due)
+            size *= 2  # all of them were locked, or were taken by others
+
+
+async def _settled(calls: Iterable[Awaitable[T]]) -> list[T | Exception]:
+    """Awaits calls concurrently, and returns the result or the error of each."""
+
+    async def settle(call: Awaitable[T]) -> T | Exception:
+        try:
+            return await call
+        except Exception as error:
+            return error
+
+    async with asyncio.TaskGroup() as group:
+        tasks = [group.create_task(settle(call)) for call in calls]
+    return [task.result() for task in tasks]
+
+
+class _Taking:
+    """What one `begin` has tried and got so far."""
+
+    def __init__(self, most: int) -> None:
+        self.most = most
+        self.rows: Rows = []
+        self._tried: set[str] = set()
+        self._again: list[datetime] = []
+        self._has_failed = False
+
+    def next_of(self, candidates: Sequence[str]) -> list[str]:
+        """Returns as many untried candidates as are still wanted."""
+        wanted = 0 if self._has_failed else self.most - len(self.rows)
+        return [one for one in dict.fromkeys(candidates) if one not in self._tried][:wanted]
+
+    def note(self, workflows: Sequence[str], answers: Sequence[Call | Exception]) -> None:
+        """Takes the answers. An error is raised only if no claim would be lost with it."""
+        self._tried.update(workflows)
+        errors = [answer for answer in answers if isinstance(answer, Exception)]
+        for workflow, answer in zip(workflows, answers, strict=True):
+            if isinstance(answer, Exception):
+                continue
+            take = _Take._make(answer)
+            if take.token is not None:
+                self.rows.append(take.row(workflow))
+            if take.again is not None:
+                self._again.append(take.again)
+        if errors and not self.rows:
+            raise errors[0]
+        self._has_failed = bool(errors)
+
+    def answer(self, due: _Due) -> Rows:
+        """Returns the rows of `sql.BEGIN`. A short answer ends with when to look again."""
+        if len(self.rows) == self.most:
+            return self.rows
+        soonest = min(filter(None, (due.next_due, *self._again)), default=None)
+        has_more = due.is_cut or self._has_failed
+        return [*self.rows, (None, None, due.at, None, None, soonest, has_more, None, None)]
