@@ -82,3 +82,16 @@ jobs:
             uv run --locked --no-default-groups --group test --group docker pytest -m slow conformance/settings/test_redis.py::TestValkey
           fi
           uv run --locked --no-default-groups --group test --group docker pytest -m slow conformance/compatibility/test_stored.py
+
+  citus:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    env:
+      DURABLE_TEST_SERVERS: docker
+      DURABLE_TEST_ALLOW_MISSING: pgbouncer
+    steps:
+      - uses: actions/checkout@v7.0.1
+      - uses: astral-sh/setup-uv@v8.2.0
+        with:
+          python-version: "3.13"
+      - run: uv run --locked --no-default-groups --group test --group docker pytest -m slow conformance/settings/test_citus.py packages/durable-postgres/tests/test_citus.py

@@ -35,6 +35,8 @@ _POSTGRES = {
     "schema": "A separate schema for the tables.",
     "create": _CREATE,
     "connections": "The size of the connection pool.",
+    "layout": '`"citus"` creates the tables [distributed by workflow](../how-to/citus.md).',
+    "single_node": "On Citus, refuse each of your transactions that needs a two-phase commit.",
 }
 _REDIS = {
     "namespace": "The prefix of all keys.",

@@ -98,8 +98,12 @@ class Shop:
     @asynccontextmanager
     async def transaction(self, url=None):
         """The application's transaction, committed at the end."""
-        async with await psycopg.AsyncConnection.connect(url or self.cluster.url) as connection:
+        connection = await psycopg.AsyncConnection.connect(url or self.cluster.url)
+        try:
             yield connection
+            await connection.commit()
+        finally:
+            await connection.close()
 
 
 @pytest.fixture
@@ -139,6 +143,11 @@ async def orm_step(shop, store, holder, key, row, table="orders"):
 
 async def every_call(shop, store, workflow, counted, url=None):
     """Takes a workflow through each kind of call, on rows that are co-located with it."""
+    await calls_of_a_pass(shop, store, workflow, counted)
+    await calls_of_a_client(shop, store, workflow, counted, url)
+
+
+async def calls_of_a_pass(shop, store, workflow, counted):
     records = store.checkpointer
     with counted("start with options"):
         await start(store, workflow, 1, tags={"a": "b"}, ahead=MINUTE, deadline=MINUTE)
@@ -168,6 +177,9 @@ async def every_call(shop, store, workflow, counted, url=None):
         await store.pause(await begun(store), datetime.now(UTC))
     with counted("finish"):
         await store.finish(await begun(store), "done")
+
+
+async def calls_of_a_client(shop, store, workflow, counted, url):
     with counted("send with start"):
         await send(store, workflow, "again", start=3)
     await store.finish(await begun(store), "done")

@@ -191,6 +191,7 @@ async def walked_turn(durable: PostgresDurable, plans: Plans, turn: Turn) -> Non
     await asyncio.gather(cp.load(holder.workflow), cp.load(holder.workflow))
     # as when somebody else was first
     await cp.connections.call(sql.RECORDED, (holder.workflow, "t", holder.token))
+    await durable.wait_for_guests(holder.workflow)
     plans.check("transact")
     await cp.load(holder.workflow)
     await cp.history(holder.workflow)
@@ -235,6 +236,8 @@ async def walked_queue(durable: PostgresDurable, plans: Plans, me: str, there: b
     assert other is not None
     await cp.release(other)
     plans.check("claim, release")
+    await cp.discard(f"{me}/8")
+    plans.check("discard")
     await durable.deliver(f"{me}/last", "m")
     plans.check("deliver")
     turns = await durable.begin(NOW, LONG, limit=2)

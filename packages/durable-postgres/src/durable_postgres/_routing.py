@@ -51,12 +51,6 @@ _PACKED = {
     sql.LOAD_SHORT: _delegated("load", 2),
     sql.RESULT_SHORT: _delegated("result", 1),
 }
-_LISTED = sql.LISTED_COLUMNS + ", {schema}workflow_lapses_v1(workflow, queue, state) "
-_LISTINGS = {
-    sql.WORKFLOWS: _LISTED + sql.FROM_PAGE,
-    sql.FIND: _LISTED + sql.FROM_FOUND,
-    sql.RECENT: _LISTED + sql.FROM_RECENT,
-}
 
 
 class Sender(Protocol):
@@ -121,7 +115,7 @@ class Router:
             (calls,) = params
             return await self._each(sql.START, json.loads(str(calls)))
         if text not in _PACKED:
-            return await self._send(_LISTINGS.get(text, text), params)
+            return await self._send(sql.ON_CITUS.get(text, text), params)
         row = await self._unpacked(_PACKED[text], params)
         if text == sql.CLAIM:
             token, at, _ = row
