@@ -259,7 +259,7 @@ def test_no_escape_sequence_gets_through_to_the_terminal(shop: str) -> None:
         (["answer", "contract/lena", "paid", "true"], "waits for"),
         (
             ["delete", "contract/lena"],
-            "not confirmed, and nothing was changed: pass --yes to skip the question\n",
+            "not confirmed, and nothing was changed: pass --yes to skip the prompt\n",
         ),
         (["stats", "--store", "sqlite:///no-such.db"], "no-such.db' does not exist\n"),
         (["stats", "--store", "mysql://shop"], "no store for mysql:// is installed"),

@@ -247,7 +247,7 @@ def test_without_the_codec_reading_says_what_to_do(url):
         (("--app", "vault"), "--app takes module:attribute"),
         (("--app", "vault:missing"), "--app vault:missing cannot be loaded: AttributeError"),
         (("--app", "vault:SECRET"), "is a str: name a codec, a store"),
-        (("--app", "vault:store", "--queue", "other"), "leave out --store, --queue and --option"),
+        (("--app", "vault:store", "--queue", "other"), "omit --store, --queue and --option"),
     ],
 )
 def test_a_wrong_app_is_one_sentence(url, arguments, words):
@@ -262,6 +262,5 @@ def test_a_typed_address_is_not_ignored_for_the_store_of_the_application(url):
         ("list", "--store", "sqlite:///other.db"),
     ):
         assert (
-            "leave out --store"
-            in durable(url, *arguments, "--app", "vault:store", VAULT_URL=url).output
+            "omit --store" in durable(url, *arguments, "--app", "vault:store", VAULT_URL=url).output
         )

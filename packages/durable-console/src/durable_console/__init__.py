@@ -13,7 +13,7 @@ __path__.append(os.path.join(os.path.dirname(__file__), "_compat"))
 
 
 def __getattr__(name: str) -> object:
-    """Loads the pages when they are asked for: the command starts quicker without them."""
+    """Imports the web console lazily, so that the CLI starts faster."""
     if name != "console":
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     from durable_console.web import console

@@ -24,7 +24,7 @@ _GAUGES = {
     "durable.queue.oldest_due": ("s", "How long the oldest of them has waited, by queue"),
     "durable.queue.paused": ("", "1 for a queue that is paused, and otherwise 0"),
     "durable.oldest_due": ("s", "How long a workflow has waited in the worker's own queue"),
-    "durable.loop_lag": ("s", "How late the event loop is"),
+    "durable.loop_lag": ("s", "Event loop lag"),
 }
 
 
@@ -46,7 +46,7 @@ class Instruments:
     """
 
     def __init__(self, meter: Meter) -> None:
-        self.passes = meter.create_counter("durable.passes", description="Passes, by ending")
+        self.passes = meter.create_counter("durable.passes", description="Passes, by outcome")
         self.step_duration = meter.create_histogram(
             "durable.step.duration",
             "s",
@@ -57,7 +57,7 @@ class Instruments:
             "durable.step.errors", description="Attempts of steps that raised"
         )
         self.failures = meter.create_counter(
-            "durable.failures", description="Failed attempts of workflows, by what follows"
+            "durable.failures", description="Failed attempts of workflows, by next action"
         )
         self.lost_claims = meter.create_counter(
             "durable.lost_claims", description="Passes that lost their claim"

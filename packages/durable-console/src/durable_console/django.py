@@ -20,10 +20,10 @@ __all__ = ["console_urls"]
 
 
 def console_urls(*, name: str = "durable", may_write: bool = False) -> list[URLPattern]:
-    """Returns the console's pages, for active staff users only.
+    """Returns the URL patterns of the web console, for active staff users only.
 
     Args:
-        name: What the pages call the store.
+        name: The store's display name.
         may_write: Whether staff may answer, retry, fork, cancel and delete workflows. The audit
             log names the user.
 

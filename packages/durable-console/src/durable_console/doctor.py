@@ -44,9 +44,10 @@ class Diagnosable(Protocol):
     async def diagnose(
         self,
     ) -> Sequence[tuple[Literal["good", "warning", "bad", "unknown"], str]]:
-        """Returns a verdict and a sentence for each check, and writes nothing.
+        """Returns a verdict and a message for each check, and writes nothing.
 
-        What the store may not see is "unknown". The doctor prints a "warning" as a "note".
+        A check for which the store lacks privileges is "unknown". The doctor prints a "warning" as
+        a "note".
         """
         ...
 
@@ -67,7 +68,9 @@ async def examined(store: Store, *, queue: str = "") -> list[Finding]:
     remedy = _REMEDIES.get(described.product, "see the settings in the store's documentation")
     reports = [one for one in await queues.reports_if_any(store) if queue in ("", one.queue)]
     found = [
-        Finding("good", f"{described.product} {described.version} opened, and its schema fits"),
+        Finding(
+            "good", f"{described.product} {described.version} opened, and its schema is compatible"
+        ),
         *await _diagnose(store),
         _check_durability(described.survives_kill, "the crash of its process", remedy),
         _check_durability(described.survives_power_cut, "a power cut", remedy),
@@ -114,7 +117,7 @@ def _check_queues(store: Store, reports: Sequence[queues.QueueReport]) -> Iterat
 
 
 async def _check_latency_and_clock(store: Store) -> list[Finding]:
-    """Checks how quickly the store answers, and how far its clock is from this machine's."""
+    """Checks the store's latency, and the skew between its clock and this machine's."""
     times: list[float] = []
     skews: list[timedelta] = []
     for _ in range(_TRIES):
@@ -135,7 +138,9 @@ def _rate_latency(seconds: float) -> Finding:
 def _rate_skew(skew: timedelta) -> Finding:
     measured = f"its clock is {formatting.length(skew)} from this machine's"
     if skew > _SKEW:
-        return Finding("bad", f"{measured}: sleeps end by the store's clock, so correct it")
+        return Finding(
+            "bad", f"{measured}: timers use the store's clock, so synchronize the clocks"
+        )
     return Finding("good", measured)
 
 

@@ -1,8 +1,7 @@
-"""OpenTelemetry for workflows: spans over all processes that a workflow runs in, metrics, and
-whether a worker makes progress.
+"""OpenTelemetry for workflows: distributed traces, metrics and worker health.
 
-Needs the package opentelemetry-sdk, which the extra `telemetry` installs. Then
-`Worker(durable, observer=Telemetry(durable))`.
+Needs the package opentelemetry-sdk, which the extra `telemetry` installs. Pass the observer to a
+worker: `Worker(store, observer=Telemetry(store))`.
 """
 
 from __future__ import annotations
@@ -50,7 +49,7 @@ _MOST_DUE: Final = 200  # workflows among which the own queue is looked for, wit
 
 
 def link_to(workflow: str) -> trace.SpanContext:
-    """Returns where a workflow's trace begins.
+    """Returns a span context for the root of a workflow's trace.
 
     `span.add_link(link_to(id))` links the request that starts the workflow to it.
     """
@@ -60,7 +59,7 @@ def link_to(workflow: str) -> trace.SpanContext:
 def _root_context(workflow: str, flags: int) -> trace.SpanContext:
     """Returns the first span of a workflow's trace.
 
-    It is made of the id, so all processes agree without adding each other.
+    It is derived from the workflow id, so all processes agree without coordination.
     """
     made = blake2b(workflow.encode(), digest_size=24).digest()
     trace_id, span_id = int.from_bytes(made[:16], "big"), int.from_bytes(made[16:], "big")
@@ -84,7 +83,7 @@ class _Ids(RandomIdGenerator):
 
 @dataclass(slots=True)
 class _Pass:
-    """A pass under way: its span, what to put back when it ends, and the spans of its steps."""
+    """A pass in flight: its span, the context to restore when it ends, and its steps' spans."""
 
     span: trace.Span
     token: Token[Context]
@@ -95,19 +94,19 @@ class _Pass:
 
 @dataclass(frozen=True, slots=True)
 class Health:
-    """Whether a worker makes progress, and a sentence for people."""
+    """Whether a worker makes progress, with a human-readable explanation."""
 
     is_well: bool
     said: str
 
 
 class Telemetry:
-    """An observer for `Worker(observer=…)`. Each worker needs its own.
+    """An OpenTelemetry observer for `Worker(observer=…)`. Each worker needs its own.
 
     All passes of a workflow are in one trace, whichever process runs them. A step has a span on the
-    pass that ran it, and none where it is replayed; spans and logs of its effect belong to it. When
-    the workflow ends, a span for its whole life is added. A worker that was killed cannot end the
-    span of its pass: whoever takes the workflow over adds one that says so.
+    pass that ran it, and none where it is replayed; spans and logs of its step function belong to
+    it. When the workflow ends, a span for its whole duration is added. A worker that was killed
+    cannot end the span of its pass: the worker that takes over adds a span that reports the crash.
     """
 
     def __init__(
@@ -131,10 +130,10 @@ class Telemetry:
         self._oldest_wait = 0.0
 
     def __repr__(self) -> str:
-        return f"<Telemetry: {len(self._passes)} passes under way>"
+        return f"<Telemetry: {len(self._passes)} passes in flight>"
 
     def __call__(self, event: Event) -> None:
-        """Takes an event of the worker."""
+        """Handles a worker event."""
         match event:
             case PassBegan():
                 self._pass_began(event)
@@ -145,7 +144,7 @@ class Telemetry:
             ) is not None:
                 span = self._tracer.start_span(key, trace.set_span_in_context(under_way.span))
                 under_way.steps[key] = span, time.monotonic()
-                # for the step's own task, so nothing has to put it back
+                # for the step's own task, so nothing has to restore it
                 context.attach(trace.set_span_in_context(span))
             case StepRaised(workflow, token, key, error):
                 self._step_ended(workflow, token, key, error)
@@ -207,7 +206,7 @@ class Telemetry:
         under_way = self._passes.get((workflow, token))
         if under_way is None or (begun := under_way.steps.pop(key, None)) is None:
             if under_way is not None and not is_reserved(key):
-                # an answer, or an effect inside the store's transaction
+                # a signal, or a transactional step
                 under_way.span.add_event(f"{key} recorded")
             return
         span, began = begun
@@ -222,7 +221,7 @@ class Telemetry:
     def _labels(self, workflow: str, **more: str) -> Mapping[str, str]:
         return self._metrics.labels(workflow, self._queue) | more
 
-    # A whole life
+    # The span of a whole workflow
 
     def _sampled_root(self, workflow: str) -> trace.SpanContext:
         """Returns the parent of all passes.
@@ -245,10 +244,10 @@ class Telemetry:
             try:
                 await adding
             except Exception as error:
-                # the work goes on, or is done and recorded: only a span is missing
+                # the work continues, or is done and recorded: only a span is missing
                 name = type(error).__name__
                 log.warning(
-                    "%s: a span of its trace is missing, because the store does not answer: %s",
+                    "%s: a span of its trace is missing, because the store is unavailable: %s",
                     workflow,
                     name,
                 )
@@ -258,7 +257,7 @@ class Telemetry:
         task.add_done_callback(self._tasks.discard)
 
     async def _add_workflow_span(self, workflow: str, reason: str = "") -> None:
-        """Adds the span of a workflow's whole life."""
+        """Adds the span of a workflow's whole duration."""
         one = await status(self._store, workflow)
         if one is None or one.first is None:
             return
@@ -288,15 +287,15 @@ class Telemetry:
             start_time=min(last, ended),
         )
         span.set_status(
-            trace.StatusCode.ERROR, "its worker died, or stood still for longer than its lease"
+            trace.StatusCode.ERROR, "its worker crashed, or stalled for longer than its lease"
         )
         span.end(ended)
 
-    # Whether it makes progress
+    # Health
 
     @asynccontextmanager
     async def watching(self, every: timedelta = timedelta(seconds=5)) -> AsyncGenerator[None]:
-        """Updates the gauges and `health` while the block runs, with one probe `every` so often."""
+        """Updates the gauges and `health` at the interval `every`, while the block runs."""
         task = asyncio.create_task(self._watch(every.total_seconds()))
         try:
             yield
@@ -320,7 +319,7 @@ class Telemetry:
                     ]
                     next_count = time.monotonic() + _PROBES_PER_COUNT * every
                 readings += counts
-            except Exception as error:  # the worker notices by itself, and `health` says it
+            except Exception as error:  # the worker notices by itself, and `health` reports it
                 log.debug("the store's gauges cannot be read: %s", type(error).__name__)
             self._metrics.readings[self] = readings
             self._last_probe = time.monotonic()

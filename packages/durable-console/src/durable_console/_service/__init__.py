@@ -1,1 +1,1 @@
-"""What the CLI and the web pages share. It imports neither click nor Starlette."""
+"""What the CLI and the web console share. It imports neither click nor Starlette."""

@@ -78,7 +78,7 @@ class Revealing:
 
 
 def revealing(store: Store, *, is_codec_assumed: bool = False) -> Store:
-    """Returns a store as the commands and the pages use it.
+    """Returns a store as the CLI and the web console use it.
 
     One that it returned before stays as it is.
     """

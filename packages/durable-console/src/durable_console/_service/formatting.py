@@ -1,4 +1,4 @@
-"""Numbers, times and text as a person reads them, on a page and in a terminal."""
+"""Formats numbers, times and text for the web console and the terminal."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ STATES: tuple[State, ...] = (
 )
 """The states, the most urgent first."""
 
-# Characters that cannot be seen, or that turn the direction of the text around them.
+# Invisible characters, and those that change the direction of the text around them.
 INVISIBLE = re.compile(
     "[\x00-\x08\x0b-\x1f\x7f-\x9f\xad\u061c\u200b-\u200f\u2028-\u202e\u2060-\u206f\ud800-\udfff\ufeff\ufff9-\uffff\U000e0000-\U000e0fff]"
 )
@@ -102,7 +102,7 @@ def distance(duration: timedelta) -> str:
 
 
 def relative(moment: datetime, now: datetime) -> str:
-    """Returns a moment as people say it: now, 5 min ago, in 3 h."""
+    """Returns a relative time: now, 5 min ago, in 3 h."""
     away = moment - now
     if abs(away) < timedelta(seconds=1):
         return "now"

@@ -1,4 +1,4 @@
-"""The changes that an operator can make to workflows, for the CLI and the web pages alike."""
+"""The changes that an operator can make to workflows, for the CLI and the web console."""
 
 from __future__ import annotations
 

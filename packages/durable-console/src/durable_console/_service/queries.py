@@ -1,4 +1,4 @@
-"""What the CLI and the web pages read from a store: lists, failures, open questions."""
+"""What the CLI and the web console read from a store: lists, failures, pending signals."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ LATE = timedelta(minutes=1)
 """A workflow that is due for longer than this needs attention: no worker takes it."""
 
 SILENT = timedelta(seconds=90)
-"""A worker that holds nothing and was not heard of for so long is gone."""
+"""A worker that holds nothing and has sent no heartbeat for this long counts as gone."""
 
 STUCK: tuple[State, ...] = ("failed", "retrying", "due", "waiting")
 FAILING: tuple[State, ...] = ("failed", "retrying")
@@ -56,7 +56,7 @@ class Result:
 
 @dataclass(frozen=True, slots=True)
 class Asking:
-    """Workflows that wait for an answer. Unless `are_all`, there may be more."""
+    """Workflows that wait for a signal. Unless `are_all`, there may be more."""
 
     workflows: Sequence[Listed]
     are_all: bool
@@ -89,7 +89,7 @@ def unsupported(store: Store, ability: str, protocol: type) -> Misconfigured:
 
 
 def body_of(workflow: str) -> str:
-    """Returns the part of an id that names the body."""
+    """Returns the part of an id that names the workflow function."""
     return workflow.partition("/")[0]
 
 
@@ -138,7 +138,7 @@ async def all_in(store: Store, state: State, prefix: str = "") -> AsyncIterator[
 
 
 def groups(failures: Sequence[Listed], since: datetime | None = None) -> list[Group]:
-    """Puts together what failed for one reason, at `since` or later, the largest group first.
+    """Groups the failures at `since` or later by cause, the largest group first.
 
     The order within a group stays.
     """
@@ -200,7 +200,7 @@ async def asking(
 
 
 async def has_open_question(store: Store, one: Listed) -> bool:
-    """Whether a workflow waits for an answer.
+    """Whether a workflow waits for a signal.
 
     While a branch runs, the store may still list questions that were answered.
     """
@@ -212,7 +212,7 @@ async def has_open_question(store: Store, one: Listed) -> bool:
 
 
 async def late(store: Store, *, limit: int) -> Sequence[Listed]:
-    """Returns what should have run a while ago, the one that waits longest first."""
+    """Returns the overdue workflows, the longest-waiting first."""
     return await store.due(await store.scheduler.now() - LATE, limit=limit)
 
 

@@ -62,7 +62,7 @@ class WorkflowFilter:
     def __post_init__(self) -> None:
         keys.check_search(self.tags, self.contains)
         if self.queue and self.state == "finished":
-            raise ValueError("a finished workflow belongs to no queue: leave out --queue")
+            raise ValueError("a finished workflow belongs to no queue: omit --queue")
 
     @property
     def is_by_time(self) -> bool:

@@ -77,7 +77,7 @@ class Row:
 
     @property
     def is_default(self) -> bool:
-        """Whether nobody answered in time, and the workflow went on without."""
+        """Whether the wait timed out, so that the workflow resumed with the default."""
         return self.kind == "answer" and self.written is not None and self.written.token is not None
 
 

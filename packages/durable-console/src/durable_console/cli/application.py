@@ -39,7 +39,7 @@ def imported(name: str, option: str, example: str) -> object:
     """
     module, _, attribute = name.strip().partition(":")
     if not module or not attribute:
-        raise ValueError(f"{option} takes module:attribute, such as {example}, and not {name!r}")
+        raise ValueError(f"{option} takes module:attribute, such as {example}, not {name!r}")
     if os.getcwd() not in sys.path:
         sys.path.insert(0, os.getcwd())
     try:

@@ -60,7 +60,7 @@ def _refuse_empty_filters(options: _Selecting) -> None:
         is_typed = context.get_parameter_source(name) is click.core.ParameterSource.COMMANDLINE
         if is_typed and options.get(name) == "":
             flags = " / ".join(option.opts)
-            raise click.UsageError(f"{flags} is empty: give it a value, or leave it out")
+            raise click.UsageError(f"{flags} is empty: give it a value, or omit it")
 
 
 @dataclass(frozen=True, slots=True)

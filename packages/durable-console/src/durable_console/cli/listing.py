@@ -78,7 +78,7 @@ async def list_(
     else:
         page, totals = await selection.page(store, limit), ""
         if selection.queue and selection.state is None:
-            click.echo("finished workflows belong to no queue, and are left out", err=True)
+            click.echo("finished workflows belong to no queue, and are omitted", err=True)
     await _print_page(store, page, as_json=as_json)
     if page.has_more:
         print_note(f"only the first {grouped(limit)} are shown: raise --limit", as_json=as_json)
@@ -94,7 +94,7 @@ async def _find_stuck(store: Store, selection: WorkflowFilter, limit: int) -> tu
         counting = both.create_task(store.counts())
         page = await selection.stuck(store, limit)
     totals = [f"{grouped(counting.result()[state])} {state}" for state in queries.STUCK]
-    return page, f"in all {', '.join(totals)}"
+    return page, f"total: {', '.join(totals)}"
 
 
 async def _print_page(store: Store, page: Page, *, as_json: bool) -> None:
@@ -110,7 +110,7 @@ async def _print_groups(
     store: Store, selection: WorkflowFilter, limit: int, *, as_json: bool
 ) -> None:
     if selection.state not in (None, *queries.FAILING):
-        raise click.UsageError(f"--group is for failures, and not for --state {selection.state}")
+        raise click.UsageError(f"--group is for failures, not for --state {selection.state}")
     found = await selection.groups(store, with_retrying=True)
     if as_json:
         for group in found[:limit]:

@@ -1,4 +1,4 @@
-"""What all commands share: the options that open a store, and errors as one sentence."""
+"""What all commands share: the options that open a store, and one-line error messages."""
 
 from __future__ import annotations
 
@@ -36,10 +36,10 @@ TEXT = click.option("--text", "is_text", is_flag=True, help="Take the value as t
 
 
 class Trouble(click.ClickException):
-    """Something that the person who typed the command can put right: one sentence, no traceback."""
+    """An error that the CLI's user can correct. It is printed as one line, without a traceback."""
 
     def show(self, file: object = None) -> None:
-        """Prints the sentence."""
+        """Prints the message."""
         click.echo(f"durable: {formatting.indented(self.message)}", err=True)
 
 
@@ -121,7 +121,7 @@ def takes_url_as(argument: str) -> Callable[[F], F]:
 def choose_url(address: str | None, url: str | None) -> str | None:
     """Returns the URL of a command that has it as an argument, as an option, or not at all."""
     if address and url and address != url and _is_store_typed():
-        raise click.UsageError("name the store once: as the argument, or with --store")
+        raise click.UsageError("specify the store once: as the argument, or with --store")
     return address or url
 
 
@@ -172,12 +172,12 @@ class ValueCommand(click.Command):
 
 
 def confirm(question: str) -> None:
-    """Asks a question, and ends the command unless the answer is yes."""
+    """Prompts for confirmation, and exits unless the answer is yes."""
     try:
         is_sure = click.confirm(question)
     except click.Abort:  # Ctrl+C, or the input has ended, as under cron
         raise Trouble(
-            "not confirmed, and nothing was changed: pass --yes to skip the question"
+            "not confirmed, and nothing was changed: pass --yes to skip the prompt"
         ) from None
     if not is_sure:
         raise click.Abort
@@ -189,9 +189,9 @@ def use(
     options: Sequence[str],
     command: Callable[[Store], Awaitable[None]],
 ) -> None:
-    """Opens a store for a function, and turns errors into one sentence and an exit code."""
+    """Opens a store for a function, and turns errors into a one-line message and an exit code."""
     app: str | None = click.get_current_context().meta.get(_APP)
-    # it would log every try, and the final error message is enough
+    # it would log every retry, and the final error message is enough
     logging.getLogger("psycopg.pool").setLevel("ERROR")
     try:
         asyncio.run(_run_with_store(url, app, _store_options(queue, options), command))
@@ -204,13 +204,15 @@ def use(
     except (DurableError, ValueError, OSError) as error:
         # the user did not pass that option
         raise Trouble(str(error).partition(", and create=False")[0]) from None
-    except Exception as error:  # the driver's own: a server that is away, a password that is wrong
+    except Exception as error:  # a driver error: an unavailable server, a wrong password
         if os.environ.get("DURABLE_DEBUG"):
             raise
         first = error
         while isinstance(first, ExceptionGroup):
             first = cast("Exception", first.exceptions[0])
-        raise Trouble(f"{type(first).__name__}: {first} (DURABLE_DEBUG=1 shows where)") from None
+        raise Trouble(
+            f"{type(first).__name__}: {first} (DURABLE_DEBUG=1 shows the traceback)"
+        ) from None
 
 
 def _store_options(queue: str | None, own: Sequence[str]) -> dict[str, object]:
@@ -269,8 +271,8 @@ async def _choose_store(
     url_before_command = click.get_current_context().find_root().params.get("url")
     if options or url_before_command or (url and url != os.environ.get("DURABLE_URL")):
         raise Trouble(
-            f"--app {app} is a store with its own address and options: leave out --store, --queue "
-            "and --option"
+            f"--app {app} is a store with its own address and options: omit --store, --queue and "
+            "--option"
         )
     if isinstance(loaded, AbstractAsyncContextManager):
         return cast("AbstractAsyncContextManager[object]", loaded)  # what it gives is checked
@@ -280,7 +282,7 @@ async def _choose_store(
 def _open_url(url: str | None, options: Mapping[str, object]) -> AbstractAsyncContextManager[Store]:
     """Returns the store at a URL. By default, a command creates no file and no schema."""
     if not url:
-        raise Trouble("no store is named: pass --store sqlite:///shop.db, or set DURABLE_URL")
+        raise Trouble("no store is specified: pass --store sqlite:///shop.db, or set DURABLE_URL")
     url = urls.normalize(url)
     defaults: dict[str, object] = {} if url.startswith(("redis", "unix:")) else {"create": False}
     return open_store(url, **{**defaults, **options})

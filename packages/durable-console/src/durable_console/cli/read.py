@@ -160,7 +160,7 @@ async def stats(store: Store, as_json: bool) -> None:
 async def _format_stats(store: Store) -> str:
     counts = await queues.counts(store, chosen_queue())
     if chosen_queue():
-        note = "throughput and workers are not kept by queue: leave out --queue"
+        note = "throughput and workers are not kept by queue: omit --queue"
         return f"{tables.state_counts(counts)}\n\n{note}"
     now = await store.scheduler.now()
     ended = await store.ended(now - timedelta(hours=1))

@@ -52,8 +52,8 @@ async def replay(
     """Check new code against the workflows in flight, without running a step.
 
     MODULE:ATTRIBUTE is a workflow function, or the dict of functions that the worker gets. PREFIX
-    is the id of one workflow, or the beginning of several. The exit status is 1 if the code does
-    not fit a history.
+    is the id of one workflow, or the beginning of several. The exit status is 1 if the code is
+    incompatible with a history.
 
     `durable replay shop.workflows:order`
     """

@@ -89,7 +89,9 @@ async def trigger(store: Store, name: str) -> None:
 @schedule.command()
 @click.argument("name")
 @click.option("--since", required=True, metavar="TIME", help="The start of the period: 7d.")
-@click.option("--until", default="now", show_default=True, metavar="TIME", help="Its end.")
+@click.option(
+    "--until", default="now", show_default=True, metavar="TIME", help="The end of the period."
+)
 @YES
 @with_store
 async def backfill(store: Store, name: str, since: str, until: str, yes: bool) -> None:

@@ -1,4 +1,4 @@
-"""`durable console`: serves the pages to this machine or, with a token, to others."""
+"""`durable console`: serves the web console to this machine or, with a token, to others."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _LOCAL = ("127.0.0.1", "localhost", "::1")
     "--host",
     default="127.0.0.1",
     show_default=True,
-    help="Other hosts than this machine need the printed token.",
+    help="An address other than loopback requires the printed token.",
 )
 @click.option("--port", default=8090, show_default=True, help="0 chooses a free port.")
 @click.option("--open", "opens", is_flag=True, help="Open it in the browser.")
@@ -95,5 +95,5 @@ def _listen(host: str, port: int) -> socket.socket:
         return socket.create_server((host, port), family=family)
     except OSError as error:
         raise OSError(
-            f"cannot listen on {host}, port {port}: {error.strerror}. --port 0 takes a free one"
+            f"cannot listen on {host}, port {port}: {error.strerror}. --port 0 picks a free one"
         ) from None

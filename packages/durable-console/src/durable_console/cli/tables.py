@@ -203,7 +203,7 @@ def _summary(one: Listed, timeline: Timeline, now: datetime) -> list[str]:
 
 
 def _question(workflow: str, key: str, history: Mapping[str, Written]) -> list[str]:
-    """Returns what is asked, in full, and how to answer: an answer cannot be taken back."""
+    """Returns the full question and how to answer it, because an answer is final."""
     question = queries.asked(history, key)
     command = f"durable answer {one_line(shlex.join((workflow, key)))}"
     if question.kind == "approval":
@@ -345,7 +345,7 @@ def _rate(name: str, minutes: int, ended: Sequence[Minute], now: datetime) -> st
     finished = sum(one.finished for one in within)
     failed = sum(one.failed for one in within)
     return (
-        f"{name}: {finished / minutes:.1f} finished per minute, {grouped(finished)} in all; "
+        f"{name}: {finished / minutes:.1f} finished per minute, {grouped(finished)} in total; "
         f"{grouped(failed)} failed"
     )
 

@@ -20,7 +20,7 @@ _UNFINISHED = "unfinished: a store without a catalog does not say whether it run
 
 
 async def show_from_history(store: Store, workflow: str, *, values: bool, as_json: bool) -> None:
-    """Prints what the records and the scheduler tell. Raises: `Trouble` for an unknown id."""
+    """Prints what the records and the scheduler show. Raises: `Trouble` for an unknown id."""
     history = await read_history(store, workflow)
     reason = None if keys.OUTCOME in history else await store.scheduler.given_up(workflow)
     if not history and reason is None:

@@ -18,7 +18,7 @@ from durable_flow.inputs import parse_answer, parse_duration, parse_time
 @click.argument("workflow")
 @click.argument("value", metavar="[INPUT]", required=False)
 @TEXT
-@click.option("--delay", metavar="DURATION", help="Wait this long before it begins: 10min, 1h30m.")
+@click.option("--delay", metavar="DURATION", help="Wait this long before it starts: 10min, 1h30m.")
 @click.option("--deadline", metavar="TIME", help="Cancel it at this time: 2h, 18:00, tomorrow.")
 @click.option("--tag", "tags", metavar="NAME=VALUE", multiple=True, help="Tag it. Repeatable.")
 @with_store

@@ -1,4 +1,4 @@
-"""The pages as an ASGI application, over any store with a catalog."""
+"""The web console as an ASGI application, over any store with a catalog."""
 
 from __future__ import annotations
 
@@ -98,7 +98,7 @@ class Site:
     def _with_error_page(
         self, view: Callable[[Request], Awaitable[Response]]
     ) -> Callable[[Request], Awaitable[Response]]:
-        """Wraps a view so that what goes wrong is a page with a sentence."""
+        """Wraps a view so that an exception renders an error page."""
 
         async def answer(request: Request) -> Response:
             try:
@@ -126,7 +126,7 @@ class Site:
         counts: Mapping[State, int] | None = None,
         **variables: object,
     ) -> Response:
-        """Answers with a page, or with 304 where nothing on it has changed but the time."""
+        """Responds with a page, or with 304 where nothing on it has changed but the time."""
         now = await self._store.scheduler.now()
         counts = counts or await self._store.counts()
         html = self._templates.get_template(f"{view}.html").render(
@@ -140,7 +140,7 @@ class Site:
         return Response(html, headers=headers, media_type="text/html")
 
     async def _overview(self, request: Request) -> Response:
-        """Whether anything needs attention, and what is going on."""
+        """Whether anything needs attention, and the current activity."""
         store = self._store
         now = await store.scheduler.now()
         began = now.replace(second=0, microsecond=0) - timedelta(minutes=59)
@@ -338,12 +338,12 @@ def console(
 
     Args:
         store: An open store with a catalog.
-        name: What the pages call the store.
+        name: The store's display name.
         product: The database and its version, as the pages show it.
         may_write: Whether users may change workflows, schedules and queues.
-        hosts: The host names that it answers to, without a port. An empty set allows any, for
+        hosts: The host names that it accepts, without a port. An empty set allows any, for
             an application that checks them itself.
-        token: If given, only a browser that was opened with `?token=…` gets in.
+        token: If given, only a browser that was opened with `?token=…` has access.
 
     Returns:
         The ASGI application.

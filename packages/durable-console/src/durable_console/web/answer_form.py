@@ -36,7 +36,7 @@ async def answer_from_fields(
     submitted = {name.removeprefix(PREFIX) for name in form if name.startswith(PREFIX)}
     if submitted != {field.name for field in fields}:
         raise ValueError(
-            f"{workflow} does not wait for these fields under {key!r}: load its page again"
+            f"{workflow} does not wait for these fields under {key!r}: reload its page"
         )
     answer: dict[str, object] = {}
     for field in fields:

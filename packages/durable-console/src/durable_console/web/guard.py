@@ -29,7 +29,7 @@ _COOKIE = "durable-console"
 
 
 class Guard:
-    """Lets a request through, or refuses it.
+    """ASGI middleware that passes a request on, or refuses it.
 
     The host name is checked because another site can point its own name at this machine (DNS
     rebinding). A browser would then treat the console as a part of that site.
@@ -38,15 +38,15 @@ class Guard:
     def __init__(self, inner: ASGIApp, hosts: frozenset[str], token: str | None) -> None:
         if token is not None and not token.strip():
             raise ValueError(
-                "the console's token is empty, and would let anybody in: pass a secret, or None if "
-                "the application checks access itself"
+                "the console's token is empty, and would allow anyone access: pass a secret, or "
+                "None if the application checks access itself"
             )
         self._inner = inner
         self._hosts = hosts
         self._token = token
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Answers the request, or refuses it."""
+        """Passes the request on, or refuses it."""
         if scope["type"] == "http" and (refused := self._intercept(Request(scope))) is not None:
             await refused(scope, receive, send)
         else:
@@ -58,10 +58,10 @@ class Guard:
         if self._hosts and name not in self._hosts:
             shown = formatting.shortened(name, 80)
             return _refusal(
-                f"This console does not answer to the name {shown!r}. See `hosts`.", 421
+                f"This console does not accept the host name {shown!r}. See `hosts`.", 421
             )
         if request.method not in ("GET", "HEAD") and _is_cross_site(request, host):
-            return _refusal("This came from another site.", 403)
+            return _refusal("Cross-site requests are refused.", 403)
         if self._token is None or _matches_token(request.cookies.get(_COOKIE), self._token):
             return None
         if _matches_token(request.query_params.get("token"), self._token):

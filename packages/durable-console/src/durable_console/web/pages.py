@@ -1,4 +1,4 @@
-"""Turns what the store says into pages.
+"""Renders the store's data as HTML.
 
 Text that comes from a store is escaped by the templates, and made visible here.
 """
@@ -49,7 +49,7 @@ def plain(text: object) -> str:
 
 
 def environment() -> Environment:
-    """Returns the templates with the words that they use."""
+    """Returns the Jinja environment, with the filters that the templates use."""
     found = Environment(
         loader=PackageLoader("durable_console"),
         autoescape=True,
@@ -88,7 +88,7 @@ def environment() -> Environment:
 
 @dataclass(frozen=True, slots=True)
 class Bar:
-    """One bar of the last hour, in percent of the picture."""
+    """One bar of the last hour, in percent of the chart."""
 
     x: float
     y: float
@@ -98,7 +98,7 @@ class Bar:
 
 @dataclass(frozen=True, slots=True)
 class Hour:
-    """How many workflows ended during the last hour, and the picture of it."""
+    """How many workflows ended during the last hour, and the bars of its chart."""
 
     began: datetime
     finished: int
@@ -126,7 +126,7 @@ def hour(minutes: Sequence[Minute], began: datetime) -> Hour:
 
 @dataclass(frozen=True, slots=True)
 class Alike:
-    """Steps whose names differ in numbers only, as one row."""
+    """Steps whose names differ only in numbers, grouped into one row."""
 
     name: str
     rows: Sequence[Row]
