@@ -1,11 +1,15 @@
 """The manual's generated pages, menu, API reference and install lines agree with the code."""
 
+import inspect
 import re
 import tomllib
 from pathlib import Path
 
+import pytest
+
 import durable_core
 from conformance.repository import settings_reference
+from durable_core.contract import Checkpointer, Scheduler
 
 ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
@@ -31,6 +35,21 @@ def test_every_name_of_core_is_in_the_reference():
         if not included & {f"durable_core.{name}", f"{module}.{name}", module}:
             missing.append(name)
     assert missing == ["Outcome"]  # a union of the three results of `resume`, which are there
+
+
+def parameters(method):
+    return [(one.name, one.kind) for one in inspect.signature(method).parameters.values()]
+
+
+@pytest.mark.parametrize("protocol", [Checkpointer, Scheduler])
+def test_the_starter_store_has_every_method_and_parameter(protocol):
+    page = (DOCS / "how-to" / "hold-a-store-to-the-contract.md").read_text()
+    defined = {}
+    exec(re.search(r"^```python\n(.*?)^```", page, re.DOTALL | re.MULTILINE)[1], defined)
+    starter = defined[f"Dict{protocol.__name__}"]
+    for name, method in inspect.getmembers(protocol, inspect.isfunction):
+        if not name.startswith("_"):
+            assert parameters(getattr(starter, name)) == parameters(method), name
 
 
 def needs(package):

@@ -54,7 +54,7 @@ def python(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def counts(text: str) -> Counter[str]:
-    """Give how many tests came to what, by pytest's last line, or by a line of the page."""
+    """Return the number of tests with each outcome, from pytest's last line."""
     line = re.findall(r"^=*\s*(\d+ \w+(?:, \d+ \w+)*) in ", text, re.MULTILINE)[-1]
     return Counter({word: int(count) for count, word in re.findall(r"(\d+) (\w+)", line)})
 
@@ -64,19 +64,15 @@ def blocks(language: str) -> list[str]:
     return re.findall(rf"^```{language}\n(.*?)^```$", HOW_TO.read_text(), re.MULTILINE | re.DOTALL)
 
 
-def test_the_first_list_is_as_the_page_shows_it(python: Path, tmp_path: Path) -> None:
-    """From an empty folder: its files, and the counts that it names, but for a few that a busy
-    machine moves.
-    """
+def test_the_starter_store_fails_as_the_page_shows(python: Path, tmp_path: Path) -> None:
+    """From an empty folder, it passes some tests, and fails one with the message on the page."""
     store, tests, *_ = blocks("python")
     (tmp_path / "my_store.py").write_text(store)
     (tmp_path / "test_my_store.py").write_text(tests)
-    done = ran(python, "-m", "pytest", "-q", within=tmp_path)
+    done = ran(python, "-m", "pytest", "-q", "-k", "CKP_RECORD or CKP_LOAD", within=tmp_path)
     assert done.returncode == 1, done.stdout + done.stderr
-    shown, seen = counts("".join(blocks("text"))), counts(done.stdout)
-    assert shown.keys() == seen.keys(), done.stdout
-    assert all(abs(shown[word] - seen[word]) <= 3 for word in shown), (shown, seen)
-    failure = next(block for block in blocks("text") if block.startswith("CKP-"))
+    assert counts(done.stdout).keys() == {"failed", "passed", "skipped", "deselected"}, done.stdout
+    (failure,) = blocks("text")
     assert failure in done.stdout
 
 

@@ -321,15 +321,14 @@ async def test_an_order_and_its_workflow_are_one_commit(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    page = Page("fastapi")
+    page = Page("transactions")
     place_order = cast("Callable[[Store, str], Awaitable[None]]", page["place_order"])
     async with serve("sqlite:///shop.db", page.workflow("order")) as store:
-        with closing(sqlite3.connect("shop.db")) as file:
+        with closing(sqlite3.connect("shop.db", isolation_level=None)) as file:
             file.execute("CREATE TABLE orders (number INTEGER PRIMARY KEY, customer TEXT UNIQUE)")
+            file.execute("CREATE TABLE stock AS SELECT 'piano' AS item, 3 AS free")
         await place_order(store, "ada")
-        assert await result(store, "order/1", str, wait=timedelta(seconds=30)) == Finished(
-            "receipt for ada"
-        )
+        assert await result(store, "order/1", int, wait=timedelta(seconds=30)) == Finished(2)
         with pytest.raises(sqlite3.IntegrityError):
             await place_order(store, "ada")
         assert len(await store.workflows()) == 1
@@ -348,7 +347,7 @@ def test_requests_start_workflows(
     with TestClient(app) as client:
         for _ in range(2):
             assert client.post("/orders/42", params={"customer": "ada"}).status_code == 202
-        last = "under way" if "without" in lifespan else "receipt for ada"
+        last = "in flight" if "without" in lifespan else "receipt for ada"
         while client.get("/orders/42").json() != last:
             time.sleep(0.01)
 
