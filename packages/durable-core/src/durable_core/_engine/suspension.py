@@ -467,6 +467,8 @@ class Calls:
         self._next_check = None
         if not self._can_be_idle():
             return  # the check runs again when a call waits or ends
+        if self.suspended and not self.has_returned and self.body is not None and self.body.done():
+            return  # `close` follows, and a search for branches would go through all tasks
         if turns:
             self._next_check = self._loop.call_soon(self._check_idle, before, turns - 1)
             return
