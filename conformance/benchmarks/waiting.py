@@ -12,6 +12,7 @@ import resource
 import statistics
 import sys
 import time
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 import psycopg
@@ -19,10 +20,11 @@ import redis
 
 import durable_core
 from conformance.benchmarks.datastores import KINDS, datastore
-from durable_core import Run, Worker, answer, start_many
+from durable_core import Run, Store, Worker, answer, start_many
 
 _BATCH = 10_000
 _ANSWERS = 200
+_FILLING = 200  # passes at a time while the store is filled: more of them share a commit
 
 
 def stored_bytes(url: str) -> int:
@@ -45,6 +47,24 @@ def peak_memory() -> int:
     return peak if sys.platform == "darwin" else peak * 1024
 
 
+async def fill(store: Store, order: Callable[[Run], Awaitable[None]], count: int) -> None:
+    """Starts workflows, and runs each up to its wait. The progress goes to standard error."""
+    worker = Worker(store, limit=_FILLING)
+    for first in range(0, count, _BATCH):
+        began = time.perf_counter()
+        cpu_before = time.process_time()
+        numbers = range(first, min(first + _BATCH, count))
+        await start_many(store, {f"order/{number}": number for number in numbers})
+        await worker.settle(order)
+        seconds = time.perf_counter() - began
+        cpu = time.process_time() - cpu_before
+        print(
+            f"{numbers.stop:>9,}: {seconds:.1f} s, {cpu:.1f} s of CPU, "
+            f"{peak_memory() / 1e6:,.0f} MB",
+            file=sys.stderr,
+        )
+
+
 async def measure(url: str, count: int) -> None:
     shipped = asyncio.Queue[float]()
 
@@ -56,15 +76,11 @@ async def measure(url: str, count: int) -> None:
         await run.step("ship", ship)
 
     async with durable_core.open(url) as store:
-        worker = Worker(store)
-        for first in range(0, count, _BATCH):
-            numbers = range(first, min(first + _BATCH, count))
-            await start_many(store, {f"order/{number}": number for number in numbers})
-            await worker.settle(order)
+        await fill(store, order, count)
         print(f"waiting: {(await store.counts())['waiting']:,}")
         print(f"size of the store: {stored_bytes(url) / 1e6:,.0f} MB")
         took = list[float]()
-        async with worker.running(order):
+        async with Worker(store).running(order):
             for number in random.Random(0).sample(range(count), min(_ANSWERS, count)):
                 await asyncio.sleep(0.02)
                 began = time.perf_counter()
