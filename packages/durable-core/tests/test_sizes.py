@@ -57,7 +57,9 @@ async def test_a_value_past_the_limit_is_refused_with_both_numbers(tmp_path):
     url = f"sqlite:///{tmp_path}/{os.getpid()}.db"  # a mutant has a process of its own
     async with durable_core.open(url, limits=SizeLimits(value=1_000)) as store:
         await start(store, "w/1", "x" * 998)
-        with pytest.raises(TooLarge, match=r"'input' of workflow 'w/2'.*1,002.*1,000.*its name"):
+        with pytest.raises(
+            TooLarge, match=r"'input' of workflow 'w/2'.*1,002.*1,000.*a reference to it"
+        ):
             await start(store, "w/2", "é" * 500)
         assert await store.checkpointer.load("w/2") == {}
         set_limits(store, SizeLimits(value=10))

@@ -101,13 +101,13 @@ async def test_a_change_waits_for_a_backlog_longer_than_a_round():
             "last",
             ["03 08:00"],
             "skipped 2 runs, due from 2026-06-01T08:00:00+00:00 to 2026-06-02T08:00:00+00:00: no "
-            "worker came",
+            "worker was available",
         ),
         (
             "none",
             [],
             "skipped 3 runs, due from 2026-06-01T08:00:00+00:00 to 2026-06-03T08:00:00+00:00: no "
-            "worker came",
+            "worker was available",
         ),
     ],
 )

@@ -1,6 +1,6 @@
-"""All that tests need: test your workflows, test your store, start real servers.
+"""The test kit: crash-test your workflows, check your store, start real servers.
 
-    # durable_conformance.testing: dies after every record, and begins again
+    # durable_conformance.testing: crashes after every record, and resumes
     await crash_everywhere(body)
 
     # a test for every clause of the contract; `harness` says how to open your store
@@ -9,7 +9,7 @@
     # durable_conformance.servers: real ones, which can be killed
     with servers.postgres() as server: ...
 
-What is here is loaded when it is asked for: the pytest plugin imports this package in every
+These names are imported lazily: the pytest plugin imports this package in every
 session, and needs none of it.
 """
 

@@ -1,4 +1,4 @@
-"""`python -m durable_conformance MODULE:HARNESS …`: hold stores to the contract, without pytest."""
+"""`python -m durable_conformance MODULE:HARNESS …`: runs the conformance suite without pytest."""
 
 from __future__ import annotations
 
@@ -14,15 +14,14 @@ from durable_conformance._runner.run import check, chosen
 from durable_conformance._support.subprocess_main import found
 
 _EPILOG = (
-    "exit codes: 0 each clause is held, a gap with a reason, or not applicable; "
-    "1 one is broken, or a declared gap is closed; "
-    "2 the stores could not be run; "
-    "3 none is broken, and one is not covered and no gap says why"
+    "exit codes: 0 every clause is held, a declared gap, or not applicable; 1 a clause is "
+    "broken, or a declared gap is closed; 2 the stores could not be run; 3 none is broken, but a "
+    "clause is not covered and no gap is declared for it"
 )
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run, write the reports, and give the exit code."""
+    """Runs the suite, writes the reports, and returns the exit code."""
     asked = _parser().parse_args(arguments)
     sys.path.insert(0, os.getcwd())
     if asked.list:
@@ -80,14 +79,18 @@ def _parser() -> argparse.ArgumentParser:
     )
     parser.add_argument("harness", nargs="*", help="MODULE:CLASS or path/of/a/file.py:CLASS")
     parser.add_argument(
-        "--gaps", type=Path, help="a TOML file of what the stores are known not to keep, and why"
+        "--gaps", type=Path, help="a TOML file of the stores' known gaps, each with a reason"
     )
     parser.add_argument(
-        "--only", default="", help="only the tests whose names, or clauses' ids, contain this"
+        "--only", default="", help="run only the tests whose name or clause id contains this text"
     )
-    parser.add_argument("--seed", help="what chance begins with; a failure prints it")
-    parser.add_argument("--long", action="store_true", help="take the time of a night")
-    parser.add_argument("--list", action="store_true", help="list the tests and what each asks for")
+    parser.add_argument("--seed", help="the random seed; a failure prints it")
+    parser.add_argument(
+        "--long", action="store_true", help="run the long (nightly) version of the tests"
+    )
+    parser.add_argument(
+        "--list", action="store_true", help="list the tests and what each one checks"
+    )
     parser.add_argument("--junit", type=Path, help="write the report as JUnit XML")
     parser.add_argument("--markdown", type=Path, help="write the report as a Markdown table")
     parser.add_argument("--json", type=Path, help=argparse.SUPPRESS)  # deprecated

@@ -35,7 +35,7 @@ ENGINE = (*_modules_of_core(), "durable_conformance.testing")
 
 @dataclass(frozen=True, slots=True)
 class Clause:
-    """One obligation: its id, its words, and the module and object that state it."""
+    """One obligation: its id, its text, and the module and object that state it."""
 
     id: str
     text: str
@@ -43,7 +43,7 @@ class Clause:
 
     @property
     def by_engine(self) -> bool:
-        """Whether the engine owes it, so that no store can break it."""
+        """Whether it binds the engine, so that no store can break it."""
         return self.id.startswith("RUN-")
 
 

@@ -16,7 +16,7 @@ _LONGEST_TIMER = 3_600.0  # some event loops count a timer in 32 bits of millise
 
 
 class Clock(Protocol):
-    """What a store in memory lives by."""
+    """The clock of a memory store."""
 
     def now(self) -> datetime:
         """Returns the time, UTC; it goes back only when a test sets a `ManualClock` back."""
@@ -111,11 +111,11 @@ class ManualClock:
         return (self._now - self._start + self._set_back).total_seconds()
 
     def advance(self, duration: timedelta, /) -> None:
-        """Lets more than zero time pass, and wakes what sleeps on this clock.
+        """Advances the clock by a positive duration, and wakes what sleeps on this clock.
 
-        Raises: `ValueError` for zero and less, and for more than a thousand years.
+        Raises: `ValueError` for zero or less, and for more than a thousand years.
         """
-        check_duration(duration, "what a clock is advanced by")
+        check_duration(duration, "the duration to advance a clock by")
         with self._lock:
             self._now = later(self._now, duration)
             subscribers = tuple(self._subscribers.values())
@@ -125,9 +125,9 @@ class ManualClock:
     def set_back(self, duration: timedelta, /) -> None:
         """Sets the clock back, as an administrator might; `monotonic` does not go back with it.
 
-        Raises: `ValueError` for zero and less, and for more than a thousand years.
+        Raises: `ValueError` for zero or less, and for more than a thousand years.
         """
-        check_duration(duration, "what a clock is set back by")
+        check_duration(duration, "the duration to set a clock back by")
         with self._lock:
             self._now -= duration
             self._set_back += duration

@@ -1,4 +1,4 @@
-"""What a store's author writes: how to open the store, and what else the kit may do to it."""
+"""The harness that a store's author writes: how to open the store, and how to inject faults."""
 
 from __future__ import annotations
 
@@ -45,12 +45,12 @@ Hook: TypeAlias = Literal[
 class Opening:
     """One datastore, and how a case wants it opened. Use what your store can use of it.
 
-    `folder` is empty when the case begins and nobody else's; `name` is unique to the case (a
+    `folder` is empty when the case begins and private to it; `name` is unique to the case (a
     letter, then letters and digits, at most 24), for stores that keep several datastores in
-    one server: a schema, a database, a prefix. `address` is what `Harness.start` gave. `queue`
+    one server: a schema, a database, a prefix. `address` is what `Harness.start` returned. `queue`
     names the queue and `lease` is the scheduler's. `codec` comes only to a harness that offers
     "codec", `retention` (how long a finished or discarded workflow is kept) to one that offers
-    "retention", and `clock` to one that offers "clock", but for cases that need real time.
+    "retention", and `clock` to one that offers "clock", except in cases that need real time.
     """
 
     folder: Path
@@ -66,14 +66,14 @@ class Opening:
 class Effects(Generic[E]):
     """Effects that count in the datastore, so that a case can see how often one was applied.
 
-    A method gives `None` where the store has no such effect; `add`, `fail` and `applied` must be
+    A method returns `None` where the store has no such effect; `add`, `fail` and `applied` must be
     written.
     """
 
     def add(self, counter: str, gives: object, /) -> E | None:
-        """Adds one to the counter, and gives a value: the record.
+        """Adds one to the counter, and returns a value: the record.
 
-        `None` where an effect cannot give such a value.
+        `None` where an effect cannot return such a value.
         """
         raise NotImplementedError
 
@@ -86,11 +86,11 @@ class Effects(Generic[E]):
         raise NotImplementedError
 
     def commit(self, counter: str, /) -> E | None:
-        """Adds one, and tries to commit the transaction that the effect was handed."""
+        """Adds one, and tries to commit the transaction that the effect was given."""
         return None
 
     def swallow(self, counter: str, /) -> E | None:
-        """Adds one, makes the database refuse a statement, and hide its error."""
+        """Adds one, makes the database refuse a statement, and swallows the error."""
         return None
 
     def meanwhile(self, counter: str, call: Callable[[], Awaitable[object]], /) -> E | None:
@@ -110,11 +110,11 @@ class Wire(Protocol):
 
     @property
     def stores(self) -> object:
-        """What `Harness.open` would give."""
+        """What `Harness.open` would yield."""
         ...
 
     def lose_reply(self) -> None:
-        """Lets the next request be carried out, and its reply reach nobody."""
+        """Lets the next request execute, and drops its reply."""
         ...
 
     @property
@@ -165,7 +165,7 @@ class BlockingApplication(Protocol):
 
 
 class Meter(Protocol):
-    """What a store has done since the meter was read first."""
+    """What a store has done since the meter was first read."""
 
     @property
     def asked(self) -> int:
@@ -188,8 +188,8 @@ class AnyHarness:
 
     offers: ClassVar[frozenset[Hook]] = frozenset()
     """clock: `open` takes the store's time from `at.clock`. codec: it uses `at.codec`. queues: it
-    uses `at.queue`. restart: the datastore survives that everybody closes it. retention: it lets
-    finished and discarded workflows go after `at.retention`. processes: another process on this
+    uses `at.queue`. restart: the datastore persists after all clients close it. retention: it
+    purges finished and discarded workflows after `at.retention`. processes: another process on this
     machine can open it. skew: its clock is not that of its clients' machines. streams, places: its
     checkpointer has the methods of `Streams` or `Places`. The others are methods below.
     """
@@ -206,12 +206,11 @@ class AnyHarness:
     """
 
     window: ClassVar[timedelta] = timedelta(milliseconds=300)
-    """A liveness window that the store can tell from nothing on a busy machine; for stores without
-    a clock to move.
+    """The shortest lease that is reliable on a busy machine, if the clock cannot be moved.
     """
 
     patience: ClassVar[timedelta] = timedelta(seconds=30)
-    """How long a case may take before it counts as stuck, and may keep the event loop from turning;
+    """How long a case may take before it counts as stuck, and may block the event loop;
     a call that has nothing to wait for may take a sixth of it.
     """
 
@@ -237,7 +236,7 @@ class AnyHarness:
         raise NotImplementedError
 
     async def restart(self, at: Opening, /) -> None:
-        """Restarts the server in good order, everybody having closed.
+        """Restarts the server gracefully, after all clients have closed.
 
         Nothing to do where there is none. Offered as "restart".
         """
@@ -282,7 +281,7 @@ class AnyHarness:
     def stall(self, at: Opening, /) -> AbstractAsyncContextManager[timedelta]:
         """Stalls the store during a block: freezes its server, or holds a lock that it needs.
 
-        Gives the time within which the store, as `open` sets it up, promises that every call ends.
+        Yields the time within which the store, as `open` sets it up, promises that every call ends.
         Offered as "stall".
         """
         raise NotImplementedError
@@ -307,11 +306,11 @@ class AnyHarness:
 class Harness(AnyHarness, Generic[E]):
     """What the kit knows about a store.
 
-    It is made without arguments, and only `open` must be written.
+    It is instantiated without arguments, and only `open` must be written.
 
-    Everything beyond is offered by naming it in `offers`; a case that needs what is not offered is
-    reported as not covered, never as passed. A child process makes the harness again, by the name
-    that `importable` gives.
+    Everything else is offered by naming it in `offers`; a case that needs what is not offered is
+    reported as not covered, never as passed. A child process recreates the harness, by the name
+    that `importable` returns.
     """
 
     def open(self, at: Opening, /) -> AbstractAsyncContextManager[Durable[E]]:

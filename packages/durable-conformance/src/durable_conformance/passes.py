@@ -22,7 +22,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, eq=False, repr=False)
 class Waiting(Blocked):
-    """The workflow waits for somebody else, without a deadline.
+    """The workflow waits for a signal or a message, without a deadline.
 
     It equals the `durable_core.Blocked` with the same keys.
     """
@@ -51,10 +51,10 @@ async def resume(
 ) -> Outcome[T]:
     """Advances a workflow by one pass, and returns how it ended, as a `Worker` would see it.
 
-    It is `durable_core.resume`, with the same arguments. But a body that hides a suspension waits
-    like any other, and `Again` is returned as the value of `Completed`.
+    It is `durable_core.resume`, with the same arguments. But a workflow that swallows a suspension
+    waits like any other, and `Again` is returned as the value of `Completed`.
 
-    Raises: `Fenced`, `NotEncodable` for the body's value, and whatever the body raises.
+    Raises: `Fenced`, `NotEncodable` for the workflow's result, and whatever the workflow raises.
     """
     outcome = await execution.resume(
         checkpointer,

@@ -1,4 +1,4 @@
-"""The pytest plugin: what the conformance tests of a session came to, a line for each store.
+"""The pytest plugin: summarizes the conformance tests of a session, one line for each store.
 
 It imports nothing of the kit.
 """
@@ -34,7 +34,7 @@ class Tally:
         self._causes: defaultdict[str, Counter[str]] = defaultdict(Counter)
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        """Notes what one test came to."""
+        """Notes the verdict of one test."""
         properties = {name: str(value) for name, value in report.user_properties}
         if report.when == "call" and {"clause", "store", "verdict"} <= properties.keys():
             self._verdicts[properties["store"]][properties["clause"]].add(properties["verdict"])
@@ -42,7 +42,7 @@ class Tally:
                 self._causes[properties["store"]][properties.get("seen", "")] += 1
 
     def pytest_terminal_summary(self, terminalreporter: Terminal) -> None:
-        """Says for each store how many clauses are held."""
+        """Reports for each store how many clauses are held."""
         if not self._verdicts:
             return
         terminalreporter.section("conformance")
@@ -67,21 +67,21 @@ class Tally:
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """Offers the long run and the seed."""
+    """Adds the options for the long run and the seed."""
     group = parser.getgroup("durable-conformance")
     group.addoption(
         "--durable-long",
         action="store_true",
-        help="let the conformance tests take the time of a night",
+        help="run the long (nightly) version of the conformance tests",
     )
     group.addoption(
         "--durable-seed",
-        help="what chance begins with in the conformance tests; a failure prints it",
+        help="the random seed of the conformance tests; a failure prints it",
     )
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Hands the options on, by the environment, which child processes share."""
+    """Exports the options as environment variables, for child processes."""
     if config.getoption("--durable-long"):
         os.environ["DURABLE_CONFORMANCE_LONG"] = "1"
     seed = config.getoption("--durable-seed")

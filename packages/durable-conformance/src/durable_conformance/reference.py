@@ -9,7 +9,7 @@ can also follow the choices of a store that it is compared with. Nothing here aw
 or changes its argument. Arguments are taken to be valid, see `durable_core.keys`.
 
 A wakeup is due by time alone. Where the claim of its workflow is live, `begin` leaves it as it is:
-so it comes back with its counts unchanged when the claim is released or lapses. [DUR-BEGIN]
+so it comes back with its counts unchanged when the claim is released or expires. [DUR-BEGIN]
 """
 
 from __future__ import annotations
@@ -78,7 +78,7 @@ class Unasked:
 
 @dataclass(frozen=True, slots=True)
 class Claim:
-    """The grant of a pass: it lapses at the earlier of `seen + alive` and `until`.
+    """The grant of a pass: it expires at the earlier of `seen + alive` and `until`.
 
     Clauses: [CKP-CLAIM-LAPSE]
 
@@ -95,7 +95,7 @@ class Claim:
 
     @property
     def lapses_at(self) -> datetime:
-        """When it lapses, should nothing more be heard."""
+        """When it expires without another heartbeat."""
         return min(later(self.seen, self.alive), self.until)
 
 
@@ -133,7 +133,7 @@ class Ledger:
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """A place that a step took: until an instant, or as long as its pass holds the workflow."""
+    """A slot that a step took: until an instant, or as long as its pass holds the workflow."""
 
     workflow: str
     token: int
@@ -145,9 +145,9 @@ class Place:
 class Wakeup:
     """The scheduler's half: the right to run from `due` on.
 
-    With a receipt it is taken, and is due again at `due` unless it is answered.
+    With a receipt it is taken, and is due again at `due` unless it is acknowledged.
 
-    `newer` says that something made it due since it was taken or given up; `reason` is there when
+    `newer` says that something made it due since it was taken or failed; `reason` is there when
     it has failed.
     """
 
@@ -186,7 +186,7 @@ def history(state: State) -> dict[str, Written]:
 
 
 def ask(state: State, holder: Pass, key: str) -> Answer | None:
-    """Says how a write by the holder would be refused or lose, or `None` when the key is free.
+    """Returns how a write by the holder would be refused or lose, or `None` when the key is free.
 
     Clauses: [CKP-RECORD-FENCED]
     """
@@ -221,7 +221,7 @@ def record(
 
 
 def recall(state: State, now: datetime, holder: Pass, key: str) -> tuple[State, Answer | None]:
-    """Says what `transact` answers without its effect, or `None` when it runs.
+    """Returns the result of `transact` without its effect, or `None` when it runs.
 
     Clauses: [CKP-TRANSACT-RECORDED] [CKP-TRANSACT-LIVE]
     """
@@ -351,7 +351,7 @@ def extend(
 
 
 def renew(state: State, now: datetime, holder: Pass, alive: timedelta) -> tuple[State, bool]:
-    """Takes a sign of life. [CKP-RENEW-LIVE] [CKP-RENEW-BUDGET] [CKP-HOLD-LOST]"""
+    """Takes a heartbeat. [CKP-RENEW-LIVE] [CKP-RENEW-BUDGET] [CKP-HOLD-LOST]"""
     claim = _claim_of(state, holder)
     if claim is None or not claim.held or now >= claim.until:
         return state, False
@@ -395,7 +395,7 @@ def restart(
 
 
 def discard(state: State) -> tuple[State, int]:
-    """Forgets the records, and fences whoever holds the claim.
+    """Deletes the records, and fences whoever holds the claim.
 
     Clauses: [CKP-DISCARD-ALL] [CKP-DISCARD-FENCE]
     """
@@ -405,7 +405,7 @@ def discard(state: State) -> tuple[State, int]:
 
 
 def held_until(state: State, now: datetime) -> datetime | None:
-    """Returns when the live claim lapses, or `None` without one. [CKP-CLAIM-LAPSE]"""
+    """Returns when the live claim expires, or `None` without one. [CKP-CLAIM-LAPSE]"""
     claim = state.ledger.claim
     if claim is None or not claim.held:
         return None
@@ -451,11 +451,11 @@ def enter(
     most: int,
     lapses_at: Callable[[Place], datetime | None],
 ) -> tuple[Sequence[Place], timedelta | None]:
-    """Takes a place among those of one name, or says when one ends by itself.
+    """Takes a slot among those of one name, or returns when one expires.
 
     Clauses: [PLC-MOST] [PLC-END] [PLC-REPEAT] [PLC-FULL]
 
-    `lapses_at` says until when the pass of a place holds its workflow, or `None` when it does not.
+    `lapses_at` says until when the pass of a slot holds its workflow, or `None` when it does not.
     """
     ends = {one: lapses_at(one) if one.until is None else one.until for one in places}
     taken = {one: end for one, end in ends.items() if end is not None and end > now}
@@ -470,7 +470,7 @@ def enter(
 
 
 def leave(places: Sequence[Place], holder: Pass, step: str) -> Sequence[Place]:
-    """Gives a place back, unless it was taken for a time. [PLC-END]"""
+    """Releases a slot, unless it was taken for a time. [PLC-END]"""
     mine = Place(holder.workflow, holder.token, step)
     return tuple(one for one in places if one != mine)
 
@@ -537,7 +537,7 @@ def wake_at(
     attempt: int = 1,
     lapses: int = 0,
 ) -> State:
-    """Answers, and sets the next wakeup. [SCH-WAKE-ANSWERS] [SCH-WAKE-NEWER] [SCH-WAKE-STALE]"""
+    """Acknowledges, with a next wakeup. [SCH-WAKE-ANSWERS] [SCH-WAKE-NEWER] [SCH-WAKE-STALE]"""
     wakeup = _taken(state, delivery)
     if wakeup is None:
         return state
@@ -545,7 +545,7 @@ def wake_at(
 
 
 def done(state: State, now: datetime, delivery: Delivery) -> State:
-    """Answers. [SCH-DONE-ANSWERS] [SCH-DONE-NEWER] [SCH-DONE-STALE]"""
+    """Acknowledges. [SCH-DONE-ANSWERS] [SCH-DONE-NEWER] [SCH-DONE-STALE]"""
     wakeup = _taken(state, delivery)
     if wakeup is None:
         return state
@@ -553,7 +553,7 @@ def done(state: State, now: datetime, delivery: Delivery) -> State:
 
 
 def give_up(state: State, delivery: Delivery, reason: str) -> State:
-    """Answers, and gives the workflow up. [SCH-BURY-KEEPS] [SCH-BURY-STALE]"""
+    """Acknowledges, and fails the workflow permanently. [SCH-BURY-KEEPS] [SCH-BURY-STALE]"""
     wakeup = _taken(state, delivery)
     if wakeup is None:
         return state
@@ -568,7 +568,7 @@ def given_up(state: State) -> str | None:
 
 
 def cancel(state: State) -> State:
-    """Forgets the wakeup. [SCH-CANCEL-ALL]"""
+    """Deletes the wakeup. [SCH-CANCEL-ALL]"""
     return _with_wakeup(state, None)
 
 
@@ -626,7 +626,7 @@ def begin(
     token: int | None = None,
     worker: str = "",
 ) -> tuple[State, Turn | None]:
-    """Takes the wakeup if it is due, claims, loads; a finished workflow is answered for.
+    """Takes the wakeup if it is due, claims, loads; a finished workflow is acknowledged.
 
     Clauses: [DUR-BEGIN] [DUR-BEGIN-FRESH]
     """
@@ -665,7 +665,7 @@ def renew_turn(
 def finish(
     state: State, now: datetime, turn: Turn, encoded: object, seen: str | None = None
 ) -> tuple[State, Answer]:
-    """Records the outcome, releases, answers; a wakeup that came meanwhile goes too.
+    """Records the outcome, releases, acknowledges; a wakeup that came meanwhile goes too.
 
     Clauses: [DUR-FINISH] [DUR-TURN-FENCED]
 
@@ -692,7 +692,7 @@ def finish(
 def restart_turn(
     state: State, now: datetime, turn: Turn, first: Mapping[str, object], after: str = ""
 ) -> tuple[State, Refusal | None]:
-    """`restart`, then answer: due at once, with attempt one. [DUR-RESTART]"""
+    """`restart`, then acknowledge: due immediately, with attempt one. [DUR-RESTART]"""
     state, refusal = restart(state, now, turn.holder, first, after)
     return (state if refusal is not None else wake_at(state, now, turn.delivery, now)), refusal
 
@@ -707,7 +707,7 @@ def pause(
     trace: str = "",
     queue: str | None = None,
 ) -> State:
-    """Releases and answers, with the next wakeup when there is a due time.
+    """Releases and acknowledges, with the next wakeup when there is a due time.
 
     Clauses: [DUR-PAUSE] [DUR-PAUSE-SAID] [DUR-ARRIVE-QUEUE]
     """
@@ -729,7 +729,7 @@ def fail(
     trace: str = "",
     attempt: int | None = None,
 ) -> State:
-    """Releases, and answers with the attempt one higher, or the one that is given, or gives up.
+    """Releases, and acknowledges with the next or the given attempt, or fails permanently.
 
     Clauses: [DUR-FAIL] [DUR-FAIL-SAID]
     """
@@ -742,7 +742,7 @@ def fail(
 
 
 def hand_back(state: State, now: datetime, turn: Turn, again_in: timedelta) -> State:
-    """Releases, and answers with the counts unchanged. [DUR-HAND-BACK]"""
+    """Releases, and acknowledges with the counts unchanged. [DUR-HAND-BACK]"""
     state = release(state, now, turn.holder)
     return wake_at(
         state, now, turn.delivery, later(now, again_in), turn.delivery.attempt, turn.delivery.lapses
@@ -991,7 +991,7 @@ def _lapses(wakeup: Wakeup | None, now: datetime) -> int:
 
 
 def _listed_state(state: State, now: datetime, held: datetime | None) -> ListedState:
-    """The first that applies. A delivery that is out counts as running: somebody is at it."""
+    """The first that applies. A delivery that is out counts as running: a worker has it."""
     if OUTCOME in state.ledger.records:
         return "finished"
     wakeup = state.wakeup

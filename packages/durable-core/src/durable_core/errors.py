@@ -195,7 +195,7 @@ class NotAsked(_WithAttributes, DurableError):
             why = "there is none" if self.state is None else f"its state is {self.state}"
             return f"workflow {self.workflow!r} cannot be cancelled: {why}"
         if self.state is None:
-            return f"nothing is waiting for {what}: there is no workflow {self.workflow!r}"
+            return f"nobody waits for {what}: there is no workflow {self.workflow!r}"
         names = "" if self.state == "failed" else ", ".join(repr(key) for key in self.waiting)
         waits = f", and it waits for {names}" if names else ""
         return (

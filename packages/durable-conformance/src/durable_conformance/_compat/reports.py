@@ -67,11 +67,11 @@ def contradiction(path: Path, store: str, result: Result) -> str | None:
     warn("Conformance.report", "a gaps file")
     verdicts = _verdicts(path).get(store)
     if verdicts is None:
-        return f"{path.name} does not tell of {store}: write it again"
+        return f"{path.name} has no results for {store}: regenerate it"
     kept = verdicts.get(result.case.name, result.verdict)
     if result.verdict in (kept, "not covered"):  # the machine may be to blame for that
         return None
-    return f"{path.name} says {kept}, and it is {result.verdict}: write it again"
+    return f"{path.name} says {kept}, and it is {result.verdict}: regenerate it"
 
 
 @cache

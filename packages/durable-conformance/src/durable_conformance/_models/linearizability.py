@@ -192,7 +192,7 @@ _STEPS: Final[dict[str, Step]] = {
 
 
 def explained(calls: Sequence[Call]) -> bool:
-    """Says whether some order of the calls gives all their answers.
+    """Returns whether some order of the calls gives all their answers.
 
     In that order, a call that had ended when another began comes before it.
 

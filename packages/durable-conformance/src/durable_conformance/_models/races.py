@@ -78,7 +78,7 @@ class History:
             pass
         except Exception as raised:
             raise Broken(
-                f"{method} by {client}, among others at once, answers",
+                f"{method} by {client}, concurrently with others, returns",
                 f"{type(raised).__name__}: {raised}",
             ) from raised
         finally:
@@ -121,7 +121,7 @@ class Client:
 
     async def _step(self, method: str) -> None:
         store, value = self.stores.checkpointer, f"{self.name}.{self.done}"
-        if self.chance.random() < 0.5:  # the branches of one pass work at once
+        if self.chance.random() < 0.5:  # the branches of one pass run concurrently
             self.holder = self.history.latest
         if method in ("record", "renew", "release") and self.holder is None:
             method = "claim"
@@ -205,13 +205,13 @@ async def raced(
 
 
 def judge(calls: Sequence[Call], seed: str) -> None:
-    """Asks that the history is explained by some order of its calls."""
+    """Checks that the history is explained by some order of its calls."""
     if explained(calls):
         return
     told = "\n".join(f"    {call}" for call in shortest(calls))
     raise Broken(
-        "some order of the calls, in which none stands after one that began when it had ended, "
-        "explains every answer",
-        "none does, of this history, the shortest beginning of it that none explains (seed "
+        "the history is linearizable: some order of the calls that respects real time explains "
+        "every result",
+        "no order does; this is the shortest prefix of the history that is not linearizable (seed "
         f"{seed}):\n{told}",
     )

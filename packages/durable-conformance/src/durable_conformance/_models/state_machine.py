@@ -92,7 +92,8 @@ class Compared(RuleBasedStateMachine):
     def now(self) -> datetime:
         """The time of the store and the reference.
 
-        If the store's clock cannot be moved, nothing lapses and the reference's time stands still.
+        If the store's clock cannot be moved, no lease expires and the reference's time stands
+        still.
         """
         clock = self.bench.at.clock
         return EPOCH if clock is None else clock.now()
@@ -109,9 +110,11 @@ class Compared(RuleBasedStateMachine):
         return self.run(answers(asked(), what))
 
     def agree(self, seen: object, promised: object, what: str) -> None:
-        """Asks that the store answered as the reference did."""
+        """Checks that the store answered as the reference did."""
         if seen != promised or type(seen) is not type(promised):
-            raise Broken(f"{what} answers as the reference machine does: {promised!r}", repr(seen))
+            raise Broken(
+                f"{what} returns what the reference machine does: {promised!r}", repr(seen)
+            )
 
     def decoded(self, encoded: object) -> object:
         """Returns a value of the reference as it would come back through the store's codec."""
@@ -302,7 +305,9 @@ class Wakeups(Compared):
                 for state in self.states.values()
                 if reference.next_delivery(state, self.now, LONG, "receipt")[1]
             ]
-            self.agree([], [state.workflow for state in due], "next_delivery, which gives nothing,")
+            self.agree(
+                [], [state.workflow for state in due], "next_delivery, which returns nothing,"
+            )
             return Delivery(self.name("a"), "none", 1, 0, self.now)
         before = self.states.get(given.workflow, State(given.workflow))
         state, promised = reference.next_delivery(
@@ -412,7 +417,7 @@ class Turns(Compared):
                 after, turn = reference.begin(state, self.now, lease, LONG, "receipt")
                 due += [state.workflow] if turn else []
                 self.keep(after if turn is None else state)
-            self.agree([], due, "begin, which gives nothing,")
+            self.agree([], due, "begin, which returns nothing,")
             nobody = self.name("a")
             return Turn(Pass(nobody, 0, self.now), Delivery(nobody, "none", 1, 0, self.now), {})
         (turn,) = given
@@ -444,7 +449,7 @@ class Turns(Compared):
         before = self.states.get(turn.holder.workflow, State(turn.holder.workflow))
         state, promised = reference.renew_turn(before, self.now, turn, self.bench.scheduler.lease)
         self.keep(state)
-        self.agree(seen is None, promised is None, "whether renew gives nothing")
+        self.agree(seen is None, promised is None, "whether renew returns None")
 
     @rule(turn=turns, value=VALUES)
     def finish(self, turn: Turn, value: object) -> None:

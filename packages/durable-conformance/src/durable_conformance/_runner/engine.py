@@ -49,7 +49,7 @@ _runs = itertools.count(1)
 class Result:
     """The result of one case.
 
-    The verdict is one of: held, broken, error (the store raised what nobody promised), gap
+    The verdict is one of: held, broken, error (the store raised an undocumented error), gap
     (declared, and not held), closed (a declared gap that holds: remove it), not covered (a hook is
     missing), not applicable (the store says that it has no such thing).
     """
@@ -123,7 +123,7 @@ class Session:
                 case, "not applicable", "describe() says that the store has no such thing"
             )
         if case.of is not None and not self._implements(case.of):
-            return Result(case, "not applicable", f"the store is no {case.of.__name__}")
+            return Result(case, "not applicable", f"the store is not a {case.of.__name__}")
         missing = case.needs - self.harness.offers
         lacking = missing & self.harness.lacks.keys()
         if lacking:
@@ -143,12 +143,12 @@ class Session:
         return None
 
     def _implements(self, protocol: type) -> bool:
-        """Says whether the store has an optional protocol."""
+        """Returns whether the store has an optional protocol."""
         _ = self.said
         return protocol in self._protocols
 
     def _is_beyond_contract(self, name: str) -> bool:
-        """Says whether the store has the first release's contract, and the case came later."""
+        """Returns whether the store has the first release's contract, and the case came later."""
         if not self._has_first_contract or name == "describe":
             return False
         from durable_conformance._compat.stores import first_cases
@@ -187,7 +187,7 @@ class Session:
             return self._watched(self._shown(name, body, at, window))
 
     def _watched(self, shown: Coroutine[object, object, Judged]) -> Judged:
-        """Runs a case to its end in an event loop of its own, which must turn."""
+        """Runs a case to its end in an event loop of its own, which must not be blocked."""
         dog, judged = Watchdog(self.harness.patience), None
         runner = asyncio.Runner()
         try:
@@ -290,7 +290,7 @@ def _stuck(where: str) -> Judged:
     return (
         "broken",
         "a call awaits what it waits for",
-        f"{_STUCK}the event loop does not turn, in {where}",
+        f"{_STUCK}the event loop is blocked, in {where}",
     )
 
 

@@ -1,4 +1,4 @@
-"""What a store is known not to keep, and why: declared in a file, shown in every report."""
+"""A store's known gaps and their reasons: declared in a file, shown in every report."""
 
 from __future__ import annotations
 
@@ -56,7 +56,9 @@ def read(path: Path | None, store: str) -> Gaps:
     for name, reason in cast("dict[str, object]", table).items():
         current = name if name in known else _current_name(name)
         if current is None:
-            raise ValueError(f"{path}: [{store}] names {name!r}, which is no test and no clause")
+            raise ValueError(
+                f"{path}: [{store}] names {name!r}, which is neither a test nor a clause"
+            )
         if not isinstance(reason, str) or not reason.strip():
             raise ValueError(f"{path}: [{store}] {name!r} gives no reason")
         reasons[current] = reason

@@ -31,7 +31,7 @@ class Conformance:
 
     harness: ClassVar[type[AnyHarness]]
     gaps: ClassVar[Path | None] = None
-    """What the store is known not to keep, and why: a TOML file."""
+    """A TOML file of the store's known gaps, each with a reason."""
 
     report: ClassVar[Path | None] = None  # deprecated
 
@@ -86,7 +86,7 @@ class Conformance:
 
 
 def _judge(result: Result) -> None:
-    """Says in pytest's words what came of a case."""
+    """Reports the verdict of a case to pytest."""
     if result.verdict in ("broken", "error", "closed"):
         pytest.fail(str(result), pytrace=False)
     if result.verdict == "gap":

@@ -26,7 +26,7 @@ _BAD: Final[frozenset[Verdict]] = frozenset({"broken", "error", "closed"})
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """What one store was seen to keep.
+    """The results for one store.
 
     `results` has one entry for each case of the kit, whether it ran or not.
     """

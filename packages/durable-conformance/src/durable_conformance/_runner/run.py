@@ -1,4 +1,4 @@
-"""`check`: hold a store to the contract, and give the report."""
+"""`check`: runs the conformance suite against a store, and returns the report."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from durable_conformance.harness import AnyHarness
 
 
 def wants_long() -> bool:
-    """Says whether the environment asks for the long run: DURABLE_CONFORMANCE_LONG."""
+    """Returns whether the environment asks for the long run: DURABLE_CONFORMANCE_LONG."""
     return os.environ.get("DURABLE_CONFORMANCE_LONG", "") not in ("", "0")
 
 
@@ -35,13 +35,13 @@ def check(
     seed: str | None = None,
     told: Callable[[Result], object] | None = None,
 ) -> Report:
-    """Holds a store to the contract, and gives the report.
+    """Runs the conformance suite against a store, and returns the report.
 
-    Not to be called from a running event loop.
+    Do not call it from a running event loop.
 
-    `gaps` is a TOML file of what the store is known not to keep. `only` leaves out the tests whose
-    names do not contain it; such a report is of those tests alone. `long` takes the time of a
-    night. `told` is called with each result as it comes.
+    `gaps` is a TOML file of the store's known gaps. `only` leaves out the tests whose
+    names do not contain it; such a report is of those tests alone. `long` runs the long (nightly)
+    version. `told` is called with each result as it comes.
     """
     made = harness() if isinstance(harness, type) else harness
     long = wants_long() if long is None else long

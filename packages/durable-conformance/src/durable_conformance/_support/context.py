@@ -36,7 +36,7 @@ EVENTUALLY = timedelta(seconds=20)
 
 
 class Bench:
-    """One case's datastore, opened. `window` is a liveness window that is over soon."""
+    """One case's datastore, opened. `window` is a short lease duration."""
 
     def __init__(
         self,
@@ -224,7 +224,7 @@ class Bench:
         """Claims a workflow that nobody holds."""
         holder = await (by or self.checkpointer).claim(workflow, budget, alive)
         if holder is None:
-            raise Broken(f"a claim of {workflow!r}, which nobody holds, is granted", "None")
+            raise Broken(f"a claim of {workflow!r}, which is not held, is granted", "None")
         return holder
 
     async def take(
@@ -239,16 +239,16 @@ class Bench:
         delivery = await answers((by or self.scheduler).next_delivery(wait), promised)
         if delivery is None:
             raise Broken(
-                f"next_delivery gives out {workflow or 'a workflow'!r}, which is due", "None"
+                f"next_delivery delivers {workflow or 'a workflow'!r}, which is due", "None"
             )
         if workflow is not None:
-            holds(delivery.workflow == workflow, f"next_delivery gives out {workflow!r}", delivery)
+            holds(delivery.workflow == workflow, f"next_delivery delivers {workflow!r}", delivery)
         return delivery
 
     async def nothing_due(
         self, promised: str, *, by: Scheduler | None = None, wait: timedelta = NOW
     ) -> None:
-        """Asks that nothing is given out."""
+        """Checks that nothing is given out."""
         delivery = await (by or self.scheduler).next_delivery(wait)
         holds(delivery is None, f"{promised}: next_delivery gives None", delivery)
 
@@ -261,16 +261,16 @@ class Bench:
         )
         holds(
             len(turns) == 1,
-            f"begin gives one turn of {workflow or 'a workflow'!r}, which is due",
+            f"begin returns one turn of {workflow or 'a workflow'!r}, which is due",
             turns,
         )
         if workflow is not None:
             holds(
-                turns[0].holder.workflow == workflow, f"begin gives a turn of {workflow!r}", turns
+                turns[0].holder.workflow == workflow, f"begin returns a turn of {workflow!r}", turns
             )
         return turns[0]
 
     async def no_turn(self, promised: str, *, wait: timedelta = NOW) -> None:
-        """Asks that no turn is given."""
+        """Checks that no turn is given."""
         turns = await self.durable.begin(wait, LONG)
-        holds(not turns, f"{promised}: begin gives no turn", turns)
+        holds(not turns, f"{promised}: begin returns no turn", turns)

@@ -72,7 +72,7 @@ def sequence(value: object) -> Sequence[object]:
 
 
 def alike(one: object, other: object) -> bool:
-    """Says whether two values are equal in value, type and order of keys at every level."""
+    """Returns whether two values are equal in value, type and order of keys at every level."""
     if type(one) is not type(other):
         return False
     kind = type(one)
@@ -102,7 +102,7 @@ async def raises(call: Awaitable[object], kind: type[X], what: str) -> X:
         if isinstance(raised, (KeyboardInterrupt, SystemExit, GeneratorExit)):
             raise
         raise Broken(f"{what}: raises {kind.__name__}", told(raised)) from raised
-    raise Broken(f"{what}: raises {kind.__name__}", f"it answered {shortened(answer)}")
+    raise Broken(f"{what}: raises {kind.__name__}", f"it returned {shortened(answer)}")
 
 
 async def fenced(call: Awaitable[object], what: str) -> Fenced:

@@ -90,7 +90,7 @@ class Watchdog:
     def _take_back(self) -> None:
         """Lets an interrupt come that may still be on its way.
 
-        Sending none in its place would have CPython 3.11 look for it for ever, and hang at the
+        Sending none in its place would have CPython 3.11 look for it forever, and hang at the
         first function that is profiled.
         """
         try:

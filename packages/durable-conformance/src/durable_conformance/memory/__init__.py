@@ -103,7 +103,7 @@ class MemoryDurable(OptionalProtocols):
             check_duration(retention, "retention")
         self._retention = retention
         if clock is not None and memory is not None:
-            raise Misconfigured("a memory has a clock: give one of the two")
+            raise Misconfigured("a memory has its own clock: pass either memory or clock")
         self.memory: Memory = Memory(clock) if memory is None else memory
         self._home = Home("this memory store", moves=True)
         self._checkpointer = MemoryCheckpointer(self.memory, codec=codec, home=self._home)
@@ -214,7 +214,7 @@ class MemoryDurable(OptionalProtocols):
         return self._checkpointer.entry(workflow, entry)
 
     async def delete(self, workflow: str, /) -> int:
-        """Forgets the workflow. [DUR-DELETE]"""
+        """Deletes the workflow. [DUR-DELETE]"""
         check_workflow(workflow)
         await entered(self._home)
         home = self.memory.queue_of(workflow, self._queue)
@@ -269,7 +269,7 @@ class MemoryDurable(OptionalProtocols):
             self.memory.sweep(earlier(now, self._retention))
 
     async def renew(self, turn: Turn, /, *, waiting: Sequence[Wait] | None = None) -> Turn | None:
-        """Gives a sign of life for the turn. [DUR-KEEP] [DUR-KEEP-SAID]"""
+        """Sends a heartbeat for the turn. [DUR-KEEP] [DUR-KEEP-SAID]"""
         check_workflow(turn.holder.workflow)
         await entered(self._home)
         return self.memory.change(
@@ -293,7 +293,7 @@ class MemoryDurable(OptionalProtocols):
         return self._checkpointer.recorded(workflow, OUTCOME, answer, turn.holder, written=encoded)
 
     async def restart(self, turn: Turn, value: object, /, *, after: str | None = None) -> None:
-        """Begins the workflow again with another input.
+        """Restarts the workflow with a new input.
 
         Clauses: [DUR-RESTART] [DUR-RESTART-FENCED] [DUR-RESTART-ONCE]
         """
@@ -368,7 +368,7 @@ class MemoryDurable(OptionalProtocols):
         )
 
     async def hand_back(self, turn: Turn, again_in: timedelta, /) -> None:
-        """Ends the pass untouched. [DUR-HAND-BACK]"""
+        """Requeues the workflow without counting an attempt. [DUR-HAND-BACK]"""
         check_workflow(turn.holder.workflow)
         if again_in != timedelta(0):
             check_duration(again_in, "again_in")
@@ -398,7 +398,7 @@ class MemoryDurable(OptionalProtocols):
         await self.memory.watch(workflow, self._queue, wait)
 
     async def describe(self, /) -> Description:
-        """Says what this is. [DUR-DESCRIBE]"""
+        """Describes this store. [DUR-DESCRIBE]"""
         return description()
 
     async def workflows(
@@ -479,7 +479,7 @@ class MemoryDurable(OptionalProtocols):
         return reference.ended(self.memory.states(self._queue), moment)
 
     async def workers(self, /) -> Sequence[WorkerSeen]:
-        """Returns the workers that the store heard of lately. [CAT-WORKERS]"""
+        """Returns the workers that the store has recently heard from. [CAT-WORKERS]"""
         await entered(self._home)
         return reference.workers(
             self.memory.states(self._queue), self.memory.clock.now(), self.memory.heard

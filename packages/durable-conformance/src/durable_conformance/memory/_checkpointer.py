@@ -106,7 +106,7 @@ class MemoryCheckpointer:
         return self.recorded(holder.workflow, key, answer, holder, written=encoded)
 
     async def transact(self, holder: Pass, key: str, effect: MemoryEffect, /) -> object:
-        """Applies an effect and records what it gives.
+        """Applies an effect and records its result.
 
         Clauses: [CKP-TRANSACT-ATOMIC] [CKP-TRANSACT-RECORDED]
 
@@ -154,7 +154,7 @@ class MemoryCheckpointer:
     async def claim(
         self, workflow: str, budget: timedelta, alive: timedelta, /, *, worker: str = ""
     ) -> Pass | None:
-        """Takes the workflow for one pass, or gives `None`. [CKP-CLAIM-ONE] [CKP-CLAIM-RISING]"""
+        """Takes the workflow for one pass, or returns `None`. [CKP-CLAIM-ONE] [CKP-CLAIM-RISING]"""
         check_workflow(workflow)
         check_duration(budget, "budget")
         check_duration(alive, "alive")
@@ -174,7 +174,7 @@ class MemoryCheckpointer:
         )
 
     async def renew(self, holder: Pass, alive: timedelta, /) -> bool:
-        """Gives a sign of life. [CKP-RENEW-LIVE] [CKP-RENEW-BUDGET]"""
+        """Sends a heartbeat. [CKP-RENEW-LIVE] [CKP-RENEW-BUDGET]"""
         check_workflow(holder.workflow)
         check_duration(alive, "alive")
         await entered(self._home)
@@ -191,7 +191,7 @@ class MemoryCheckpointer:
         )
 
     async def restart(self, holder: Pass, value: object, /, *, after: str | None = None) -> None:
-        """Begins again with another input, and gives the claim back. [CKP-RESTART]"""
+        """Restarts with a new input, and releases the claim. [CKP-RESTART]"""
         check_workflow(holder.workflow)
         last = check_after(after)
         first = self.next_life(holder, value)
@@ -218,7 +218,7 @@ class MemoryCheckpointer:
         }
 
     async def discard(self, workflow: str, /) -> int:
-        """Forgets every record. [CKP-DISCARD-ALL] [CKP-DISCARD-FENCE]"""
+        """Deletes every record. [CKP-DISCARD-ALL] [CKP-DISCARD-FENCE]"""
         check_workflow(workflow)
         await entered(self._home)
         return self.memory.change(workflow, None, lambda state, _: reference.discard(state))
@@ -258,7 +258,7 @@ class MemoryCheckpointer:
     async def enter(
         self, holder: Pass, name: str, step: str, /, *, most: int, keep: timedelta | None = None
     ) -> timedelta | None:
-        """Takes a place, or says when one ends by itself.
+        """Takes a slot, or returns when one expires.
 
         Clauses: [PLC-MOST] [PLC-END] [PLC-REPEAT] [PLC-FULL] [PLC-FENCED]
         """
@@ -273,13 +273,13 @@ class MemoryCheckpointer:
         return answer
 
     async def leave(self, holder: Pass, name: str, step: str, /) -> None:
-        """Returns the place back. [PLC-END]"""
+        """Releases the slot. [PLC-END]"""
         check_place(holder.workflow, name, step)
         await entered(self._home)
         self.memory.leave(holder, name, step)
 
     async def describe(self, /) -> Description:
-        """Says what this is. [DUR-DESCRIBE]"""
+        """Describes this store. [DUR-DESCRIBE]"""
         return description()
 
     # What MemoryDurable shares with this half.
@@ -292,7 +292,7 @@ class MemoryCheckpointer:
         return self._coding.encode(workflow, key, value)[0]
 
     def next_life(self, holder: Pass, value: object) -> dict[str, object]:
-        """Encodes what the next life of a workflow begins with.
+        """Encodes what the next iteration of a workflow begins with.
 
         Raises: `NotEncodable`. [DUR-RESTART]
         """

@@ -87,7 +87,7 @@ class OptionalProtocols:
         self.memory.set_paused(queue, paused=True)
 
     async def resume_queue(self, queue: str, /) -> None:
-        """Gives out the workflows of a queue again. [QUE-RESUME]"""
+        """Resumes delivering the workflows of a queue. [QUE-RESUME]"""
         check_queue(queue)
         await entered(self._home)
         self.memory.set_paused(queue, paused=False)
@@ -104,7 +104,7 @@ class OptionalProtocols:
         return answer
 
     async def vacate(self, holder: Pass, slots: Sequence[Slot], patience: timedelta, /) -> None:
-        """Gives the slots back, and wakes the next waiters. [LIM-WAKE]"""
+        """Releases the slots, and wakes the next waiters. [LIM-WAKE]"""
         check_slots(holder.workflow, slots, patience)
         await entered(self._home)
         self.memory.vacate(holder, slots, patience)

@@ -87,7 +87,7 @@ class MemoryScheduler(FormerSchedulerMethods):
     async def wake_at(
         self, delivery: Delivery, when: datetime, /, *, attempt: int = 1, lapses: int = 0
     ) -> None:
-        """Answers, and sets the next wakeup. [SCH-WAKE-ANSWERS] [SCH-WAKE-COUNT]"""
+        """Acknowledges, and sets the next wakeup. [SCH-WAKE-ANSWERS] [SCH-WAKE-COUNT]"""
         check_workflow(delivery.workflow)
         check_count(attempt, lapses)
         moment = check_moment(when, "when")
@@ -102,7 +102,7 @@ class MemoryScheduler(FormerSchedulerMethods):
         )
 
     async def done(self, delivery: Delivery, /) -> None:
-        """Answers. [SCH-DONE-ANSWERS] [SCH-DONE-NEWER]"""
+        """Acknowledges. [SCH-DONE-ANSWERS] [SCH-DONE-NEWER]"""
         check_workflow(delivery.workflow)
         await entered(self._home)
         self.memory.change(
@@ -112,7 +112,7 @@ class MemoryScheduler(FormerSchedulerMethods):
         )
 
     async def give_up(self, delivery: Delivery, reason: str, /) -> None:
-        """Answers, and gives the workflow up. [SCH-BURY-KEEPS]"""
+        """Acknowledges, and fails the workflow permanently. [SCH-BURY-KEEPS]"""
         check_workflow(delivery.workflow)
         await entered(self._home)
         self.memory.change(
@@ -128,13 +128,13 @@ class MemoryScheduler(FormerSchedulerMethods):
         return reference.given_up(self.memory.see(workflow, self.queue))
 
     async def cancel(self, workflow: str, /) -> None:
-        """Forgets the workflow's wakeup. [SCH-CANCEL-ALL]"""
+        """Deletes the workflow's wakeup. [SCH-CANCEL-ALL]"""
         check_workflow(workflow)
         await entered(self._home)
         self.memory.change(workflow, self.queue, lambda state, _: (reference.cancel(state), None))
 
     async def describe(self, /) -> Description:
-        """Says what this is. [DUR-DESCRIBE]"""
+        """Describes this store. [DUR-DESCRIBE]"""
         return description()
 
 

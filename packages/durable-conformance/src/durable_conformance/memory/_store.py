@@ -111,7 +111,7 @@ class Memory:
     def transact(
         self, holder: Pass, key: str, effect: MemoryEffect, encode: Callable[[object], object]
     ) -> Answer:
-        """Applies an effect and records what it gives, or leaves both undone.
+        """Applies an effect and records its result, or leaves both undone.
 
         Clauses: [CKP-TRANSACT-ATOMIC] [CKP-TRANSACT-FENCED]
 
@@ -173,7 +173,7 @@ class Memory:
     def enter(
         self, holder: Pass, name: str, step: str, most: int, keep: timedelta | None
     ) -> timedelta | Refusal | None:
-        """Takes a place, or says when one ends by itself. [PLC-MOST] [PLC-FENCED]"""
+        """Takes a slot, or returns when one expires. [PLC-MOST] [PLC-FENCED]"""
         with self._lock:
             now = self.clock.now()
             place = Place(
@@ -187,7 +187,7 @@ class Memory:
             return wait
 
     def leave(self, holder: Pass, name: str, step: str) -> None:
-        """Gives a place back. [PLC-END]"""
+        """Releases a slot. [PLC-END]"""
         with self._lock:
             places = reference.leave(self._slots.pop(name, ()), holder, step)
             if places:
@@ -221,7 +221,7 @@ class Memory:
             return standing
 
     def vacate(self, holder: Pass, slots: Sequence[Slot], patience: timedelta) -> None:
-        """Gives the slots back, and wakes the next waiters. [LIM-WAKE]"""
+        """Releases the slots, and wakes the next waiters. [LIM-WAKE]"""
         with self._lock:
             for slot in slots:
                 self.leave(holder, slot.name, slot.step)
@@ -354,14 +354,14 @@ class Memory:
         return found
 
     def _lapses_at(self, now: datetime, place: Place) -> datetime | None:
-        """Returns until when the pass of a place holds its workflow, or `None` if it does not."""
+        """Returns until when the pass of a slot holds its workflow, or `None` if it does not."""
         state = self._state(place.workflow, None)
         claim = state.ledger.claim
         is_current = claim is not None and claim.token == place.token
         return reference.held_until(state, now) if is_current else None
 
     def _taken(self, now: datetime, name: str) -> dict[Place, datetime]:
-        """Returns the places under a name that have not ended, and when each does."""
+        """Returns the slots under a name that have not ended, and when each does."""
         ends = {one: one.until or self._lapses_at(now, one) for one in self._slots.get(name, ())}
         return {place: end for place, end in ends.items() if end is not None and end > now}
 
@@ -513,7 +513,7 @@ class Memory:
         if inside or not self._effects.acquire(timeout=_EFFECT_PATIENCE):
             raise Misconfigured(
                 f"the effect {key!r} of workflow {workflow!r} cannot begin while another effect "
-                "of this memory is at work: an effect must neither begin another one nor take "
+                "of this memory is running: an effect must neither begin another one nor take "
                 "long"
             )
         self._effect_thread = thread
@@ -545,7 +545,7 @@ async def entered(home: Home) -> None:
 
 
 def description() -> Description:
-    """Says what the double is. [DUR-DESCRIBE]"""
+    """Describes the memory store. [DUR-DESCRIBE]"""
     from importlib import metadata  # dear to import, and seldom asked for
 
     try:

@@ -18,7 +18,10 @@ def main(arguments: list[str] | None = None) -> int:
         prog="python -m durable_conformance.servers", description=__doc__
     )
     parser.add_argument(
-        "kinds", nargs="*", metavar="KIND", help=f"must be there: {', '.join(KINDS)}"
+        "kinds",
+        nargs="*",
+        metavar="KIND",
+        help=f"the kinds that must be available: {', '.join(KINDS)}",
     )
     kinds: list[str] = parser.parse_args(arguments).kinds
     if unknown := set(kinds) - set(KINDS):
@@ -60,7 +63,7 @@ def _show_given() -> list[DidNotStart]:
 
 
 def _show_docker() -> None:
-    engine = "an engine answers" if engine_answers(os.environ) else "no engine answers"
+    engine = "an engine is running" if engine_answers(os.environ) else "no engine is running"
     print(
         f"{'docker':15} {version_of_testcontainers() or '-':10} {engine}; the version is that of "
         "testcontainers"

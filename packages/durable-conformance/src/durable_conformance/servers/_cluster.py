@@ -54,7 +54,7 @@ class Cluster:
         return Address(self.kind, self.url, first.version, first.origin)
 
     def remove(self) -> None:
-        """Ends every node for good and removes its data."""
+        """Ends every node permanently and removes its data."""
         for node in self.nodes:
             node.remove()
 
@@ -96,7 +96,7 @@ def redis_cluster(
     node_timeout_ms: int = 1000,
     config: Mapping[str, str] | None = None,
 ) -> Generator[Cluster]:
-    """Gives a cluster that serves all its slots, and ends it.
+    """Yields a cluster that serves all its slots, and stops it afterwards.
 
     Takes a little over two seconds, whatever its size.
 

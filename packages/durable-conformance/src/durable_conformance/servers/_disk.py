@@ -44,7 +44,7 @@ class Disk:
                     continue
 
     def free(self) -> None:
-        """Gives the room back, also after a power cut."""
+        """Frees the space, also after a power cut."""
         self._filler.unlink(missing_ok=True)
         folder = os.open(self.folder, os.O_RDONLY)
         os.fsync(folder)
@@ -79,7 +79,7 @@ class Disk:
 
 @contextmanager
 def disk(*, megabytes: int = 1024) -> Generator[Disk]:
-    """Gives an empty disk, and removes it. Its file takes only as much room as is used.
+    """Yields an empty disk, and removes it. Its file takes only as much room as is used.
 
     Raises:
         NoDisk: this is not Linux, or we are not root, or no loop device is to be had.

@@ -156,7 +156,7 @@ class NoServer(Exception):
             f"To leave its tests out on purpose, set DURABLE_TEST_ALLOW_MISSING={self.kind}."
         )
         return (
-            f"no {self.kind} to test with. One of these brings it:{listed}\nLooked at:{looked}\n"
+            f"no {self.kind} to test with. Do one of these:{listed}\nLooked at:{looked}\n"
             f"{leave_out}"
         )
 
@@ -205,7 +205,7 @@ def find(
 
 
 def may_be_missing(kind: str, environ: Mapping[str, str] = os.environ) -> bool:
-    """Says whether the tests of this kind of server may be skipped where there is none."""
+    """Returns whether the tests of this kind of server may be skipped where there is none."""
     return kind in re.split(r"[\s,]+", environ.get("DURABLE_TEST_ALLOW_MISSING", ""))
 
 
@@ -304,7 +304,7 @@ def _image(kind: Kind, environ: Mapping[str, str]) -> Image | str:
     """The image, or why Docker will not do."""
     name = environ.get(f"DURABLE_TEST_{kind.upper()}_IMAGE") or _KNOWN[kind].image
     if not name:
-        return "Docker: there is no image of it that we know"
+        return "Docker: no image is known for it"
     version = version_of_testcontainers()
     if not engine_answers(environ):
         return "Docker: no engine answers"

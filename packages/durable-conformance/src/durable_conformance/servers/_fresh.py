@@ -17,7 +17,7 @@ from durable_conformance.servers._server import Address
 
 @contextmanager
 def fresh_database(server: Address | PostgresServer) -> Generator[str]:
-    """Creates an empty database, gives its URL, and drops it with whoever is still connected.
+    """Creates an empty database, yields its URL, and drops it, even with open connections.
 
     Raises:
         QueryError: the URL's user may not create databases.
@@ -34,7 +34,7 @@ def fresh_database(server: Address | PostgresServer) -> Generator[str]:
 
 @contextmanager
 def fresh_namespace(server: Address | RedisServer | Cluster) -> Generator[str]:
-    """Gives an unused prefix, and finally deletes its keys, on every master of a cluster."""
+    """Yields an unused prefix, and finally deletes its keys, on every master of a cluster."""
     prefix = f"durable-test-{secrets.token_hex(8)}:"
     try:
         yield prefix

@@ -137,7 +137,7 @@ class Keeper:
         if what == "code":
             return str(self._codes.get(pid, ""))
         if pid not in self._children:
-            raise ValueError(f"{pid} is no server of mine")
+            raise ValueError(f"{pid} is not a server of this keeper")
         if pid in self._codes:
             return ""
         if what == "family":

@@ -46,7 +46,7 @@ def pgbouncer(
     pool_mode: PoolMode = "transaction",
     settings: Mapping[str, str] | None = None,
 ) -> Generator[PgBouncerServer]:
-    """Gives a PgBouncer in front of a Postgres, and ends it.
+    """Yields a PgBouncer in front of a Postgres, and stops it afterwards.
 
     Its URL is that of the Postgres, with another port.
 

@@ -43,7 +43,7 @@ class PgWire:
 
     Raises:
         OSError: nobody listens there.
-        QueryError: the server lets us not in, or not yet.
+        QueryError: the server refuses the login, or is not ready.
     """
 
     def __init__(self, url: str, seconds: float = _SECONDS) -> None:
@@ -154,7 +154,7 @@ class PgWire:
             self._scram()
         elif way != _OK:
             raise QueryError(
-                "28000", f"the server wants a login of kind {way}, which we do not know"
+                "28000", f"the server requires authentication method {way}, which is not supported"
             )
 
     def _scram(self) -> None:
@@ -183,7 +183,7 @@ class PgWire:
         if kind == b"E":
             raise _refusal(body)
         if kind != b"R" or struct.unpack("!i", body[:4])[0] != expected:
-            raise QueryError("28000", "the server broke off the login")
+            raise QueryError("28000", "the server aborted the authentication")
         return body[4:].decode()
 
 

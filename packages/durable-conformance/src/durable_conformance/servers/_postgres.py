@@ -65,7 +65,7 @@ class PostgresServer(Server):
         return query(self.url, sql)
 
     def remove(self) -> None:
-        """Ends it for good and removes its data. Does nothing the second time."""
+        """Ends it permanently and removes its data. Does nothing the second time."""
         if self._data is not None and not self.pids:
             _release_segment(self._data)
         super().remove()
@@ -109,7 +109,7 @@ def postgres(
     env: Mapping[str, str] | None = None,
     at_least: str = "0",
 ) -> Generator[PostgresServer]:
-    """Gives a Postgres of one's own, and ends it.
+    """Yields a dedicated Postgres server, and stops it afterwards.
 
     Args:
         settings: as in postgresql.conf, such as `{"fsync": "off"}`. The server's own defaults, the
@@ -133,7 +133,7 @@ def postgres(
 def postgres_standby(
     primary: PostgresServer, *, folder: Path | None = None, env: Mapping[str, str] | None = None
 ) -> Generator[PostgresServer]:
-    """Gives a standby that follows the primary; `SELECT pg_promote()` has it take over.
+    """Yields a standby that follows the primary; `SELECT pg_promote()` has it take over.
 
     Folder and variables as for `postgres`.
 

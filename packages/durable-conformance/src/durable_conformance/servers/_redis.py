@@ -99,13 +99,12 @@ def redis(
     env: Mapping[str, str] | None = None,
     at_least: str = "0",
 ) -> Generator[RedisServer]:
-    """Gives a Redis or a Valkey of one's own, and ends it.
+    """Yields a dedicated Redis or Valkey server, and stops it afterwards.
 
     Args:
         flavour: which of the two; a Redis before a Valkey, whichever is there, otherwise.
-        appendonly: whether it keeps what it is told.
-        appendfsync: when it flushes that: before it answers, every second, or when the system
-            likes.
+        appendonly: whether it persists writes in an append-only file.
+        appendfsync: when it flushes that: before each reply, every second, or when the OS decides.
         maxmemory: its limit, such as `10mb`.
         maxmemory_policy: what it does at the limit.
         config: more of redis.conf. It wins over the arguments.
@@ -222,7 +221,7 @@ class Replicated:
 def redis_replica(
     flavour: Flavour | None = None, *, config: Mapping[str, str] | None = None
 ) -> Generator[Replicated]:
-    """Gives a primary with a replica that is in sync, and ends both.
+    """Yields a primary with a replica that is in sync, and stops both afterwards.
 
     Args:
         flavour: Redis or Valkey.
@@ -270,7 +269,7 @@ class Watched:
 
 @contextmanager
 def sentinel(flavour: Flavour | None = None, *, down_after_ms: int = 500) -> Generator[Watched]:
-    """Gives a primary, a replica and three sentinels that know one another, and ends them all.
+    """Yields a primary, a replica and three connected sentinels, and stops them afterwards.
 
     Args:
         flavour: Redis or Valkey.

@@ -69,7 +69,7 @@ class Server(ABC):
         return f"<{type(self).__name__} {self.url} from {self.origin}, {state}>"
 
     def __enter__(self) -> Self:
-        """Gives itself."""
+        """Returns itself."""
         return self
 
     def __exit__(
@@ -107,14 +107,14 @@ class Server(ABC):
         return self._unit.pids()
 
     def start(self) -> None:
-        """Starts it on the data it has, and returns when it answers.
+        """Starts it on the data it has, and returns when it is ready.
 
         Raises:
             DidNotStart: it ended, or did not answer within a minute.
             RuntimeError: it runs.
         """
         if self.running:
-            raise RuntimeError(f"{self!r} cannot be started: it runs")
+            raise RuntimeError(f"{self!r} cannot be started: it runs already")
         self._unit.start()
         self._wait_until_ready()
 
@@ -142,7 +142,7 @@ class Server(ABC):
         self._unit.pause()
 
     def resume(self) -> None:
-        """Lets it go on after `pause`."""
+        """Resumes it after `pause`."""
         self._unit.resume()
 
     @contextmanager
@@ -155,7 +155,7 @@ class Server(ABC):
             self.resume()
 
     def remove(self) -> None:
-        """Ends it for good and removes its data. Does nothing the second time."""
+        """Ends it permanently and removes its data. Does nothing the second time."""
         self._unit.remove()
 
     @abstractmethod

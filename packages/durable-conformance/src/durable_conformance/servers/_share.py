@@ -48,7 +48,7 @@ _uses_lock = threading.Lock()
 
 @contextmanager
 def shared(kind: Shareable) -> Generator[Address]:
-    """Gives a server that every process of this test run uses, be it with pytest-xdist or without.
+    """Yields a server that every process of this test run uses, be it with pytest-xdist or without.
 
     The server at `DURABLE_TEST_<KIND>_URL` where that is set, and otherwise one that is started for
     the run, with the safe settings, and ends soon after the last process that uses it has let go of
@@ -194,7 +194,7 @@ def _meeting_place() -> Path:
     folder.mkdir(mode=0o700, exist_ok=True)
     found = folder.lstat()
     if found.st_uid != os.getuid() or not stat.S_ISDIR(found.st_mode):
-        raise PermissionError(f"{folder} belongs to somebody else")
+        raise PermissionError(f"{folder} belongs to another user")
     return folder
 
 

@@ -65,7 +65,7 @@ class Unit(Protocol):
         """Lets them run again."""
 
     def remove(self) -> None:
-        """Ends it for good, with its data."""
+        """Ends it permanently, with its data."""
 
     def pids(self) -> tuple[int, ...]:
         """Its processes, the server first; none when it is not running, or not on this machine."""
@@ -170,7 +170,7 @@ def own_keeper() -> Keeper:
 
 
 def open_to_others(path: Path) -> bool:
-    """Says whether any user may read this file or enter this folder, and those above it."""
+    """Returns whether any user may read this file or enter this folder, and those above it."""
     needed = 0o005 if path.is_file() else 0o001
     return path.stat().st_mode & needed == needed and all(
         above.stat().st_mode & 0o001 for above in path.resolve().parents
@@ -248,7 +248,7 @@ class Process:
         if self._pid is None:
             return "it was never started"
         code = self.keeper.ask("code", str(self._pid))
-        return f"its process ended with {code}" if code else None
+        return f"its process exited with {code}" if code else None
 
     def end(self, grace: float) -> None:
         if self._pid is not None:

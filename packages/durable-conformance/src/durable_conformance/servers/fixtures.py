@@ -57,7 +57,7 @@ def or_say_so(server: AbstractContextManager[_T]) -> Generator[_T]:
 def shared_postgres() -> Iterator[servers.Address]:
     """A Postgres that all tests of the run share.
 
-    Use `postgres_database` to have a corner of it.
+    Use `postgres_database` to get a database of your own in it.
     """
     with or_say_so(servers.shared("postgres")) as address:
         yield address

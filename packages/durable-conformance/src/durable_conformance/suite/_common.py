@@ -39,7 +39,7 @@ def tears(description: Description) -> bool:
 
 
 def interleaves(description: Description) -> bool:
-    """The store holds nothing while an effect is at work."""
+    """The store holds nothing while an effect is running."""
     return description.transacts and description.undoes and description.interleaves
 
 
@@ -70,7 +70,7 @@ def survives_kill(description: Description) -> bool:
 
 @asynccontextmanager
 async def unchanged(bench: Bench, workflow: str, what: str) -> AsyncGenerator[None]:
-    """Asks that neither records nor their order nor their times change in a block."""
+    """Checks that neither records nor their order nor their times change in a block."""
     before = await bench.checkpointer.history(workflow)
     yield
     after = await bench.checkpointer.history(workflow)
@@ -79,7 +79,7 @@ async def unchanged(bench: Bench, workflow: str, what: str) -> AsyncGenerator[No
 
 
 async def together(*calls: Coroutine[object, object, T]) -> Sequence[T]:
-    """Await all calls at once, and give what they answer."""
+    """Awaits all calls concurrently, and returns their results."""
     async with asyncio.TaskGroup() as group:
         tasks = [group.create_task(call) for call in calls]
     return [task.result() for task in tasks]
@@ -91,7 +91,7 @@ async def lapse(bench: Bench) -> None:
 
 
 async def started(bench: Bench, hint: str = "w") -> str:
-    """Starts a workflow, and gives its id."""
+    """Starts a workflow, and returns its id."""
     workflow = bench.workflow(hint)
     await bench.durable.arrive(workflow, "input", 1)
     return workflow
@@ -103,7 +103,7 @@ async def begun(bench: Bench) -> Turn:
 
 
 async def taken_over(bench: Bench) -> tuple[Turn, Turn]:
-    """Returns a turn that lapsed and was taken over, and the one that took over."""
+    """Returns a turn that expired and was taken over, and the one that took over."""
     old = await begun(bench)
     await lapse(bench)
     return old, await bench.turn(old.holder.workflow)
@@ -133,7 +133,7 @@ def unencodable(bench: Bench) -> object:
 
 
 async def held(bench: Bench, workflow: str, promised: str) -> None:
-    """Asks that nobody can claim a workflow."""
+    """Checks that nobody can claim a workflow."""
     rival = await answers(
         bench.checkpointer.claim(workflow, LONG, LONG), f"claim of {workflow!r}, which is held"
     )
@@ -141,7 +141,7 @@ async def held(bench: Bench, workflow: str, promised: str) -> None:
 
 
 async def free(bench: Bench, workflow: str, promised: str) -> Pass:
-    """Asks that a workflow can be claimed, and claims it."""
+    """Checks that a workflow can be claimed, and claims it."""
     holder = await answers(
         bench.checkpointer.claim(workflow, LONG, LONG), f"claim of {workflow!r}, which is free"
     )
@@ -156,7 +156,7 @@ async def kept_alive(
     sign: Callable[[Pass, int, timedelta], Awaitable[object]],
     what: str,
 ) -> None:
-    """Asks that a sign of life every half window keeps a claim for three windows."""
+    """Checks that a heartbeat every half lease keeps a claim for three lease durations."""
     for window in bench.windows():
         holder = await bench.claim(bench.workflow(), budget, window)
         for number in range(6):
@@ -166,15 +166,13 @@ async def kept_alive(
             rival = await bench.checkpointer.claim(holder.workflow, budget, window)
             if watch() >= window * 0.9:
                 break
-            holds(rival is None, f"{what} every half window keeps the claim", rival)
+            holds(rival is None, f"{what} every half lease keeps the claim", rival)
         else:
             return
 
 
 async def lapses_on_time(bench: Bench, holder: Pass, window: timedelta, what: str) -> None:
-    """Asks that a claim with this window, and nothing heard of it since, has lapsed when it is
-    over.
-    """
+    """Checks that a claim without a heartbeat expires after this lease duration."""
     await bench.elapse(window)
     await free(bench, holder.workflow, what)
 

@@ -55,7 +55,7 @@ async def it_needs_no_claim(bench: Bench) -> None:
 
 @shows("CKP-APPEND-FREE", short=True)
 async def it_disturbs_no_pass(bench: Bench) -> None:
-    """The pass stays current, and its claim lapses when it would have."""
+    """The pass stays current, and its claim expires when it would have."""
     for window in bench.windows():
         watch = bench.stopwatch()
         holder = await bench.claim(bench.workflow(), LONG, window)
@@ -75,7 +75,7 @@ async def it_disturbs_no_pass(bench: Bench) -> None:
     await bench.elapse(bench.window * 0.6)
     await bench.checkpointer.append(holder.workflow, 1)
     await bench.elapse(bench.window * 0.5)
-    await free(bench, holder.workflow, "the window is over, and an append was no sign of life")
+    await free(bench, holder.workflow, "the lease has expired, and an append was not a heartbeat")
 
 
 @shows("CKP-APPEND-FREE", "effects", when=interleaves)
@@ -85,7 +85,7 @@ async def a_long_effect_does_not_hold_it_up(bench: Bench) -> None:
     made = bench.effects.meanwhile(
         "c",
         lambda: answers(
-            other.checkpointer.append(holder.workflow, 1), "append while an effect is at work"
+            other.checkpointer.append(holder.workflow, 1), "append while an effect is running"
         ),
     )
     if made is None:
@@ -95,14 +95,14 @@ async def a_long_effect_does_not_hold_it_up(bench: Bench) -> None:
 
 @shows("CKP-APPEND-DISTINCT")
 async def many_at_once_are_all_there(bench: Bench) -> None:
-    """Sixty appends at once, through two instances, get sixty keys, and load has each value."""
+    """Sixty concurrent appends, through two instances, get sixty keys, and load has each value."""
     other, workflow = await bench.open(), bench.workflow()
     stores = (bench.checkpointer, other.checkpointer)
     entries = await answers(
         together(*(stores[number % 2].append(workflow, number) for number in range(60))),
-        "sixty appends at once",
+        "sixty concurrent appends",
     )
-    same(len({entry.key for entry in entries}), 60, "how many keys sixty appends at once got")
+    same(len({entry.key for entry in entries}), 60, "how many keys sixty concurrent appends got")
     loaded = await bench.checkpointer.load(workflow)
     same(
         {entry.key: entry.value for entry in sorted(entries, key=lambda one: one.key)},
@@ -149,7 +149,7 @@ async def keys_sort_as_they_were_appended(bench: Bench) -> None:
 
 @shows("CKP-APPEND-SORTED")
 async def keys_sort_as_load_has_them(bench: Bench) -> None:
-    """Of appends at once the order of the keys is the order of load, and one that begins later
+    """Of concurrent appends the order of the keys is the order of load, and one that begins later
     sorts after.
     """
     other, workflow, last = await bench.open(), bench.workflow(), ""
@@ -157,7 +157,7 @@ async def keys_sort_as_load_has_them(bench: Bench) -> None:
         stores = (bench.checkpointer, other.checkpointer) * 5
         entries = await answers(
             together(*(store.append(workflow, place) for place, store in enumerate(stores))),
-            "appends at once",
+            "concurrent appends",
         )
         holds(
             min(entry.key for entry in entries) > last,
@@ -171,9 +171,7 @@ async def keys_sort_as_load_has_them(bench: Bench) -> None:
 
 @shows("CKP-APPEND-ABOVE")
 async def it_sorts_above_what_was_copied(bench: Bench) -> None:
-    """An entry sorts above every inbox key that is there, however it came, and takes none's
-    place.
-    """
+    """An entry sorts above every inbox key that is there, however it came, and replaces none."""
     workflow, other = bench.workflow(), await bench.open()
     for number in (5, 77, 2**40):
         await bench.checkpointer.supply(workflow, inbox_key(number), f"copied {number}")
@@ -192,7 +190,7 @@ async def it_sorts_above_what_was_copied(bench: Bench) -> None:
 
 @shows("CKP-APPEND-ABOVE")
 async def also_where_records_stand_between(bench: Bench) -> None:
-    """Neither the number of records nor the place of the highest entry decides the next number."""
+    """Neither the number of records nor the position of the highest entry sets the next key."""
     workflow = bench.workflow()
     await bench.checkpointer.supply(workflow, inbox_key(50), "high")
     await bench.checkpointer.supply(workflow, inbox_key(20), "low")
@@ -203,7 +201,7 @@ async def also_where_records_stand_between(bench: Bench) -> None:
 
 @shows("CKP-APPEND-ONCE")
 async def a_repeat_gets_the_first_entry(bench: Bench) -> None:
-    """With `once` a repeat adds nothing and gives the first entry, whatever its value and through
+    """With `once` a repeat adds nothing and returns the first entry, whatever its value and through
     whichever instance.
     """
     other, workflow = await bench.open(), bench.workflow()
@@ -243,7 +241,7 @@ async def the_id_is_no_record(bench: Bench) -> None:
 
 @shows("CKP-APPEND-ONCE")
 async def repeats_at_once_are_one(bench: Bench) -> None:
-    """Eight appends with one id at once are one entry, and other ids are others."""
+    """Eight concurrent appends with one id are one entry, and other ids are others."""
     other, workflow = await bench.open(), bench.workflow()
     for number in range(6):
         stores = (bench.checkpointer, other.checkpointer) * 4
@@ -251,7 +249,7 @@ async def repeats_at_once_are_one(bench: Bench) -> None:
             store.append(workflow, place, once=f"message {number}")
             for place, store in enumerate(stores)
         ]
-        entries = await answers(together(*calls), "eight appends with one id at once")
+        entries = await answers(together(*calls), "eight concurrent appends with one id")
         same(
             len(set(entry.key for entry in entries)),
             1,
@@ -263,7 +261,7 @@ async def repeats_at_once_are_one(bench: Bench) -> None:
 
 @shows("CKP-APPEND-RECORD")
 async def the_entry_is_an_ordinary_record(bench: Bench) -> None:
-    """load and history show it in its place, and reading consumes nothing."""
+    """load and history show it in its position, and reading consumes nothing."""
     holder = await bench.claim(bench.workflow())
     await bench.checkpointer.record(holder, "a", 1)
     entry = await bench.checkpointer.append(holder.workflow, {"m": 1})

@@ -30,7 +30,7 @@ WAITS = [
 async def refused(
     bench: Bench, workflow: str, key: str | None, state: str | None, waiting: tuple[str, ...] = ()
 ) -> None:
-    """Asks that a value, or a message, is refused with what the workflow does instead, and that
+    """Checks that a value, or a message, is refused with what the workflow does instead, and that
     nothing changes.
     """
     what = (
@@ -160,8 +160,8 @@ async def it_is_woken_where_its_workers_are(bench: Bench) -> None:
     same(await other.begin(NOW, LONG), [], "the turns in the other queue")
     await bench.durable.delete(workflow)
     await other.arrive(workflow, "input", 1)
-    begun_there = await answers(other.begin(LONG, LONG), "begin where a new life was started")
-    same([turn.holder.workflow for turn in begun_there], [workflow], "the workflow of the new life")
+    begun_there = await answers(other.begin(LONG, LONG), "begin where a new run was started")
+    same([turn.holder.workflow for turn in begun_there], [workflow], "the workflow of the new run")
 
 
 @shows("DUR-REVIVE", "queues", when=co_commits)
@@ -213,7 +213,7 @@ async def before_those_that_came_since(bench: Bench) -> None:
         taken += [turn.holder.workflow for turn in turns]
     holds(
         first in taken,
-        f"who is an hour ahead is among the first {PLACES + 1} of {len(others) + 2}",
+        f"a workflow that is an hour ahead is among the first {PLACES + 1} of {len(others) + 2}",
         f"{len(taken)} others",
     )
     holds(

@@ -115,7 +115,7 @@ async def _begin(durable: Durable[object]) -> Turn:
 
 @shows("DUR-BEGIN", short=True)
 async def a_finished_workflow_gets_no_turn(bench: Bench) -> None:
-    """Its wakeup is answered for: it is not given out, not after the lease either, and the next one
+    """Its wakeup is acknowledged: it is not delivered, not after the lease either, and the next one
     is begun instead.
     """
     turn = await begun(bench)
@@ -123,15 +123,15 @@ async def a_finished_workflow_gets_no_turn(bench: Bench) -> None:
     for _ in range(2):
         await bench.durable.arrive(turn.holder.workflow, "late", 1)
         await bench.no_turn("the workflow is finished")
-        await bench.nothing_due("the wakeup of a finished workflow was answered for")
+        await bench.nothing_due("the wakeup of a finished workflow was acknowledged")
     await lapse(bench)
     await bench.no_turn("the workflow is finished, and the lease is over")
 
 
 @shows("DUR-BEGIN", short=True)
 async def a_held_workflow_comes_back_uncounted(bench: Bench) -> None:
-    """While its claim is held it gets no turn; when the claim is released, or lapses, it does, with
-    its counts unchanged.
+    """While its claim is held it gets no turn; when the claim is released, or expires, it does,
+    with its counts unchanged.
     """
     for ending in ("released", "lapsed"):
         workflow = bench.workflow(ending)
@@ -157,7 +157,7 @@ async def a_held_workflow_comes_back_uncounted(bench: Bench) -> None:
 
 @shows("DUR-BEGIN", real=True, short=True)
 async def and_the_release_wakes_it(bench: Bench) -> None:
-    """A begin that waits gets it when the claim is released, or when it lapses, at the latest
+    """A begin that waits gets it when the claim is released, or when it expires, at the latest
     (split: after one lease).
     """
     for ending in ("released", "lapsed"):

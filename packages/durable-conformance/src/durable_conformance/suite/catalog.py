@@ -78,7 +78,7 @@ async def each_has_its_state(bench: Bench) -> None:
 
 @shows("CAT-LIST", when=lists)
 async def who_holds_it_is_named(bench: Bench) -> None:
-    """The worker that `begin` or `claim` was told is shown while the claim is held, and nobody
+    """The worker that `begin` or `claim` was given is shown while the claim is held, and nobody
     before and after.
     """
     for method in ("begin", "claim"):
@@ -108,7 +108,7 @@ async def who_holds_it_is_named(bench: Bench) -> None:
 
 @shows("CAT-LIST", when=lists, short=True)
 async def the_first_state_that_applies(bench: Bench) -> None:
-    """Finished, also when it was made due again; running, also with a newer wakeup; a lapsed pass
+    """Finished, also when it was made due again; running, also with a newer wakeup; an expired pass
     is due.
     """
     finished, running, lapsed = (bench.workflow(hint) for hint in ("finished", "running", "lapsed"))
@@ -134,7 +134,7 @@ async def the_first_state_that_applies(bench: Bench) -> None:
     await bench.durable.arrive(lapsed, "k", 1)
     await bench.turn(lapsed)
     await bench.elapse(bench.scheduler.lease)
-    same((await listed(bench, lapsed)).state, "due", "the state of a workflow whose turn lapsed")
+    same((await listed(bench, lapsed)).state, "due", "the state of a workflow whose turn expired")
 
 
 @shows("CAT-LIST", when=lists)
@@ -242,7 +242,7 @@ async def what_finished_before_goes(bench: Bench) -> None:
             state != "finished",
             f"whether a workflow that is {state} keeps its records",
         )
-    same(await bench.durable.result(ids["finished"]), None, "result of a swept workflow")
+    same(await bench.durable.result(ids["finished"]), None, "result of a purged workflow")
     same(await bench.catalog.sweep(await bench.scheduler.now()), 0, "how many a second sweep took")
 
 

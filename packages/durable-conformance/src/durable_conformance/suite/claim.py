@@ -1,4 +1,4 @@
-"""claim: one pass at a time, with tokens that rise for ever."""
+"""claim: one pass at a time, with tokens that always increase."""
 
 from __future__ import annotations
 
@@ -21,19 +21,19 @@ from durable_core.contract import Pass, Recorded
 
 @shows("CKP-CLAIM-ONE")
 async def of_many_at_once_one_is_granted(bench: Bench) -> None:
-    """Eight claims at once, through two instances: one pass, seven refusals."""
+    """Eight concurrent claims, through two instances: one pass, seven refusals."""
     other = await bench.open()
     for _ in range(20):
         workflow = bench.workflow()
         stores = (bench.checkpointer, other.checkpointer) * 4
         given = await answers(
             together(*(store.claim(workflow, LONG, LONG) for store in stores)),
-            "eight claims at once",
+            "eight concurrent claims",
         )
         same(
             sum(holder is not None for holder in given),
             1,
-            "how many of eight claims at once are granted",
+            "how many of eight concurrent claims are granted",
         )
 
 
@@ -71,19 +71,21 @@ async def tokens_rise_over_release(bench: Bench) -> None:
 
 @shows("CKP-CLAIM-RISING", short=True)
 async def tokens_rise_over_lapse(bench: Bench) -> None:
-    """A pass that lapsed is followed by a larger token, and fenced by it."""
+    """An expired pass is followed by a larger token, and fenced by it."""
     old = await bench.claim(bench.workflow(), LONG, bench.window)
     for _ in range(3):
         await bench.elapse(bench.window)
         new = await bench.claim(old.workflow, LONG, bench.window)
-        holds(new.token > old.token, f"a token above {old.token}, after a lapse", new)
-        await fenced(bench.checkpointer.record(old, "k", 1), "a record by the pass that lapsed")
+        holds(new.token > old.token, f"a token above {old.token}, after an expiry", new)
+        await fenced(
+            bench.checkpointer.record(old, "k", 1), "a record by the pass whose claim expired"
+        )
         old = new
 
 
 @shows("CKP-CLAIM-RISING")
 async def tokens_rise_over_discard(bench: Bench) -> None:
-    """A discarded id goes on where it was."""
+    """The tokens of a discarded id keep increasing."""
     workflow, last = bench.workflow(), -1
     for _ in range(4):
         holder = await bench.claim(workflow)
@@ -142,7 +144,7 @@ async def a_refusal_is_none(bench: Bench) -> None:
 
 @shows("CKP-CLAIM-REFUSED", short=True)
 async def a_refusal_changes_nothing(bench: Bench) -> None:
-    """The holder stays current, and its claim lapses when it would have: neither its window nor its
+    """The holder stays current, and its claim expires when it would have: neither its lease nor its
     budget moved.
     """
     for window in bench.windows():
@@ -157,7 +159,7 @@ async def a_refusal_changes_nothing(bench: Bench) -> None:
         same(rival, None, "a claim of a workflow that is held")
         await bench.elapse(window * 0.5)
         await free(
-            bench, holder.workflow, "the window is over, and a refused claim did not move it"
+            bench, holder.workflow, "the lease has expired, and a refused claim did not move it"
         )
         break
     holder = await bench.claim(bench.workflow())
@@ -177,16 +179,16 @@ async def a_refusal_changes_nothing(bench: Bench) -> None:
 
 @shows("CKP-CLAIM-LAPSE", short=True)
 async def silence_ends_it_long_before_the_budget(bench: Bench) -> None:
-    """Without a sign of life it lapses with its window, and needs no release."""
+    """Without a heartbeat it expires with its lease, and needs no release."""
     holder = await bench.claim(bench.workflow(), LONG, bench.window)
     await bench.elapse(bench.window)
-    new = await free(bench, holder.workflow, "the window is over")
+    new = await free(bench, holder.workflow, "the lease has expired")
     holds(new.token > holder.token, "the new pass has a larger token", new)
 
 
 @shows("CKP-CLAIM-LAPSE", short=True)
 async def the_budget_ends_it_before_the_window(bench: Bench) -> None:
-    """With a window longer than the budget it lapses with the budget."""
+    """With a lease longer than the budget it expires with the budget."""
     holder = await bench.claim(bench.workflow(), bench.window, LONG)
     await bench.elapse(bench.window)
     await free(bench, holder.workflow, "the budget is over")
@@ -223,14 +225,14 @@ async def a_dead_worker_lapses_though_the_clock_was_set_back(bench: Bench) -> No
             bench, holder.workflow, f"the clock was set back by {back}: its worker may be alive"
         )
         await lapses_on_time(
-            bench, holder, bench.window, f"the clock was set back by {back}, a window ago"
+            bench, holder, bench.window, f"the clock was set back by {back}, one lease ago"
         )
 
 
 @shows("CKP-CLAIM-BACK", "clock")
 async def and_a_living_one_keeps_its_workflow(bench: Bench) -> None:
-    """A pass that renews after the clock was set back holds the workflow, and lapses a window after
-    its last sign of life.
+    """A pass that renews after the clock was set back holds the workflow, and expires one lease
+    after its last heartbeat.
     """
     assert bench.at.clock is not None
     holder = await bench.claim(bench.workflow(), LONG, bench.window)
@@ -242,8 +244,10 @@ async def and_a_living_one_keeps_its_workflow(bench: Bench) -> None:
             "renew after the clock was set back",
         )
         await bench.elapse(bench.window / 2)
-        await held(bench, holder.workflow, "it was renewed half a window ago")
-    await lapses_on_time(bench, holder, bench.window, "nothing was heard for more than a window")
+        await held(bench, holder.workflow, "it was renewed half a lease ago")
+    await lapses_on_time(
+        bench, holder, bench.window, "there was no heartbeat for more than a lease"
+    )
 
 
 @shows("CKP-CLAIM-BACK", "processes", real=True, short=True)
@@ -266,7 +270,9 @@ async def also_where_the_clock_is_the_machines(bench: Bench) -> None:
     # what met it may have taken the workflow itself, just now
     await bench.elapse(bench.window * 1.5)
     await free(
-        bench, workflow, "the clock went back by an hour, and a window ago the claim was met"
+        bench,
+        workflow,
+        "the clock went back by an hour, and the claim was first contested one lease ago",
     )
 
 
@@ -296,14 +302,14 @@ async def a_new_pass_keeps_what_was_about_to_go(bench: Bench) -> None:
 
 @shows("CKP-CLAIM-REFUSED", "effects", when=interleaves)
 async def a_holders_effect_does_not_hold_it_up(bench: Bench) -> None:
-    """The refusal comes while the holder's effect is at work."""
+    """The refusal comes while the holder's effect is running."""
     other, holder = await bench.open(), await bench.claim(bench.workflow())
 
     async def rival() -> None:
         same(
             await answers(
                 other.checkpointer.claim(holder.workflow, LONG, LONG),
-                "a claim while the holder's effect is at work",
+                "a claim while the holder's effect is running",
             ),
             None,
             "what it gives",
@@ -335,7 +341,7 @@ async def it_grants_the_budget_from_now(bench: Bench) -> None:
 
 @shows("CKP-EXTEND-GRANT", short=True)
 async def it_is_a_sign_of_life(bench: Bench) -> None:
-    """Extensions every half window keep the claim."""
+    """Extensions every half lease keep the claim."""
     for window in bench.windows():
         holder = await bench.claim(bench.workflow(), LONG, window)
         for _ in range(6):
@@ -345,10 +351,10 @@ async def it_is_a_sign_of_life(bench: Bench) -> None:
             rival = await bench.checkpointer.claim(holder.workflow, LONG, window)
             if watch() >= window * 0.9:
                 break
-            same(rival, None, "a claim of a workflow that is extended every half window")
+            same(rival, None, "a claim of a workflow that is extended every half lease")
         else:
             await bench.elapse(window)
-            await free(bench, holder.workflow, "the window that the last extension gave is over")
+            await free(bench, holder.workflow, "the lease of the last extension has expired")
             return
 
 
@@ -370,19 +376,19 @@ async def it_works_on_a_lapsed_claim_that_nobody_took(bench: Bench) -> None:
         same(
             await bench.checkpointer.extend(holder, LONG, LONG),
             True,
-            "extend of a lapsed claim that nobody took",
+            "extend of an expired claim that nobody took",
         )
         await held(bench, holder.workflow, "an extended claim is live again")
 
 
 @shows("CKP-HOLD-LOST", short=True)
 async def both_answer_false_to_a_superseded_pass(bench: Bench) -> None:
-    """extend and renew give False and raise nothing: superseded by lapse or release, and for a
+    """extend and renew return False and raise nothing: superseded by expiry or release, and for a
     token never issued.
     """
     old = await bench.claim(bench.workflow(), LONG, bench.window)
     await bench.elapse(bench.window)
-    new = await free(bench, old.workflow, "the window is over")
+    new = await free(bench, old.workflow, "the lease has expired")
     for stale in (old, replace(new, token=new.token + 1)):
         same(
             await answers(bench.checkpointer.renew(stale, LONG), "renew by a superseded pass"),
@@ -424,7 +430,7 @@ async def and_to_a_released_one(bench: Bench) -> None:
 
 @shows("CKP-HOLD-LOST", short=True)
 async def and_change_nothing_of_the_rivals(bench: Bench) -> None:
-    """The rival's claim lapses when it would have, by window and by budget."""
+    """The rival's claim expires when it would have, by lease and by budget."""
     for budget, alive in ((LONG, bench.window), (bench.window, LONG)):
         old = await bench.claim(bench.workflow())
         await bench.checkpointer.release(old)
@@ -439,7 +445,7 @@ async def and_change_nothing_of_the_rivals(bench: Bench) -> None:
 
 @shows("CKP-RENEW-LIVE", short=True)
 async def a_renewal_is_a_sign_of_life(bench: Bench) -> None:
-    """Renewals every half window keep the claim, and the window that the last one gave ends it."""
+    """Renewals every half lease keep the claim, and it expires one lease after the last one."""
     for window in bench.windows():
         holder = await bench.claim(bench.workflow(), LONG, window)
         for _ in range(6):
@@ -449,10 +455,10 @@ async def a_renewal_is_a_sign_of_life(bench: Bench) -> None:
             rival = await bench.checkpointer.claim(holder.workflow, LONG, window)
             if watch() >= window * 0.9:
                 break
-            same(rival, None, "a claim of a workflow that is renewed every half window")
+            same(rival, None, "a claim of a workflow that is renewed every half lease")
         else:
             await bench.elapse(window)
-            await free(bench, holder.workflow, "the window that the last renewal gave is over")
+            await free(bench, holder.workflow, "the lease of the last renewal has expired")
             return
 
 
@@ -469,7 +475,7 @@ async def and_does_not_touch_the_budget(bench: Bench) -> None:
 
 @shows("CKP-RENEW-BUDGET", short=True)
 async def a_spent_budget_is_false(bench: Bench) -> None:
-    """Once the budget is spent renew gives False and keeps nothing; an extension helps."""
+    """Once the budget is spent renew returns False and keeps nothing; an extension helps."""
     holder = await bench.claim(bench.workflow(), bench.window, LONG)
     await bench.elapse(bench.window)
     same(
@@ -520,7 +526,7 @@ async def a_superseded_pass_releases_nothing(bench: Bench) -> None:
     """The release of a pass that was superseded leaves the rival's claim, and raises nothing."""
     old = await bench.claim(bench.workflow(), LONG, bench.window)
     await bench.elapse(bench.window)
-    new = await free(bench, old.workflow, "the window is over")
+    new = await free(bench, old.workflow, "the lease has expired")
     for stale in (old, old, replace(new, token=new.token + 1)):
         await answers(bench.checkpointer.release(stale), "a release by a superseded pass")
         await held(bench, new.workflow, "after a release by a superseded pass")
@@ -534,7 +540,7 @@ async def no_sign_of_life_takes_it_back(bench: Bench) -> None:
     await bench.checkpointer.release(holder)
     await answers(bench.checkpointer.renew(holder, LONG), "renew after the release")
     await answers(bench.checkpointer.extend(holder, LONG, LONG), "extend after the release")
-    new = await free(bench, holder.workflow, "a pass released, and gave signs of life afterwards")
+    new = await free(bench, holder.workflow, "a pass released, and sent heartbeats afterwards")
     await bench.checkpointer.release(new)
     await _written_after(bench, new)
     await free(bench, new.workflow, "a pass released, and wrote afterwards")

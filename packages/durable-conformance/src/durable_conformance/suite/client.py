@@ -86,7 +86,7 @@ async def it_appends_and_wakes(bench: Bench) -> None:
 
 @shows("DUR-DELIVER")
 async def once_goes_through(bench: Bench) -> None:
-    """A repeat with the same id adds nothing, gives the first entry, and wakes all the same."""
+    """A repeat with the same id adds nothing, returns the first entry, and still wakes."""
     workflow = bench.workflow()
     first = await bench.durable.deliver(workflow, "first", once="id")
     await bench.durable.pause(await bench.turn(workflow), None)
@@ -131,7 +131,7 @@ async def it_cancels_and_discards(bench: Bench) -> None:
 
 @shows("DUR-DELETE", short=True)
 async def a_new_life_sees_nothing_of_the_old(bench: Bench) -> None:
-    """The pass of the old life is fenced and answers for nothing; the new one starts with its own
+    """The pass of the old run is fenced and acknowledges nothing; the new one starts with its own
     records, at attempt one.
     """
     workflow = await started(bench)
@@ -143,12 +143,12 @@ async def a_new_life_sees_nothing_of_the_old(bench: Bench) -> None:
     await bench.durable.arrive(workflow, "input", "new")
     await answers(
         bench.durable.pause(old, await bench.scheduler.now() + LONG),
-        "pause by the turn of the old life",
+        "pause by the turn of the old run",
     )
-    await fenced(bench.durable.finish(old, "old"), "finish by the turn of the old life")
+    await fenced(bench.durable.finish(old, "old"), "finish by the turn of the old run")
     await fenced(
-        bench.checkpointer.record(old.holder, "k", "old"), "record by the pass of the old life"
+        bench.checkpointer.record(old.holder, "k", "old"), "record by the pass of the old run"
     )
     new = await bench.turn(workflow)
-    same(new.delivery.attempt, 1, "the attempt of the new life")
-    same(await bench.checkpointer.load(workflow), {"input": "new"}, "load in the new life")
+    same(new.delivery.attempt, 1, "the attempt of the new run")
+    same(await bench.checkpointer.load(workflow), {"input": "new"}, "load in the new run")

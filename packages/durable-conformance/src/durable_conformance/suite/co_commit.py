@@ -26,7 +26,7 @@ async def cancelled_after(call: Coroutine[object, object, object], turns: int) -
 
 
 async def still(bench: Bench) -> None:
-    """Lets what a cancelled call left at work come to its end."""
+    """Lets what a cancelled call left in flight come to its end."""
     for _ in range(20):
         await asyncio.sleep(0)
     if not bench.manual:
@@ -88,7 +88,7 @@ async def a_cancelled_worker_shows_both_or_neither(bench: Bench) -> None:
     """Wherever finish, pause, fail or hand_back is cancelled, the turn is over in both halves or in
     neither.
     """
-    durable = await bench.open(lease=LONG)  # so that what is seen below is not a lapse
+    durable = await bench.open(lease=LONG)  # so that what is seen below is not a lease expiry
     for turns in range(10):
         for name in ("finish", "pause", "fail", "hand_back"):
             workflow = await started(bench)
@@ -115,7 +115,8 @@ async def a_cancelled_worker_shows_both_or_neither(bench: Bench) -> None:
                 same(
                     answered,
                     released,
-                    f"whether the delivery is answered after {what} (claim released: {released})",
+                    f"whether the delivery is acknowledged after {what} (claim released: "
+                    f"{released})",
                 )
                 same(
                     recorded,
@@ -130,7 +131,7 @@ async def a_cancelled_begin_loses_nothing(bench: Bench) -> None:
     """Wherever begin is cancelled, the workflow is taken and claimed, or neither: it is begun again
     within a lease.
     """
-    durable = await bench.open(lease=LONG)  # so that what is seen below is not a lapse
+    durable = await bench.open(lease=LONG)  # so that what is seen below is not a lease expiry
     for turns in range(10):
         workflow = await started(bench)
         await cancelled_after(durable.begin(NOW, LONG), turns)
@@ -195,7 +196,7 @@ async def clients_and_workers_at_once_lose_nothing(bench: Bench) -> None:
         together(
             client(workflows[::2]), client(workflows[1::2]), worker(bench.durable), worker(other)
         ),
-        "two clients and two workers at once",
+        "two clients and two workers concurrently",
         times=3,
     )
     same(sorted(finished), sorted(workflows), "the workflows that were finished, each once")

@@ -138,7 +138,7 @@ async def _roundtrip(bench: Bench, value: object) -> object:
 
 
 def _unordered(one: object, other: object) -> bool:
-    """Says whether two values are alike, but for the order of mappings, which JSON does not
+    """Returns whether two values are alike, but for the order of mappings, which JSON does not
     keep.
     """
     kinds = (type(one), type(other))

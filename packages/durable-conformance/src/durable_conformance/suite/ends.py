@@ -1,4 +1,4 @@
-"""How a turn goes on and ends: renew, finish, pause, fail, hand_back."""
+"""How a turn continues and ends: renew, finish, pause, fail, hand_back."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ async def it_renews_both(bench: Bench) -> None:
 
 @shows("DUR-KEEP", short=True)
 async def a_lost_claim_leaves_the_delivery(bench: Bench) -> None:
-    """None where the claim is lost or released; the delivery then lapses when it would have, and
+    """None where the claim is lost or released; the delivery then expires when it would have, and
     nothing of the rival's moves.
     """
     old = await begun(bench)
@@ -173,7 +173,7 @@ async def it_releases_and_answers(bench: Bench) -> None:
 @shows("DUR-PAUSE", short=True)
 async def it_wakes_when_it_is_due(bench: Bench) -> None:
     """With a due time it runs then and not before, and no later for being released; a newer wakeup
-    runs it at once.
+    runs it immediately.
     """
     turn = await begun(bench)
     due = await bench.scheduler.now() + bench.window
@@ -227,7 +227,7 @@ async def it_comes_back_with_the_attempt_one_higher(bench: Bench) -> None:
         same(
             await bench.durable.result(turn.holder.workflow),
             None,
-            "result of a workflow that is tried again",
+            "result of a workflow that is retrying",
         )
         if not given:
             await bench.checkpointer.release(
@@ -245,8 +245,8 @@ async def it_comes_back_with_the_attempt_one_higher(bench: Bench) -> None:
 
 @shows("DUR-FAIL")
 async def without_a_delay_it_is_given_up(bench: Bench) -> None:
-    """Released, given up with the reason, which `result` and `given_up` return; it runs again only
-    when revived.
+    """Released, failed permanently with the reason, which `result` and `given_up` return; it runs
+    again only when revived.
     """
     turn = await begun(bench)
     workflow = turn.holder.workflow
@@ -263,8 +263,8 @@ async def without_a_delay_it_is_given_up(bench: Bench) -> None:
 
 @shows("DUR-HAND-BACK", short=True)
 async def nothing_is_counted(bench: Bench) -> None:
-    """Released, and given out after the delay with the same attempt and lapses; at once where the
-    delay is zero.
+    """Released, and redelivered after the delay with the same attempt and lapses; immediately where
+    the delay is zero.
     """
     workflow = await started(bench)
     await bench.scheduler.wake_at(
@@ -277,7 +277,7 @@ async def nothing_is_counted(bench: Bench) -> None:
         given = await bench.durable.begin(NOW, LONG)
         holds(not given or watch() >= again_in, f"no turn before {again_in} is over", given)
         if not given:
-            await bench.checkpointer.release(await free(bench, workflow, "it was handed back"))
+            await bench.checkpointer.release(await free(bench, workflow, "it was requeued"))
             if again_in:
                 await bench.elapse(again_in)
             given = [await bench.turn(workflow)]
@@ -285,13 +285,15 @@ async def nothing_is_counted(bench: Bench) -> None:
         same(
             (turn.delivery.attempt, turn.delivery.lapses),
             (5, 2),
-            "attempt and lapses of what was handed back",
+            "attempt and lapses of what was requeued",
         )
 
 
 @shows("DUR-HAND-BACK")
 async def also_when_the_claim_was_lost(bench: Bench) -> None:
-    """A turn whose claim is gone answers for its delivery all the same, at once and uncounted."""
+    """A turn whose claim is gone still acknowledges its delivery, immediately and without counting
+    an attempt.
+    """
     turn = await begun(bench)
     await bench.checkpointer.discard(turn.holder.workflow)
     await bench.durable.hand_back(turn, NOW)
@@ -299,5 +301,5 @@ async def also_when_the_claim_was_lost(bench: Bench) -> None:
     same(
         (again.delivery.attempt, again.delivery.lapses),
         (1, 0),
-        "attempt and lapses of what was handed back",
+        "attempt and lapses of what was requeued",
     )

@@ -133,7 +133,7 @@ def told(calls: Mapping[str, Call], seconds: float) -> str:
 async def refused_elsewhere(
     bench: Bench, run: Callable[[Callable[[], str]], Awaitable[str]], where: str
 ) -> None:
-    """Asks that every method is refused where `run` calls it, and that nothing happened."""
+    """Checks that every method is refused where `run` calls it, and that nothing happened."""
     workflow = bench.workflow()
     turn = await begun(bench, workflow)
     calls, seconds = every_call(bench.durable, turn, workflow), good_time.get().total_seconds()
@@ -219,7 +219,7 @@ def _killed(process: int) -> None:
 
 @shows("ANY-ENDS", "stall", real=True)
 async def every_call_ends_when_nobody_answers(bench: Bench) -> None:
-    """While whatever the store talks to is silent, each method answers or raises within the time
+    """While whatever the store talks to is silent, each method returns or raises within the time
     that the store documents.
     """
     workflow = bench.workflow()
@@ -231,7 +231,7 @@ async def every_call_ends_when_nobody_answers(bench: Bench) -> None:
             task = asyncio.ensure_future(call())
             done, _ = await asyncio.wait([task], timeout=within.total_seconds())
             task.cancel()
-            holds(bool(done), f"{name} answers or raises within {limit}", f"nothing in {within}")
+            holds(bool(done), f"{name} returns or raises within {limit}", f"nothing in {within}")
             if not task.cancelled():
                 task.exception()  # any error will do
 
@@ -384,10 +384,10 @@ async def bad_numbers_are_refused(bench: Bench) -> None:
     turn = await bench.turn(other)
     for bad in (NOW, -LONG):
         await refused(store.claim(bench.workflow(), bad, LONG), f"claim with a budget of {bad}")
-        await refused(store.claim(bench.workflow(), LONG, bad), f"claim with a window of {bad}")
-        await refused(store.renew(holder, bad), f"renew with a window of {bad}")
+        await refused(store.claim(bench.workflow(), LONG, bad), f"claim with a lease of {bad}")
+        await refused(store.renew(holder, bad), f"renew with a lease of {bad}")
         await refused(store.extend(holder, bad, LONG), f"extend with a budget of {bad}")
-        await refused(store.extend(holder, LONG, bad), f"extend with a window of {bad}")
+        await refused(store.extend(holder, LONG, bad), f"extend with a lease of {bad}")
         await refused(_awaited(durable.begin(NOW, bad)), f"begin with a budget of {bad}")
     naive = datetime(2030, 1, 1)
     await refused(scheduler.wake_at(turn.delivery, naive), "wake_at with a naive instant")

@@ -111,7 +111,7 @@ async def prefixes(
             loaded = list((await stores.checkpointer.load(workflow, skip=skip)).items())
             if loaded[: len(seen) - skip] != seen[skip:]:
                 raise Broken(
-                    f"a load begins with the one before it, from place {skip}: {seen[skip:]}",
+                    f"a load begins with the one before it, from position {skip}: {seen[skip:]}",
                     str(loaded),
                 )
             seen[skip:] = loaded

@@ -151,7 +151,7 @@ async def an_effect_is_timed_by_the_store(bench: Bench) -> None:
 
 @shows("CKP-HISTORY-RISING", short=True)
 async def times_do_not_go_back_along_the_order(bench: Bench) -> None:
-    """Of writes at once through three instances, the times rise as load has the records."""
+    """Of concurrent writes through three instances, the times rise as load has the records."""
     stores = [
         bench.checkpointer,
         (await bench.open()).checkpointer,
@@ -209,9 +209,9 @@ async def a_new_life_starts_afresh(bench: Bench) -> None:
     for round in range(3):
         for key in ("c", "a", "b"):
             given = await bench.checkpointer.supply(workflow, key, round)
-            same(given.first, True, f"`first` of {key!r} in life {round}")
+            same(given.first, True, f"`first` of {key!r} in run {round}")
         entry = await bench.checkpointer.append(workflow, round, once="m")
-        same(entry.value, round, "what append with a used id gives in a new life")
+        same(entry.value, round, "what append with a used id returns in a new run")
         same(
             await bench.checkpointer.load(workflow),
             {"c": round, "a": round, "b": round, entry.key: round},
@@ -246,7 +246,7 @@ async def a_pass_outstanding_is_fenced(bench: Bench) -> None:
 
 @shows("CKP-DISCARD-FENCE")
 async def also_when_another_has_claimed_since(bench: Bench) -> None:
-    """The old pass does not write into the new life."""
+    """The old pass does not write into the new run."""
     from durable_conformance._support.expect import fenced
 
     old = await bench.claim(bench.workflow())
@@ -256,11 +256,11 @@ async def also_when_another_has_claimed_since(bench: Bench) -> None:
     await bench.checkpointer.record(new, "k", "new")
     for key in ("k", "other"):
         await fenced(
-            bench.checkpointer.record(old, key, "stale"), "a record by the pass of the old life"
+            bench.checkpointer.record(old, key, "stale"), "a record by the pass of the old run"
         )
-    await answers(bench.checkpointer.release(old), "a release by the pass of the old life")
+    await answers(bench.checkpointer.release(old), "a release by the pass of the old run")
     same(await bench.checkpointer.load(old.workflow), {"k": "new"}, "load")
-    same(await bench.checkpointer.renew(new, LONG), True, "renew by the pass of the new life")
+    same(await bench.checkpointer.renew(new, LONG), True, "renew by the pass of the new run")
 
 
 @shows("CKP-DISCARD-FENCE")

@@ -33,7 +33,7 @@ async def after_the_commit_both_are_there(bench: Bench) -> None:
     same(await bench.checkpointer.load(started), {"input": [1]}, "load after the commit")
     same(await bench.checkpointer.load(told), {entry.key: "message"}, "load after the commit")
     woken = [(await bench.take()).workflow for _ in range(2)]
-    same(sorted(woken), sorted((started, told)), "what is given out after the commit")
+    same(sorted(woken), sorted((started, told)), "what is delivered after the commit")
 
 
 @shows("DUR-JOINED", "joined", when=joins)
@@ -51,7 +51,7 @@ async def before_the_commit_nothing_is_seen(bench: Bench) -> None:
         delivery = await _within_a_moment(other.scheduler.next_delivery(NOW))
         holds(
             delivery is None or isinstance(delivery, TimeoutError),
-            "nothing is given out before the commit",
+            "nothing is delivered before the commit",
             delivery,
         )
         await application.commit()
@@ -124,7 +124,7 @@ async def several_calls_are_one_commit(bench: Bench) -> None:
 
 @shows("DUR-JOINED", "joined", when=joins)
 async def reserved_keys_are_refused(bench: Bench) -> None:
-    """A joined client refuses what a durable refuses, and the transaction goes on."""
+    """A joined client refuses what a durable refuses, and the transaction continues."""
     workflow = bench.workflow()
     async with bench.harness.application(bench.at) as application:
         await raises(

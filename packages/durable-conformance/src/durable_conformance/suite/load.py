@@ -151,7 +151,7 @@ async def _ordered(bench: Bench, keys: list[str], value: Callable[[int], str]) -
 
 @shows("CKP-LOAD-ORDER")
 async def one_tick_of_the_clock_is_no_tie(bench: Bench) -> None:
-    """Fifty records at once keep the order in which they were made, whatever the clock's
+    """Fifty concurrent records keep the order in which they were made, whatever the clock's
     resolution.
     """
     keys = [f"k{bench.random.randrange(10**6):06}-{number}" for number in range(50)]
@@ -279,7 +279,7 @@ async def what_was_handed_out_is_not_kept(bench: Bench) -> None:
     same(
         await bench.checkpointer.load(workflow),
         {"k": {"a": [1]}},
-        "a second load, after the first one's answer was changed",
+        "a second load, after the first one's result was changed",
     )
 
 
@@ -352,14 +352,14 @@ async def strange_ids_keep_their_own_wakeups(bench: Bench) -> None:
     same(
         sorted(woken),
         sorted(set(ids) - set(gone)),
-        "what is given out, the cancelled ones left out",
+        "what is delivered, without the cancelled ones",
     )
-    await bench.nothing_due("all have been given out", wait=NOW)
+    await bench.nothing_due("all have been delivered", wait=NOW)
 
 
 @shows("CKP-LOAD-SHARED")
 async def a_second_instance_sees_the_same(bench: Bench) -> None:
-    """What one instance wrote another loads at once, and goes on seeing what is written after."""
+    """What one instance wrote another loads immediately, and keeps seeing what is written after."""
     other, holder = await bench.open(), await bench.claim(bench.workflow())
     for number in range(3):
         await bench.checkpointer.record(holder, f"mine{number}", number)

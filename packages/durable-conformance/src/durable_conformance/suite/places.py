@@ -1,4 +1,4 @@
-"""Places: limits over all processes."""
+"""Places: concurrency and rate limits across all processes."""
 
 from __future__ import annotations
 
@@ -14,21 +14,21 @@ from durable_core.contract import Pass, Places
 async def taken(
     bench: Bench, holder: Pass, name: str, promised: bool, when: str, *, most: int = 1
 ) -> None:
-    """Asks that a pass gets a place, or gets none."""
+    """Checks that a pass gets a slot, or gets none."""
     answer = await answers(bench.places.enter(holder, name, "s", most=most), f"enter {when}")
     if promised:
-        holds(answer is None, f"there is a place {when}", answer)
+        holds(answer is None, f"there is a slot {when}", answer)
     else:
         holds(
             answer is not None and answer > timedelta(0),
-            f"there is no place {when}, and it says for how long",
+            f"there is no slot {when}, and it says for how long",
             answer,
         )
 
 
 @shows("PLC-MOST", "places")
 async def never_more_than_most(bench: Bench) -> None:
-    """Of many that ask at once, through several instances, exactly so many get a place; other names
+    """Of many concurrent requests through several instances, exactly `most` get a slot; other names
     are not counted.
     """
     holders = [await bench.claim(bench.workflow()) for _ in range(12)]
@@ -49,13 +49,15 @@ async def never_more_than_most(bench: Bench) -> None:
         same(
             sum(answer is None for answer in entered),
             most,
-            f"how many of {len(holders)} got one of {most} places",
+            f"how many of {len(holders)} got one of {most} slots",
         )
 
 
 @shows("PLC-MOST", "places")
 async def each_is_held_to_its_own_limit(bench: Bench) -> None:
-    """Where two are taken, there is a place for who allows three, and none for who allows two."""
+    """Where two are taken, there is a slot for a caller that allows three, and none for one that
+    allows two.
+    """
     one, two, three = [await bench.claim(bench.workflow()) for _ in range(3)]
     for holder in (one, two):
         await taken(bench, holder, "name", True, "for the first two of two", most=2)
@@ -65,7 +67,7 @@ async def each_is_held_to_its_own_limit(bench: Bench) -> None:
 
 @shows("PLC-END", "places")
 async def with_leave_or_with_the_claim(bench: Bench) -> None:
-    """Leaving, releasing, discarding and beginning again give the place to the next; another step's
+    """Leaving, releasing, discarding and restarting pass the slot to the next; another step's
     leave does not.
     """
     holder = await bench.claim(bench.workflow())
@@ -91,7 +93,7 @@ async def with_leave_or_with_the_claim(bench: Bench) -> None:
 
 @shows("PLC-END", "places", short=True)
 async def a_dead_worker_leaves_its_place(bench: Bench) -> None:
-    """When the claim lapses, the place is free; and a sign of life that comes too late does not
+    """When the claim expires, the slot is free; and a heartbeat that comes too late does not
     take it back.
     """
     rival, dead = await bench.claim(bench.workflow()), await bench.claim(bench.workflow())
@@ -99,18 +101,18 @@ async def a_dead_worker_leaves_its_place(bench: Bench) -> None:
     for window in bench.windows():
         watch = bench.stopwatch()
         dead = await bench.claim(bench.workflow(), LONG, window)
-        await taken(bench, dead, "name", True, "for a pass that lives")
+        await taken(bench, dead, "name", True, "for a live pass")
         answer = await bench.places.enter(rival, "name", "s", most=1)
         if watch() < window:
             holds(
-                answer is not None and answer <= window, f"a place is free within {window}", answer
+                answer is not None and answer <= window, f"a slot is free within {window}", answer
             )
             break
         await bench.places.leave(rival, "name", "s")
     await bench.elapse(window)
-    await taken(bench, rival, "name", True, "after the claim of its holder lapsed")
+    await taken(bench, rival, "name", True, "after the claim of its holder expired")
     await bench.checkpointer.extend(dead, LONG, LONG)
-    await taken(bench, dead, "name", False, "for a pass whose place was given away")
+    await taken(bench, dead, "name", False, "for a pass whose slot went to another pass")
 
 
 @shows("PLC-END", "places", short=True)
@@ -132,7 +134,7 @@ async def one_that_is_kept_ends_by_time_alone(bench: Bench) -> None:
         if watch() < keep:
             holds(
                 answer is not None and answer <= keep,
-                f"a place that is kept is taken for {keep}, and no longer",
+                f"a slot with `keep` is taken for {keep}, and no longer",
                 answer,
             )
             break
@@ -174,7 +176,7 @@ async def a_step_has_one(bench: Bench) -> None:
 
 @shows("PLC-FULL", "places")
 async def it_says_when_to_ask_again(bench: Bench) -> None:
-    """After the time that it gives, a place has ended; who was refused has none, and leaves none
+    """After the time that it returns, a slot has ended; a refused caller has none, and leaves none
     behind.
     """
     holder, rival, third = [await bench.claim(bench.workflow()) for _ in range(3)]
@@ -196,14 +198,14 @@ async def it_says_when_to_ask_again(bench: Bench) -> None:
 
 @shows("PLC-FENCED", "places", short=True)
 async def only_who_holds_the_workflow(bench: Bench) -> None:
-    """A pass that is superseded, released or lapsed gets Fenced, and takes no place."""
+    """A pass that is superseded, released or expired gets Fenced, and takes no slot."""
     old, new = await superseded(bench)
     await fenced(bench.places.enter(old, "name", "s", most=1), "enter by a superseded pass")
     await bench.checkpointer.release(new)
     await fenced(bench.places.enter(new, "name", "s", most=1), "enter by a released pass")
     lapsed = await bench.claim(bench.workflow(), LONG, bench.window)
     await bench.elapse(bench.window)
-    await fenced(bench.places.enter(lapsed, "name", "s", most=1), "enter by a lapsed pass")
+    await fenced(bench.places.enter(lapsed, "name", "s", most=1), "enter by an expired pass")
     await taken(
         bench, await bench.claim(bench.workflow()), "name", True, "after others were refused"
     )

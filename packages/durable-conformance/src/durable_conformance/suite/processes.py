@@ -46,7 +46,7 @@ async def killed_at_work(bench: Bench, process: Process, work: asyncio.Task[obje
 
 @shows("CKP-LOAD-SHARED", "processes", real=True)
 async def a_second_process_sees_the_same(bench: Bench) -> None:
-    """What one process wrote another loads at once, with the same order and times, and goes on
+    """What one process wrote another loads immediately, with the same order and times, and keeps
     seeing what is written after.
     """
     other, workflow = await bench.process(), bench.workflow()
@@ -90,7 +90,7 @@ async def it_outlives_the_process_that_wrote_it(bench: Bench) -> None:
     )
     holds(
         len(loaded) <= len(acknowledged) + 1,
-        "and at most one more, which was under way",
+        "and at most one more, which was in flight",
         len(loaded),
     )
 
@@ -134,7 +134,7 @@ async def a_supply_outlives_its_process(bench: Bench) -> None:
 
 @shows("CKP-CLAIM-ONE", "processes", real=True)
 async def of_several_processes_one_is_granted(bench: Bench) -> None:
-    """Claims at once, in this process and two others: one pass for each workflow."""
+    """Concurrent claims, in this process and two others: one pass for each workflow."""
     stores = [bench.checkpointer]
     for _ in range(2):
         stores.append((await bench.process()).checkpointer)
@@ -142,7 +142,7 @@ async def of_several_processes_one_is_granted(bench: Bench) -> None:
         workflow = bench.workflow()
         given = await answers(
             together(*(store.claim(workflow, LONG, LONG) for store in stores * 2)),
-            "six claims at once, in three processes",
+            "six concurrent claims, in three processes",
         )
         same(
             sum(holder is not None for holder in given),
@@ -176,7 +176,7 @@ async def tokens_rise_over_processes(bench: Bench) -> None:
 @shows("CKP-RECORD-FENCED", "processes", real=True, short=True)
 async def a_process_stopped_past_its_lease_is_refused(bench: Bench) -> None:
     """A holder that stood still while another took over is fenced at every write, and changes
-    nothing, when it goes on.
+    nothing, when it resumes.
     """
     process, workflow = await bench.process(), bench.workflow()
     old = await bench.claim(workflow, LONG, bench.window, by=process.checkpointer)
@@ -184,7 +184,7 @@ async def a_process_stopped_past_its_lease_is_refused(bench: Bench) -> None:
     process.freeze()
     writing = asyncio.create_task(_record(process, old))
     await bench.elapse(bench.window)
-    new = await free(bench, workflow, "the holder's process stood still for a window")
+    new = await free(bench, workflow, "the holder's process was paused for a whole lease")
     await bench.checkpointer.record(new, "a", "new")
     process.thaw()
     await fenced(writing, "a record that was sent before the stop and arrives after the next claim")
@@ -212,7 +212,7 @@ async def a_killed_holder_is_followed_within_its_window(bench: Bench) -> None:
     await bench.claim(workflow, LONG, bench.window, by=process.checkpointer)
     await process.kill()
     await bench.elapse(bench.window)
-    await free(bench, workflow, "the holder's process was killed, and its window is over")
+    await free(bench, workflow, "the holder's process was killed, and its lease has expired")
 
 
 # -------------------------------------------------------------------------------------- whose clock
@@ -220,14 +220,14 @@ async def a_killed_holder_is_followed_within_its_window(bench: Bench) -> None:
 
 @shows("CKP-CLAIM-CLOCK", "clock", short=True)
 async def time_that_passes_elsewhere_ends_nothing(bench: Bench) -> None:
-    """With the store's clock standing still a claim does not lapse, and when the clock moves it
-    does, at once.
+    """With the store's clock standing still a claim does not expire, and when the clock moves it
+    does, immediately.
     """
     holder = await bench.claim(bench.workflow(), LONG, timedelta(milliseconds=30))
     await asyncio.sleep(0.06)
     await held(bench, holder.workflow, "the store's clock stands still")
     await bench.elapse(timedelta(milliseconds=30))
-    again = await free(bench, holder.workflow, "the store's clock has moved by the window")
+    again = await free(bench, holder.workflow, "the store's clock has moved by the lease duration")
     same(
         again.at - holder.at,
         timedelta(milliseconds=30),
@@ -258,7 +258,9 @@ async def a_clients_wrong_clock_does_not_matter(bench: Bench) -> None:
         )
         await bench.elapse(bench.window)
         await free(
-            bench, theirs.workflow, f"the window of a client whose clock is wrong by {skew} is over"
+            bench,
+            theirs.workflow,
+            f"the lease of a client whose clock is wrong by {skew} has expired",
         )
 
 
@@ -282,7 +284,7 @@ async def it_is_read_when_the_decision_is_made(bench: Bench) -> None:
             holder,
         )
         await held(
-            bench, workflow, "a claim that waited longer than its window is live when it is granted"
+            bench, workflow, "a claim that waited longer than its lease is live when it is granted"
         )
 
 
@@ -411,8 +413,8 @@ async def though_the_takers_process_is_killed(bench: Bench) -> None:
 
 @shows("SCH-DONE-STALE", "processes", real=True, short=True)
 async def nor_does_one_from_a_process_that_stood_still(bench: Bench) -> None:
-    """A taker that stood still past its lease and then answers does not take the delivery from who
-    has it now.
+    """A consumer that was paused past its lease and then acknowledges does not take the delivery
+    from its current holder.
     """
     process, workflow = await bench.process(), bench.workflow()
     await bench.scheduler.make_due(workflow)
@@ -425,7 +427,7 @@ async def nor_does_one_from_a_process_that_stood_still(bench: Bench) -> None:
     await bench.nothing_due("the new taker has it")
     await bench.elapse(bench.scheduler.lease)
     again = await bench.take(workflow)
-    same(again.lapses, new.lapses + 1, "the lapses of what the new taker left to lapse")
+    same(again.lapses, new.lapses + 1, "the lapses of what the new taker left to expire")
 
 
 @shows("SCH-NEXT-WAIT", "processes", real=True)
@@ -482,8 +484,8 @@ async def a_killed_client_shows_both_or_neither(bench: Bench) -> None:
 
 @shows("DUR-CO-COMMIT", "processes", real=True, when=co_commits, short=True)
 async def a_killed_worker_shows_both_or_neither(bench: Bench) -> None:
-    """Of a worker that is killed while it finishes workflows, each is finished and answered, or
-    comes back.
+    """Of a worker that is killed while it finishes workflows, each is finished and acknowledged, or
+    is redelivered.
     """
     process = await bench.process()
     workflows = [bench.workflow() for _ in range(60)]

@@ -23,7 +23,9 @@ async def seen(bench: Bench) -> dict[str, QueueSeen]:
 
 @shows("QUE-LAPSES", when=lists, short=True, of=Queues)
 async def a_lost_worker_shows(bench: Bench) -> None:
-    """The count rises when a delivery lapses, stays with the next, and ends with its answer."""
+    """The count rises when a delivery expires, stays with the next, and ends with its
+    acknowledgement.
+    """
     workflow = (await begun(bench)).holder.workflow
     await lapse(bench)
     same((await listed(bench, workflow)).lapses, 1, "the lapses after a lease")
@@ -74,7 +76,7 @@ async def nothing_is_given_out_or_lost(bench: Bench) -> None:
     await bench.take(by=other.scheduler)
     await answers(operator.resume_queue(bench.at.queue), "resume_queue")
     woken = [(await bench.take()).workflow for _ in range(2)]
-    same(sorted(woken), sorted((before, during)), "what is given out after the pause")
+    same(sorted(woken), sorted((before, during)), "what is delivered after the pause")
 
 
 @shows("QUE-PAUSE", "meter", real=True, of=Queues)

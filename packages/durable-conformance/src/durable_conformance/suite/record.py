@@ -36,7 +36,7 @@ async def another_instance_sees_it_when_the_call_returns(bench: Bench) -> None:
         same(
             (await other.checkpointer.load(holder.workflow)).get(f"k{number}"),
             number,
-            "what a second instance loads at once",
+            "what a second instance loads immediately",
         )
 
 
@@ -51,7 +51,7 @@ async def it_is_there_after_a_restart(bench: Bench) -> None:
 
 @shows("CKP-RECORD-ONCE")
 async def winner_and_loser_get_the_stored_value(bench: Bench) -> None:
-    """The first value stands, for the same pass and for a later one, and both are told it."""
+    """The first value stands, for the same pass and for a later one, and both get it back."""
     holder = await bench.claim(bench.workflow())
     same((await bench.checkpointer.record(holder, "k", 1)).value, 1, "what the first writer gets")
     same(
@@ -67,7 +67,7 @@ async def winner_and_loser_get_the_stored_value(bench: Bench) -> None:
 
 @shows("CKP-RECORD-ONCE")
 async def in_any_interleaving(bench: Bench) -> None:
-    """Five records of one key at once agree on one value, which is stored."""
+    """Five concurrent records of one key agree on one value, which is stored."""
     other, holder = await bench.open(), await bench.claim(bench.workflow())
     for number in range(20):
         stores = [bench.checkpointer, other.checkpointer] * 3
@@ -75,16 +75,18 @@ async def in_any_interleaving(bench: Bench) -> None:
             together(
                 *(store.record(holder, f"k{number}", place) for place, store in enumerate(stores))
             ),
-            "six records of one key at once",
+            "six concurrent records of one key",
         )
         stored = (await bench.checkpointer.load(holder.workflow))[f"k{number}"]
-        same([one.value for one in given], [stored] * 6, "what six records of one key at once get")
+        same(
+            [one.value for one in given], [stored] * 6, "what six concurrent records of one key get"
+        )
         same(firsts(given), 1, "how many of six different values were first")
 
 
 @shows("CKP-RECORD-FIRST")
 async def the_only_writer_is_first(bench: Bench) -> None:
-    """A lone writer is told that it was first."""
+    """A lone writer gets `first` true."""
     holder = await bench.claim(bench.workflow())
     same(
         await bench.checkpointer.record(holder, "k", "mine"),
@@ -95,7 +97,7 @@ async def the_only_writer_is_first(bench: Bench) -> None:
 
 @shows("CKP-RECORD-FIRST")
 async def a_different_value_is_not(bench: Bench) -> None:
-    """Who comes second with another value is told that it was not first."""
+    """A second writer with another value gets `first` false."""
     holder = await bench.claim(bench.workflow())
     await bench.checkpointer.record(holder, "k", "mine")
     same(
@@ -201,9 +203,9 @@ async def a_pass_superseded_by_lapse_is_refused(bench: Bench) -> None:
     """
     old = await bench.claim(bench.workflow(), LONG, bench.window)
     await bench.elapse(bench.window)
-    new = await free(bench, old.workflow, "the window is over")
+    new = await free(bench, old.workflow, "the lease has expired")
     await fenced(
-        bench.checkpointer.record(old, "k", 1), "a record by a pass that lapsed and was superseded"
+        bench.checkpointer.record(old, "k", 1), "a record by a pass that expired and was superseded"
     )
     await bench.checkpointer.release(new)
     await fenced(
@@ -297,22 +299,22 @@ async def and_gives_no_sign_of_life(bench: Bench) -> None:
             await free(
                 bench,
                 new.workflow,
-                "the rival's window is over, and a refused write was no sign of its life",
+                "the rival's lease has expired, and a refused write was not a heartbeat",
             )
             return
 
 
 @shows("CKP-RECORD-LAPSED", short=True)
 async def a_lapsed_pass_writes_until_somebody_claims(bench: Bench) -> None:
-    """Lapse alone fences nobody: neither the window's nor the budget's."""
+    """Expiry alone fences nobody: neither the lease's nor the budget's."""
     for budget, alive in ((LONG, bench.window), (bench.window, LONG)):
         holder = await bench.claim(bench.workflow(), budget, alive)
         await bench.elapse(bench.window)
         given = await answers(
             bench.checkpointer.record(holder, "k", 1),
-            "a record by a lapsed pass that nobody has superseded",
+            "a record by an expired pass that nobody has superseded",
         )
-        same(given, Recorded(1, True), "what a lapsed pass gets")
+        same(given, Recorded(1, True), "what an expired pass gets")
         same(await bench.checkpointer.load(holder.workflow), {"k": 1}, "load")
 
 
@@ -367,8 +369,8 @@ async def a_losing_write_moves_nothing(bench: Bench) -> None:
 
 @shows("CKP-RECORD-CONCURRENT")
 async def many_keys_at_once_all_land(bench: Bench) -> None:
-    """Sixty records of one pass at once, through two instances: each gets its own, all are there,
-    none twice.
+    """Sixty concurrent records of one pass, through two instances: each gets its own, all are
+    there, none twice.
     """
     other, holder = await bench.open(), await bench.claim(bench.workflow())
     stores = (bench.checkpointer, other.checkpointer)
@@ -376,12 +378,12 @@ async def many_keys_at_once_all_land(bench: Bench) -> None:
         together(
             *(stores[number % 2].record(holder, f"k{number}", number) for number in range(60))
         ),
-        "sixty records at once",
+        "sixty concurrent records",
     )
     same(
         list(given),
         [Recorded(number, True) for number in range(60)],
-        "what sixty records at once get",
+        "what sixty concurrent records get",
     )
     loaded = await bench.checkpointer.load(holder.workflow)
     same(
@@ -393,7 +395,7 @@ async def many_keys_at_once_all_land(bench: Bench) -> None:
 
 @shows("CKP-RECORD-CONCURRENT")
 async def a_refused_neighbour_disturbs_nobody(bench: Bench) -> None:
-    """Among records at once, one that cannot be stored and one that is fenced fail alone."""
+    """Among concurrent records, one that cannot be stored and one that is fenced fail alone."""
     old, new = await superseded(bench)
     wrong = unencodable(bench)
     refused = [

@@ -1,4 +1,4 @@
-"""restart: the same id with another input, and nothing of the old life but unread messages."""
+"""restart: the same id with another input, and nothing of the old iteration but unread messages."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ from durable_core.errors import NotEncodable
 
 @shows("DUR-RESTART")
 async def it_begins_anew_with_another_input(bench: Bench) -> None:
-    """Records and read messages go, unread ones and the new input are there, and it runs at once
-    with attempt one.
+    """Records and read messages go, unread ones and the new input are there, and it runs
+    immediately with attempt one.
     """
     turn = await begun(bench)
     workflow = turn.holder.workflow
@@ -46,7 +46,9 @@ async def it_begins_anew_with_another_input(bench: Bench) -> None:
     same(after["input"].token, turn.holder.token, "the token of the pass that wrote the new input")
     anew = await bench.turn(workflow)
     same(
-        (anew.delivery.attempt, anew.delivery.lapses), (1, 0), "attempt and lapses of the new life"
+        (anew.delivery.attempt, anew.delivery.lapses),
+        (1, 0),
+        "attempt and lapses of the new iteration",
     )
     holds(
         anew.holder.token > turn.holder.token,
@@ -54,7 +56,7 @@ async def it_begins_anew_with_another_input(bench: Bench) -> None:
         anew.holder.token,
     )
     await bench.durable.finish(anew, "done")
-    await bench.no_turn("the old life left no wakeup")
+    await bench.no_turn("the old iteration left no wakeup")
 
 
 @shows("DUR-RESTART")
@@ -74,7 +76,7 @@ async def without_after_every_message_stays(bench: Bench) -> None:
 
 @shows("CKP-APPEND-ABOVE")
 async def messages_are_numbered_on(bench: Bench) -> None:
-    """A new life may ask for what comes after the last message that an earlier one read."""
+    """A new iteration may ask for what comes after the last message that an earlier one read."""
     workflow = await started(bench)
     last = (await bench.durable.deliver(workflow, 0)).key
     for _ in range(2):  # the second time there is nothing left to see
@@ -88,8 +90,8 @@ async def messages_are_numbered_on(bench: Bench) -> None:
 
 @shows("DUR-RESTART")
 async def a_cancellation_and_a_parent_stay(bench: Bench) -> None:
-    """The next life knows who waits for its end, and of a cancellation until a body was told: it
-    would else be told for ever.
+    """The next iteration keeps its parent, and a cancellation until the workflow has received it:
+    otherwise it would receive it forever.
     """
     workflow = await started(bench)
     for key in ("parent:", "k", "cancel:"):
@@ -102,12 +104,16 @@ async def a_cancellation_and_a_parent_stay(bench: Bench) -> None:
     turn = await bench.turn(workflow)
     await bench.durable.restart(turn, 3)
     kept = {"parent:": "parent:", "input": 3, "life:": turn.holder.token}
-    same(await bench.checkpointer.load(workflow), kept, "load once its body was told")
+    same(
+        await bench.checkpointer.load(workflow),
+        kept,
+        "load once the workflow has received the cancellation",
+    )
 
 
 @shows("DUR-RESTART")
 async def a_refused_input_changes_nothing(bench: Bench) -> None:
-    """What the codec refuses is refused before anything is written, and the pass goes on."""
+    """What the codec refuses is refused before anything is written, and the pass continues."""
     turn = await begun(bench)
     async with unchanged(
         bench, turn.holder.workflow, "a restart with a value that the codec refuses"
@@ -128,7 +134,7 @@ async def a_refused_input_changes_nothing(bench: Bench) -> None:
 
 @shows("DUR-RESTART-FENCED", short=True)
 async def by_a_superseded_pass(bench: Bench) -> None:
-    """A pass that lost its workflow gets Fenced, and the one that has it goes on."""
+    """A pass that lost its workflow gets Fenced, and the one that has it continues."""
     old, new = await taken_over(bench)
     async with unchanged(bench, old.holder.workflow, "a restart by a superseded pass"):
         await fenced(bench.durable.restart(old, 2), "restart by a superseded pass")
@@ -157,8 +163,8 @@ async def after_another_end(bench: Bench) -> None:
 
 @shows("DUR-RESTART-FENCED")
 async def one_that_landed_may_be_repeated(bench: Bench) -> None:
-    """A repeat changes nothing and is no error, also while the next pass is at work; in the life
-    after that it is Fenced.
+    """A repeat changes nothing and is no error, also while the next pass is running; in the
+    iteration after that it is Fenced.
     """
     turn = await begun(bench)
     workflow = turn.holder.workflow
@@ -169,7 +175,7 @@ async def one_that_landed_may_be_repeated(bench: Bench) -> None:
     async with unchanged(bench, workflow, "a repeated restart"):
         await answers(
             bench.durable.restart(turn, 2),
-            "a restart that is repeated while the next pass is at work",
+            "a restart that is repeated while the next pass is running",
         )
     holds(
         await bench.durable.renew(anew) is not None,
@@ -178,7 +184,7 @@ async def one_that_landed_may_be_repeated(bench: Bench) -> None:
     )
     await bench.durable.restart(anew, 3)
     await fenced(
-        bench.durable.restart(turn, 2), "a restart that is repeated in the life after the next"
+        bench.durable.restart(turn, 2), "a restart that is repeated in the iteration after the next"
     )
 
 
@@ -218,7 +224,7 @@ async def a_sender_that_repeats_is_not_heard_twice(bench: Bench) -> None:
 
 @shows("CKP-RESTART")
 async def the_records_half_by_itself(bench: Bench) -> None:
-    """It replaces the records and gives the claim back; a superseded pass is Fenced."""
+    """It replaces the records and releases the claim; a superseded pass is Fenced."""
     workflow = bench.workflow()
     holder = await bench.claim(workflow)
     await bench.checkpointer.record(holder, "k", 1)
@@ -236,8 +242,8 @@ async def the_records_half_by_itself(bench: Bench) -> None:
 
 @shows("CKP-RESTART")
 async def in_one_commit(bench: Bench) -> None:
-    """Whoever reads meanwhile sees the old life or the new one, and never a workflow without its
-    input.
+    """Whoever reads meanwhile sees the old iteration or the new one, and never a workflow without
+    its input.
     """
     other, workflow, seen = await bench.open(), bench.workflow(), list[dict[str, object]]()
     await bench.checkpointer.supply(workflow, "input", 0)
@@ -257,6 +263,6 @@ async def in_one_commit(bench: Bench) -> None:
     reading.cancel()
     holds(
         all(one in lives for one in seen),
-        "every load sees one whole life",
+        "every load sees one whole iteration",
         [one for one in seen if one not in lives],
     )

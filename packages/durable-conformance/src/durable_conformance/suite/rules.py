@@ -136,7 +136,7 @@ async def an_answer_repeated_by_the_caller_changes_nothing(bench: Bench) -> None
         ("wake_at", 4, 1),
         "the one workflow that is woken again",
     )
-    await bench.nothing_due("the others are answered, given up and cancelled")
+    await bench.nothing_due("the others are acknowledged, failed and cancelled")
 
 
 @shows("ANY-REPEAT", short=True)
@@ -162,7 +162,7 @@ async def an_end_repeated_by_the_caller_changes_nothing(bench: Bench) -> None:
         for time in ("", "repeated "):
             await answers(end(turn), f"a {time}{name}")
         await bench.elapse(bench.scheduler.lease)
-        await bench.no_turn(f"a repeated {name} answered once")
+        await bench.no_turn(f"a repeated {name} acknowledged once")
         loaded = ["k", "outcome:"] if name == "finish" else ["k"]
         same(
             list(await bench.checkpointer.load(workflow)),
@@ -230,7 +230,7 @@ def _positional(who: str, own: Callable[..., object], promised: Callable[..., ob
 @shows("CKP-KEY-RESERVED")
 async def the_checkpointer_takes_reserved_keys(bench: Bench) -> None:
     """record and supply take every reserved prefix, and load and history show them in their
-    places.
+    positions.
     """
     holder = await bench.claim(bench.workflow())
     keys = ["until:k", "start:k", "failed:k", inbox_key(7), "outcome:", "input", "inboxes", "until"]

@@ -23,7 +23,7 @@ from durable_core.errors import Unread
 
 @shows("DUR-FINISH-UNREAD")
 async def a_message_that_the_pass_has_not_seen_stops_it(bench: Bench) -> None:
-    """It raises Unread and changes nothing; the pass goes on, and finishes when it has seen the
+    """It raises Unread and changes nothing; the pass continues, and finishes when it has seen the
     message.
     """
     turn = await begun(bench)
@@ -38,7 +38,7 @@ async def a_message_that_the_pass_has_not_seen_stops_it(bench: Bench) -> None:
         await held(bench, workflow, "its finish was refused")
         holds(
             await bench.durable.renew(turn) is not None,
-            "the turn goes on after a refused finish",
+            "the turn continues after a refused finish",
             "lost",
         )
         seen = entry.key
@@ -64,7 +64,7 @@ async def without_seen_it_does_not_look(bench: Bench) -> None:
 
 @shows("DUR-FINISH-UNREAD")
 async def nor_when_it_is_repeated(bench: Bench) -> None:
-    """A finish that landed gives its outcome when it is repeated, though a message came since."""
+    """Repeating a finish that committed returns its outcome, though a message came since."""
     turn = await begun(bench)
     await bench.durable.finish(turn, "done", seen="")
     await bench.durable.deliver(turn.holder.workflow, "late")
@@ -99,7 +99,7 @@ async def no_message_slips_between(bench: Bench) -> None:
         same(
             keys.index("outcome:") if finished else len(keys),
             1 if finished else 2,
-            f"the place of the outcome in {keys}",
+            f"the position of the outcome in {keys}",
         )
         await bench.durable.delete(turn.holder.workflow)
 
@@ -137,15 +137,15 @@ async def told(
 async def until_the_next_end(
     bench: Bench, workflow: str, promised: tuple[tuple[Wait, ...], Failure | None]
 ) -> None:
-    """Asks that the catalog shows it while the workflow waits, while it runs again, and when that
-    pass is handed back.
+    """Checks that the catalog shows it while the workflow waits, while it runs again, and when that
+    pass is requeued.
     """
     await told(bench, workflow, promised, "while it waits")
     await bench.scheduler.make_due(workflow, revive=True)
     turn = await bench.turn(workflow)
     await told(bench, workflow, promised, "while it runs again")
     await bench.durable.hand_back(turn, NOW)
-    await told(bench, workflow, promised, "after it was handed back")
+    await told(bench, workflow, promised, "after it was requeued")
 
 
 @shows("DUR-PAUSE-SAID", when=lists)
@@ -178,7 +178,7 @@ async def the_catalog_shows_what_it_waits_for(bench: Bench) -> None:
 
 @shows("DUR-KEEP-SAID", when=lists)
 async def what_a_turn_waits_for_can_be_answered(bench: Bench) -> None:
-    """While the turn goes on; the last failure stays, and a pass that lost its workflow changes
+    """While the turn continues; the last failure stays, and a pass that lost its workflow changes
     nothing.
     """
     turn = await begun(bench)
@@ -213,7 +213,7 @@ async def what_a_turn_waits_for_can_be_answered(bench: Bench) -> None:
 
 @shows("DUR-FAIL-SAID", when=lists)
 async def and_why_it_failed(bench: Bench) -> None:
-    """Reason, traceback and time are shown while it is tried again and while it has failed, until
+    """Reason, traceback and time are shown while it is retrying or failed, until
     another pass ends otherwise.
 
     What it waited for before is shown as well, and can be answered.

@@ -1,4 +1,4 @@
-"""The scheduler: when a workflow may run, and who was told."""
+"""The scheduler: when a workflow may run."""
 
 from __future__ import annotations
 
@@ -38,9 +38,7 @@ async def what_was_made_ready_is_given_out(bench: Bench) -> None:
 
 @shows("SCH-READY-EVENTUALLY")
 async def though_it_arrives_while_a_pass_runs(bench: Bench) -> None:
-    """A wakeup during a delivery is given out after the delivery was answered, whatever the
-    answer.
-    """
+    """A wakeup during a delivery is delivered after any kind of acknowledgement."""
     for answer in ("done", "wake_at"):
         workflow = bench.workflow()
         await bench.scheduler.make_due(workflow)
@@ -51,13 +49,13 @@ async def though_it_arrives_while_a_pass_runs(bench: Bench) -> None:
         else:
             await bench.scheduler.wake_at(delivery, await bench.scheduler.now() + LONG)
         await bench.scheduler.done(await bench.take(workflow))
-        await bench.nothing_due("both wakeups were answered")
+        await bench.nothing_due("both wakeups were acknowledged")
 
 
 @shows("SCH-READY-EVENTUALLY", short=True)
 async def though_the_taker_dies(bench: Bench) -> None:
-    """A delivery that nobody answers is given out again, and a wakeup that came meanwhile is not
-    lost with it.
+    """A delivery that nobody acknowledges is delivered again, and a wakeup that came meanwhile is
+    not lost with it.
     """
     workflow = bench.workflow()
     await bench.scheduler.make_due(workflow)
@@ -83,7 +81,7 @@ async def a_due_time_and_a_count_are_kept(bench: Bench) -> None:
     left = {early, late}
     # in whatever order: the longest due goes first only roughly
     for again in [await bench.take() for _ in range(2)]:
-        holds(again.workflow in left, f"each of {sorted(left)} is given out once", again)
+        holds(again.workflow in left, f"each of {sorted(left)} is delivered once", again)
         left.remove(again.workflow)
         same(
             (again.attempt, again.lapses),
@@ -115,7 +113,7 @@ async def only_revive_revives(bench: Bench) -> None:
 
 @shows("SCH-READY-EVENTUALLY", "restart", short=True)
 async def though_everybody_closes(bench: Bench) -> None:
-    """What was due, asleep, taken or given up is so after a restart."""
+    """What was due, asleep, taken or failed is so after a restart."""
     due, asleep, taken, failed = (
         bench.workflow(hint) for hint in ("due", "asleep", "taken", "failed")
     )
@@ -138,14 +136,14 @@ async def though_everybody_closes(bench: Bench) -> None:
     same(
         dict(sorted(counts.items())),
         {asleep: 3, due: 1, taken: 2},
-        "what is given out after a restart, with its attempts",
+        "what is delivered after a restart, with its attempts",
     )
-    await bench.nothing_due("all but the failed one were given out")
+    await bench.nothing_due("all but the failed one were delivered")
 
 
 @shows("SCH-READY-COALESCE")
 async def many_before_a_take_do_not_pile_up(bench: Bench) -> None:
-    """Five wakeups before a take are answered by at most five deliveries, and never two at once."""
+    """Five wakeups before a take cause at most five deliveries, and never two concurrently."""
     workflow = bench.workflow()
     for _ in range(5):
         await bench.scheduler.make_due(workflow)
@@ -160,9 +158,7 @@ async def many_before_a_take_do_not_pile_up(bench: Bench) -> None:
 
 @shows("SCH-READY-COALESCE")
 async def one_after_a_take_waits_for_the_answer(bench: Bench) -> None:
-    """It is another delivery, not given out beside the running one, and given out once that is
-    answered, or with its lapse.
-    """
+    """It causes another delivery, but only once the running one is acknowledged or expires."""
     workflow = bench.workflow()
     await bench.scheduler.make_due(workflow)
     delivery = await bench.take(workflow)
@@ -173,7 +169,7 @@ async def one_after_a_take_waits_for_the_answer(bench: Bench) -> None:
     again = await bench.take(workflow)
     same(again.attempt, 1, "the attempt of the wakeup that came since")
     await bench.scheduler.done(again)
-    await bench.nothing_due("both are answered")
+    await bench.nothing_due("both are acknowledged")
 
 
 # ------------------------------------------------------------------------------------ next_delivery
@@ -191,7 +187,7 @@ async def nothing_due_is_none_after_the_wait(bench: Bench) -> None:
 
 @shows("SCH-NEXT-WAIT", real=True)
 async def what_becomes_ready_ends_the_wait(bench: Bench) -> None:
-    """A wakeup that comes during the wait is given out long before the wait is over, from this
+    """A wakeup that comes during the wait is delivered long before the wait is over, from this
     instance or another.
     """
     other = await bench.open()
@@ -254,7 +250,7 @@ async def and_it_asks_seldom(bench: Bench) -> None:
 
 @shows("SCH-NEXT-OLDEST")
 async def the_longest_due_goes_first(bench: Bench) -> None:
-    """Of a thousand made due in turn none is taken more than 256 places late."""
+    """Of a thousand made due in turn none is taken more than 256 positions late."""
     count = 1_000 if bench.manual or bench.long else 400
     workflows = [bench.workflow() for _ in range(count)]
     for workflow in workflows:
@@ -265,24 +261,24 @@ async def the_longest_due_goes_first(bench: Bench) -> None:
         late = number - place[delivery.workflow]
         holds(
             late <= 256,
-            "none is taken more than 256 places late",
+            "none is taken more than 256 positions late",
             f"the {place[delivery.workflow]}th was taken as the {number}th",
         )
 
 
 @shows("SCH-NEXT-ONE")
 async def at_once_one_gets_it(bench: Bench) -> None:
-    """Six takes at once, through two instances, of one wakeup: one delivery."""
+    """Six concurrent takes, through two instances, of one wakeup: one delivery."""
     other = await bench.open()
     for _ in range(15):
         workflow = bench.workflow()
         await bench.scheduler.make_due(workflow)
         given = await answers(
             together(*(store.scheduler.next_delivery(NOW) for store in (bench, other) * 3)),
-            "six takes at once",
+            "six concurrent takes",
         )
         taken = [delivery for delivery in given if delivery is not None]
-        same(len(taken), 1, "how many of six takes at once get the one wakeup")
+        same(len(taken), 1, "how many of six concurrent takes get the one wakeup")
         await bench.scheduler.done(taken[0])
 
 
@@ -322,7 +318,7 @@ async def the_takers_lease_counts(bench: Bench) -> None:
 
 @shows("SCH-NEXT-LAPSED", short=True)
 async def unanswered_it_comes_back_counted(bench: Bench) -> None:
-    """After the lease it is given out again, with attempt and lapses one higher each time."""
+    """After the lease it is delivered again, with attempt and lapses one higher each time."""
     workflow = bench.workflow()
     await bench.scheduler.make_due(workflow)
     receipts: list[str] = []
@@ -381,8 +377,8 @@ async def _fill(bench: Bench, done: int, size: int) -> None:
 
 @shows("SCH-RENEW-NAME", short=True)
 async def what_it_gives_is_current(bench: Bench) -> None:
-    """The delivery that each renewal gives can be renewed and answered; it is of the same workflow
-    and count.
+    """The delivery that each renewal returns can be renewed and acknowledged; it is of the same
+    workflow and count.
     """
     for answer in ("done", "wake_at", "give_up"):
         workflow = bench.workflow()
@@ -393,16 +389,16 @@ async def what_it_gives_is_current(bench: Bench) -> None:
             same(
                 (renewed.workflow, renewed.attempt, renewed.lapses),
                 (workflow, 1, 0),
-                "workflow, attempt and lapses of what renew gives",
+                "workflow, attempt and lapses of what renew returns",
             )
             delivery = renewed
         await _answer(bench, delivery, answer)
         await lapse(bench)
-        await bench.nothing_due(f"{answer} answered for what the last renewal gave")
+        await bench.nothing_due(f"{answer} acknowledged what the last renewal returned")
 
 
 async def _answer(bench: Bench, delivery: Delivery, answer: str) -> None:
-    """Answers for a delivery; the workflow is not due afterwards."""
+    """Acknowledges a delivery; the workflow is not due afterwards."""
     if answer == "done":
         await bench.scheduler.done(delivery)
     elif answer == "wake_at":
@@ -441,7 +437,7 @@ async def it_keeps_the_delivery(bench: Bench) -> None:
 
 @shows("SCH-RENEW-SILENT", short=True)
 async def on_a_lost_delivery_it_does_nothing(bench: Bench) -> None:
-    """Taken over, answered or cancelled: the delivery comes back as it is, and nobody's lease
+    """Taken over, acknowledged or cancelled: the delivery comes back as it is, and nobody's lease
     moves.
     """
     over, answered, cancelled = (bench.workflow(hint) for hint in ("over", "answered", "cancelled"))
@@ -461,7 +457,7 @@ async def on_a_lost_delivery_it_does_nothing(bench: Bench) -> None:
         same(
             given,
             delivery,
-            f"what renew gives for a delivery that is {delivery.workflow.split('-')[0]}",
+            f"what renew returns for a delivery that is {delivery.workflow.split('-')[0]}",
         )
     await bench.elapse(bench.scheduler.lease / 2)
     again = await bench.take(over)
@@ -472,7 +468,7 @@ async def on_a_lost_delivery_it_does_nothing(bench: Bench) -> None:
     )
     await bench.scheduler.done(again)
     await lapse(bench)
-    await bench.nothing_due("the others were answered and cancelled")
+    await bench.nothing_due("the others were acknowledged and cancelled")
 
 
 # ------------------------------------------------------------------------------------------ wake_at
@@ -499,12 +495,12 @@ async def it_answers_and_sets_the_next(bench: Bench) -> None:
     again = await bench.take(workflow)
     same((again.attempt, again.lapses), (1, 0), "attempt and lapses of the next delivery")
     await bench.scheduler.done(again)
-    await bench.nothing_due("the one wakeup was answered")
+    await bench.nothing_due("the one wakeup was acknowledged")
 
 
 @shows("SCH-WAKE-COUNT", short=True)
 async def the_next_delivery_carries_the_count(bench: Bench) -> None:
-    """Exactly what was passed, for whatever was passed; and a lapse adds one to both."""
+    """Exactly what was passed, for whatever was passed; and an expiry adds one to both."""
     workflow = bench.workflow()
     await bench.scheduler.make_due(workflow)
     delivery = await bench.take(workflow)
@@ -534,9 +530,7 @@ async def the_next_delivery_carries_the_count(bench: Bench) -> None:
 
 @shows("SCH-WAKE-NOT-BEFORE", short=True)
 async def not_before_it_is_due(bench: Bench) -> None:
-    """A sleeper is not given out before its time by the store's clock; one whose time is past is,
-    at once.
-    """
+    """A sleeper is delivered when its time has come by the store's clock, and not before."""
     workflow, past = bench.workflow(), bench.workflow("past")
     await bench.scheduler.make_due(workflow)
     delivery = await bench.take(workflow)
@@ -547,8 +541,8 @@ async def not_before_it_is_due(bench: Bench) -> None:
         after = await bench.scheduler.now()
         holds(
             given is None or after >= when,
-            f"not given out before {when}",
-            f"given out at {after} at the latest",
+            f"not delivered before {when}",
+            f"delivered at {after} at the latest",
         )
         if given is not None:
             break
@@ -587,12 +581,12 @@ async def a_newer_wakeup_makes_it_due_at_once(bench: Bench) -> None:
     again = await bench.take(workflow)
     same((again.attempt, again.lapses), (5, 2), "attempt and lapses")
     await bench.scheduler.done(again)
-    await bench.nothing_due("the newer wakeup was answered")
+    await bench.nothing_due("the newer wakeup was acknowledged")
 
 
 @shows("SCH-WAKE-CANCELLED", short=True)
 async def wake_at_reinstates_nothing(bench: Bench) -> None:
-    """A workflow cancelled since its delivery was taken is not given out, whatever wake_at says."""
+    """A workflow cancelled since its delivery was taken is not delivered, whatever wake_at says."""
     workflow = bench.workflow()
     await bench.scheduler.make_due(workflow)
     delivery = await bench.take(workflow)
@@ -615,7 +609,7 @@ async def stale(bench: Bench, workflow: str) -> tuple[Delivery, Delivery]:
 
 
 async def untouched(bench: Bench, new: Delivery, what: str) -> None:
-    """Asks that a delivery is still out, lapses on time, and is still the workflow's only
+    """Checks that a delivery is still out, expires on time, and is still the workflow's only
     wakeup.
     """
     await bench.nothing_due(f"after {what} with a stale receipt the taker still has it")
@@ -624,10 +618,10 @@ async def untouched(bench: Bench, new: Delivery, what: str) -> None:
     same(
         (again.attempt, again.lapses),
         (new.attempt + 1, new.lapses + 1),
-        f"attempt and lapses of what lapsed after {what} with a stale receipt",
+        f"attempt and lapses of what expired after {what} with a stale receipt",
     )
     await bench.scheduler.done(again)
-    await bench.nothing_due("it was answered")
+    await bench.nothing_due("it was acknowledged")
     same(
         await bench.scheduler.given_up(new.workflow),
         None,
@@ -637,7 +631,7 @@ async def untouched(bench: Bench, new: Delivery, what: str) -> None:
 
 @shows("SCH-WAKE-STALE", short=True)
 async def wake_at_with_a_stale_receipt_changes_nothing(bench: Bench) -> None:
-    """Neither the taker's delivery nor what it answered is touched."""
+    """Neither the taker's delivery nor what it acknowledged is touched."""
     old, new = await stale(bench, bench.workflow())
     for when in (await bench.scheduler.now() - LONG, await bench.scheduler.now() + LONG):
         await answers(bench.scheduler.wake_at(old, when, attempt=9), "wake_at with a stale receipt")
@@ -646,8 +640,8 @@ async def wake_at_with_a_stale_receipt_changes_nothing(bench: Bench) -> None:
 
 @shows("SCH-WAKE-STALE")
 async def nor_what_was_answered(bench: Bench) -> None:
-    """After done, a second answer of the same delivery wakes nothing; after wake_at it moves
-    nothing.
+    """After done, a second acknowledgement of the same delivery wakes nothing; after wake_at it
+    moves nothing.
     """
     workflow = bench.workflow()
     await bench.scheduler.make_due(workflow)
@@ -655,9 +649,9 @@ async def nor_what_was_answered(bench: Bench) -> None:
     await bench.scheduler.done(delivery)
     await answers(
         bench.scheduler.wake_at(delivery, await bench.scheduler.now()),
-        "wake_at of an answered delivery",
+        "wake_at of an acknowledged delivery",
     )
-    await bench.nothing_due("it was answered")
+    await bench.nothing_due("it was acknowledged")
     await bench.scheduler.make_due(workflow)
     delivery = await bench.take(workflow)
     await bench.scheduler.wake_at(delivery, await bench.scheduler.now() + LONG, attempt=2)
@@ -665,7 +659,7 @@ async def nor_what_was_answered(bench: Bench) -> None:
         bench.scheduler.wake_at(delivery, await bench.scheduler.now()),
         "a second wake_at of one delivery",
     )
-    await bench.nothing_due("its next wakeup is in an hour, whatever an answered delivery says")
+    await bench.nothing_due("its next wakeup is in an hour, whatever an acknowledged delivery says")
 
 
 # --------------------------------------------------------------------------------- done, give up, …
@@ -673,22 +667,22 @@ async def nor_what_was_answered(bench: Bench) -> None:
 
 @shows("SCH-DONE-ANSWERS", short=True)
 async def it_does_not_come_back(bench: Bench) -> None:
-    """An answered delivery is not given out again, not after its lease either; the next wakeup is,
-    as a first.
+    """An acknowledged delivery is not delivered again, not after its lease either; the next wakeup
+    is, as a first.
     """
     workflow = bench.workflow()
     await bench.scheduler.make_due(workflow)
     await bench.scheduler.done(await bench.take(workflow))
-    await bench.nothing_due("it was answered")
+    await bench.nothing_due("it was acknowledged")
     await lapse(bench)
-    await bench.nothing_due("it was answered, and the lease is over")
+    await bench.nothing_due("it was acknowledged, and the lease is over")
     await bench.scheduler.make_due(workflow)
     same((await bench.take(workflow)).attempt, 1, "the attempt of the next wakeup")
 
 
 @shows("SCH-DONE-NEWER")
 async def a_newer_wakeup_outlives_done(bench: Bench) -> None:
-    """What arrived since the take makes it due at once, with attempt one, whatever the attempt
+    """What arrived since the take makes it due immediately, with attempt one, whatever the attempt
     was.
     """
     workflow = bench.workflow()
@@ -717,7 +711,7 @@ async def done_with_a_stale_receipt_changes_nothing(bench: Bench) -> None:
 
 @shows("SCH-DONE-CANCELLED", short=True)
 async def done_reinstates_nothing(bench: Bench) -> None:
-    """A workflow cancelled since is not given out, though a wakeup had come before the cancel."""
+    """A workflow cancelled since is not delivered, though a wakeup had come before the cancel."""
     workflow = bench.workflow()
     await bench.scheduler.make_due(workflow)
     delivery = await bench.take(workflow)
@@ -731,7 +725,7 @@ async def done_reinstates_nothing(bench: Bench) -> None:
 
 @shows("SCH-BURY-KEEPS", short=True)
 async def it_is_given_up_with_its_reason(bench: Bench) -> None:
-    """Not given out, not after the lease either; the reason is there, for another instance too;
+    """Not delivered, not after the lease either; the reason is there, for another instance too;
     others have none.
     """
     workflow, other = bench.workflow(), await bench.open()
@@ -746,13 +740,13 @@ async def it_is_given_up_with_its_reason(bench: Bench) -> None:
     same(
         await bench.scheduler.given_up(bench.workflow()),
         None,
-        "the reason of a workflow that is not given up",
+        "the reason of a workflow that has not failed",
     )
 
 
 @shows("SCH-BURY-KEEPS")
 async def a_wakeup_that_arrived_waits_with_it(bench: Bench) -> None:
-    """Given up with a newer wakeup it is not given out, and it is not lost: it can be revived."""
+    """Failed with a newer wakeup it is not delivered, and it is not lost: it can be revived."""
     workflow = bench.workflow()
     await bench.scheduler.make_due(workflow)
     delivery = await bench.take(workflow)
@@ -767,7 +761,7 @@ async def a_wakeup_that_arrived_waits_with_it(bench: Bench) -> None:
 
 @shows("SCH-BURY-CANCELLED", short=True)
 async def give_up_reinstates_nothing(bench: Bench) -> None:
-    """A workflow cancelled since is neither given up nor given out."""
+    """A workflow cancelled since is neither failed nor delivered."""
     workflow = bench.workflow()
     await bench.scheduler.make_due(workflow)
     delivery = await bench.take(workflow)
@@ -793,7 +787,7 @@ async def give_up_with_a_stale_receipt_changes_nothing(bench: Bench) -> None:
 
 @shows("SCH-CANCEL-ALL", short=True)
 async def every_wakeup_goes(bench: Bench) -> None:
-    """Due, asleep, taken or given up: after cancel it is not given out, and is not given up; others
+    """Due, asleep, taken or failed: after cancel it is not delivered, and has not failed; others
     are untouched.
     """
     kinds = {hint: bench.workflow(hint) for hint in ("asleep", "taken", "failed", "due")}
@@ -820,9 +814,7 @@ async def every_wakeup_goes(bench: Bench) -> None:
 
 @shows("SCH-CANCEL-ALL")
 async def and_a_new_wakeup_is_a_first(bench: Bench) -> None:
-    """What is made due after a cancel runs, with attempt one, at once; an unknown id is cancelled
-    in silence.
-    """
+    """A wakeup after a cancel runs immediately, as attempt one; an unknown id is no error."""
     workflow = bench.workflow()
     await answers(bench.scheduler.cancel(workflow), "cancel of an unknown id")
     await bench.scheduler.make_due(workflow)
@@ -837,7 +829,7 @@ async def and_a_new_wakeup_is_a_first(bench: Bench) -> None:
 
 @shows("SCH-QUEUE-NAMED", "queues")
 async def queues_do_not_see_each_other(bench: Bench) -> None:
-    """A wakeup is given out in its own queue; cancel, give up and a delivery in one leave the
+    """A wakeup is delivered in its own queue; cancel, give up and a delivery in one leave the
     other's.
     """
     other = await bench.open(queue=f"{bench.at.queue}-other")
@@ -853,7 +845,7 @@ async def queues_do_not_see_each_other(bench: Bench) -> None:
     same(
         await bench.scheduler.given_up(both),
         None,
-        "the reason in the queue where it is not given up",
+        "the reason in the queue where it has not failed",
     )
     same(
         await other.scheduler.given_up(both),

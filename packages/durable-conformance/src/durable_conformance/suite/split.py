@@ -87,7 +87,7 @@ async def begun(bench: Bench, durable: Durable[object]) -> Turn:
 
 
 def ordered(log: Log, promised: list[str], what: str) -> None:
-    """Asks that the writes that matter went in an order, and forgets them."""
+    """Checks that the writes that matter went in an order, and forgets them."""
     same(
         [name for name in log.calls if name in promised],
         promised,
@@ -98,8 +98,8 @@ def ordered(log: Log, promised: list[str], what: str) -> None:
 
 @shows("DUR-SPLIT-ORDER", when=splits)
 async def every_transition_has_its_order(bench: Bench) -> None:
-    """Record before queue; record, release, answer; release before answer; cancel before discard;
-    take, claim, load.
+    """Record before queue; record, release, acknowledge; release before acknowledge; cancel before
+    discard; take, claim, load.
     """
     durable, log = spied(bench)
     workflow = bench.workflow()
@@ -151,7 +151,9 @@ async def asking_again_heals_a_client(bench: Bench) -> None:
             await _client(durable, name, workflow)
         except Crash:
             pass
-        await bench.nothing_due(f"{name} died before the queue was told, or after it was cancelled")
+        await bench.nothing_due(
+            f"{name} died before it wrote to the queue, or after it was cancelled"
+        )
         await answers(_client(durable, name, workflow), f"{name}, asked again")
         same(
             len(await bench.checkpointer.load(workflow)),
@@ -180,7 +182,7 @@ async def a_worker_that_died_is_healed_by_the_next(bench: Bench) -> None:
         "result after a finish that died half way",
     )
     await bench.elapse(bench.scheduler.lease)
-    await bench.no_turn("it is finished, though its claim and delivery had to lapse")
+    await bench.no_turn("it is finished, though its claim and delivery had to expire")
     await free(bench, turn.holder.workflow, "it is finished, and its lease is over")
     turn = await begun(bench, durable)
     log.crash_before = "done"
@@ -190,4 +192,8 @@ async def a_worker_that_died_is_healed_by_the_next(bench: Bench) -> None:
         pass
     await bench.elapse(bench.scheduler.lease)
     again = await bench.turn(turn.holder.workflow)
-    holds(again.delivery.lapses == 1, "a pause that died before its answer is a lapse", again)
+    holds(
+        again.delivery.lapses == 1,
+        "a pause that died before its acknowledgement counts as a lease expiry",
+        again,
+    )

@@ -38,7 +38,7 @@ async def note_input_and_wakeup(bench: Bench) -> None:
     same(await bench.checkpointer.load(noted), {STARTED: {"n": 1}, INPUT: [1]}, "load")
     same(await bench.checkpointer.load(plain), {INPUT: None}, "load without a note")
     woken = [(await bench.take()).workflow for _ in starts]
-    same(sorted(woken), sorted((noted, plain)), "what is given out")
+    same(sorted(woken), sorted((noted, plain)), "what is delivered")
     same(list(await bench.as_a(Starter).start_many([])), [], "what an empty call gives")
 
 
@@ -78,7 +78,7 @@ async def in_the_transaction_of_the_application(bench: Bench) -> None:
     same(await load(kept.workflow), {STARTED: 2, INPUT: 1}, "load after the commit")
     same(await load(sent.workflow), {STARTED: 2, INPUT: 1, entry.key: 3}, "load after the commit")
     woken = [(await bench.take()).workflow for _ in range(2)]
-    same(sorted(woken), sorted((kept.workflow, sent.workflow)), "what is given out")
+    same(sorted(woken), sorted((kept.workflow, sent.workflow)), "what is delivered")
 
 
 @shows("STA-ONCE", of=Starter)
@@ -112,14 +112,14 @@ async def one_of_many_is_first(bench: Bench) -> None:
 
 @shows("STA-QUEUE", "queues", of=Starter)
 async def it_runs_and_is_woken_there(bench: Bench) -> None:
-    """Only the named queue gives it out, at the start and after a message from another queue."""
+    """Only the named queue delivers it, at the start and after a message from another queue."""
     queue, workflow = f"other-{bench.at.queue}", bench.workflow()
     there = await bench.open(queue=queue)
     await start(bench, Start(workflow, queue=queue))
     await bench.durable.deliver(workflow, "before its first pass")
     await bench.no_turn("it was started in another queue")
     turns = await answers(there.begin(EVENTUALLY, LONG), "begin in the named queue")
-    same([turn.holder.workflow for turn in turns], [workflow], "what the named queue gives out")
+    same([turn.holder.workflow for turn in turns], [workflow], "what the named queue delivers")
     await there.pause(turns[0], None)
     await send(bench, Start(workflow), "after its first pass")
     await bench.no_turn("it has paused in another queue")
@@ -139,7 +139,7 @@ async def not_before_and_then_by_itself(bench: Bench) -> None:
 
 
 async def turn_among_first(bench: Bench, workflow: str, after: str) -> Turn:
-    """Asks that a workflow overtakes the backlog, which is put back afterwards."""
+    """Checks that a workflow overtakes the backlog, which is put back afterwards."""
     taken = list[Turn]()
     while len(taken) <= TOLERANCE:
         turns = await answers(bench.durable.begin(EVENTUALLY, LONG, limit=20), "begin", times=6)
@@ -213,7 +213,7 @@ async def it_starts_once_and_then_delivers(bench: Bench) -> None:
 
 @shows("STA-AGAIN", of=Starter)
 async def a_finished_workflow_begins_anew(bench: Bench) -> None:
-    """It has only the new records, a new life, a later inbox key, and no result."""
+    """It has only the new records, a new run id, a later inbox key, and no result."""
     workflow = bench.workflow()
     old = await send(bench, Start(workflow, 1, note="old"), "a")
     turn = await bench.turn(workflow)
@@ -223,7 +223,7 @@ async def a_finished_workflow_begins_anew(bench: Bench) -> None:
     new = await send(bench, Start(workflow, 2), "b")
     records = await bench.checkpointer.load(workflow)
     life = records.pop(LIFE, None)
-    holds(isinstance(life, int) and life > holder.token, f"a life above {holder.token}", life)
+    holds(isinstance(life, int) and life > holder.token, f"a run id above {holder.token}", life)
     same(records, {INPUT: 2, new.key: "b"}, "the records of the new run")
     holds(new.key > old.key, f"an inbox key above {old.key}", new.key)
     same(await bench.durable.result(workflow), None, "the result of the new run")

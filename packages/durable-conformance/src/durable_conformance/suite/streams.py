@@ -1,4 +1,4 @@
-"""Streams: what a workflow tells while it runs."""
+"""Streams: what a workflow publishes while it runs."""
 
 from __future__ import annotations
 
@@ -45,10 +45,10 @@ async def only_the_current_pass_publishes(bench: Bench) -> None:
 
 @shows("STR-PUBLISH-FENCED", "streams", short=True)
 async def and_one_that_lapsed_too(bench: Bench) -> None:
-    """A claim that lapsed and that nobody has taken since can still publish."""
+    """A claim that expired and that nobody has taken since can still publish."""
     holder = await bench.claim(bench.workflow(), LONG, bench.window)
     await bench.elapse(bench.window)
-    await answers(bench.streams.publish(holder, "s", [1]), "publish by a lapsed pass")
+    await answers(bench.streams.publish(holder, "s", [1]), "publish by an expired pass")
 
 
 @shows("STR-PUBLISH-RISING", "streams")
@@ -166,13 +166,13 @@ async def and_go_with_a_sweep(bench: Bench) -> None:
     same(len(await read(bench, workflow)), 3, "how many entries a finished workflow has")
     await bench.elapse(bench.window / 10)
     same(await bench.catalog.sweep(await bench.scheduler.now()), 1, "how many a sweep took")
-    same(await read(bench, workflow), [], "what is published of a swept workflow")
+    same(await read(bench, workflow), [], "what is published of a purged workflow")
 
 
 @shows("STR-READ", "streams", real=True)
 async def it_waits_for_the_first(bench: Bench) -> None:
-    """It returns at once with what is there, when something is published through another instance,
-    and else after the wait.
+    """It returns immediately with what is there, when something is published through another
+    instance, and else after the wait.
     """
     other, holder = await bench.open(), await bench.claim(bench.workflow())
     reader = other.checkpointer

@@ -37,7 +37,7 @@ async def it_needs_no_claim(bench: Bench) -> None:
 
 @shows("CKP-SUPPLY-FREE", short=True)
 async def it_disturbs_no_pass(bench: Bench) -> None:
-    """The pass stays current and live, and its claim lapses when it would have."""
+    """The pass stays current and live, and its claim expires when it would have."""
     for window in bench.windows():
         watch = bench.stopwatch()
         holder = await bench.claim(bench.workflow(), LONG, window)
@@ -48,7 +48,9 @@ async def it_disturbs_no_pass(bench: Bench) -> None:
             continue
         holds(rival is None, "the claim outlives a supply", rival)
         await bench.elapse(window * 0.5)
-        await free(bench, holder.workflow, "the window is over, and a supply was no sign of life")
+        await free(
+            bench, holder.workflow, "the lease has expired, and a supply was not a heartbeat"
+        )
         break
     holder = await bench.claim(bench.workflow())
     await bench.checkpointer.supply(holder.workflow, "k", 1)
@@ -67,7 +69,7 @@ async def a_long_effect_does_not_hold_it_up(bench: Bench) -> None:
 
     async def supply() -> None:
         given = await answers(
-            other.checkpointer.supply(holder.workflow, "s", 1), "supply while an effect is at work"
+            other.checkpointer.supply(holder.workflow, "s", 1), "supply while an effect is running"
         )
         same(given, Recorded(1, True), "what it gets")
 
@@ -101,7 +103,7 @@ async def the_first_supply_stands(bench: Bench) -> None:
 
 @shows("CKP-SUPPLY-ONCE")
 async def a_pass_and_a_supply_are_alike(bench: Bench) -> None:
-    """Whichever of record and supply comes first stands, and both are told so."""
+    """Whichever of record and supply comes first stands, and both get its value."""
     holder = await bench.claim(bench.workflow())
     await bench.checkpointer.record(holder, "r", "recorded")
     same(
@@ -132,7 +134,7 @@ async def an_effect_and_a_supply_are_alike(bench: Bench) -> None:
 
 @shows("CKP-SUPPLY-ONCE")
 async def of_many_at_once_one_stands(bench: Bench) -> None:
-    """Six supplies and records of one key at once agree on one value, and one of them was first."""
+    """Six concurrent supplies and records of one key agree on one value, and one was first."""
     other, holder = await bench.open(), await bench.claim(bench.workflow())
     for number in range(20):
         stores = (bench.checkpointer, other.checkpointer)
@@ -144,9 +146,11 @@ async def of_many_at_once_one_stands(bench: Bench) -> None:
             store.record(holder, f"k{number}", f"record {place}")
             for place, store in enumerate(stores)
         ]
-        given = await answers(together(*calls), "supplies and records of one key at once")
+        given = await answers(together(*calls), "concurrent supplies and records of one key")
         stored = (await bench.checkpointer.load(holder.workflow))[f"k{number}"]
-        same([one.value for one in given], [stored] * 6, "what six writers of one key at once get")
+        same(
+            [one.value for one in given], [stored] * 6, "what six concurrent writers of one key get"
+        )
         same(firsts(given), 1, "how many of six different values were first")
 
 
@@ -159,7 +163,7 @@ async def another_instance_sees_it_when_supply_returns(bench: Bench) -> None:
         same(
             (await other.checkpointer.load(workflow)).get(f"k{number}"),
             number,
-            "what a second instance loads at once",
+            "what a second instance loads immediately",
         )
 
 

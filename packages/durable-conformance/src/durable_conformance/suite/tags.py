@@ -20,7 +20,7 @@ async def tagged(bench: Bench, tags: Mapping[str, str]) -> Turn:
 
 
 async def has(bench: Bench, workflow: str, promised: Mapping[str, str], when: str) -> None:
-    """Asks that a workflow has exactly these tags."""
+    """Checks that a workflow has exactly these tags."""
     tags = await answers(bench.as_a(Tags).tags_of(workflow), "tags_of")
     same(sorted(tags.items()), sorted(promised.items()), f"the tags {when}")
 

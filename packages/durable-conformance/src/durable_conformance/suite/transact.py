@@ -73,7 +73,7 @@ async def it_is_applied_once_for_all_passes(bench: Bench) -> None:
 
 @shows("CKP-TRANSACT-ONCE", "effects", when=transacts)
 async def it_is_applied_once_by_calls_at_once(bench: Bench) -> None:
-    """Four calls of one key at once, through two instances, apply it once and give one value."""
+    """Four concurrent calls of one key, through two instances, apply it once and give one value."""
     other, holder = await bench.open(), await bench.claim(bench.workflow())
     for number in range(10):
         stores = (bench.checkpointer, other.checkpointer) * 2
@@ -84,10 +84,10 @@ async def it_is_applied_once_by_calls_at_once(bench: Bench) -> None:
                     for store in stores
                 )
             ),
-            "four transacts of one key at once",
+            "four concurrent transacts of one key",
         )
-        same(list(given), ["done"] * 4, "what four transacts of one key at once give")
-        await applied(bench, f"c{number}", 1, "four transacts of one key at once")
+        same(list(given), ["done"] * 4, "what four concurrent transacts of one key return")
+        await applied(bench, f"c{number}", 1, "four concurrent transacts of one key")
 
 
 @shows("CKP-TRANSACT-ONCE", "effects", "restart", when=transacts)
@@ -185,7 +185,7 @@ async def a_cancelled_caller_leaves_both_or_neither(bench: Bench) -> None:
 async def _settled(bench: Bench, workflow: str, counter: str, what: str) -> None:
     records = len(await bench.checkpointer.load(workflow))
     times = await bench.effects.applied(counter)
-    if records != times:  # a call that was cancelled on its way may still be at work in the store
+    if records != times:  # a call that was cancelled on its way may still be in flight in the store
         await asyncio.sleep(0.1)
         records, times = (
             len(await bench.checkpointer.load(workflow)),
@@ -280,43 +280,43 @@ async def a_superseded_pass_applies_nothing(bench: Bench) -> None:
 
 @shows("CKP-TRANSACT-FENCED", "effects", when=interleaves, short=True)
 async def a_pass_superseded_meanwhile_applies_nothing(bench: Bench) -> None:
-    """A rival's claim is granted while the effect is at work, and the transact is then fenced."""
+    """A rival's claim is granted while the effect is running, and the transact is then fenced."""
     other, holder = await bench.open(), await bench.claim(bench.workflow(), LONG, bench.window)
 
     async def rival() -> None:
         await bench.elapse(bench.window)
         await answers(
             bench.claim(holder.workflow, by=other.checkpointer),
-            "a rival's claim while an effect is at work",
+            "a rival's claim while an effect is running",
         )
 
     made = bench.effects.meanwhile("c", rival)
     await fenced(
         bench.checkpointer.transact(holder, "k", made),
-        "transact by a pass that was superseded while its effect was at work",
+        "transact by a pass that was superseded while its effect was running",
     )
-    await applied(bench, "c", 0, "superseded while at work")
+    await applied(bench, "c", 0, "superseded while running")
     same(await bench.checkpointer.load(holder.workflow), {}, "load")
 
 
 @shows("CKP-TRANSACT-FENCED", "effects", when=interleaves)
 async def nothing_is_held_while_an_effect_is_at_work(bench: Bench) -> None:
     """This pass's renewal, everybody's supply and a rival's refused claim return while the effect
-    is at work.
+    is running.
     """
     other, holder = await bench.open(), await bench.claim(bench.workflow())
 
     async def life() -> None:
         renewed = await answers(
-            other.checkpointer.renew(holder, LONG), "renew while an effect is at work"
+            other.checkpointer.renew(holder, LONG), "renew while an effect is running"
         )
-        same(renewed, True, "what renew gives while an effect is at work")
+        same(renewed, True, "what renew returns while an effect is running")
         await answers(
-            other.checkpointer.supply(holder.workflow, "s", 1), "supply while an effect is at work"
+            other.checkpointer.supply(holder.workflow, "s", 1), "supply while an effect is running"
         )
         rival = await answers(
             other.checkpointer.claim(holder.workflow, LONG, LONG),
-            "claim while the holder's effect is at work",
+            "claim while the holder's effect is running",
         )
         same(rival, None, "what a rival's claim gives while the holder is live")
 
@@ -350,7 +350,7 @@ async def a_value_supplied_meanwhile_undoes_the_effect(bench: Bench) -> None:
     async def supply() -> None:
         given = await answers(
             other.checkpointer.supply(holder.workflow, "k", "supplied"),
-            "supply while an effect is at work",
+            "supply while an effect is running",
         )
         same(given, Recorded("supplied", True), "what the supply gets")
 
@@ -418,7 +418,7 @@ async def a_failure_before_the_first_write_leaves_nothing(bench: Bench) -> None:
     await raises(
         bench.checkpointer.transact(holder, "k", bench.effects.fail("c", first=True)),
         Exception,
-        "transact of an effect that fails at once",
+        "transact of an effect that fails immediately",
     )
     same(
         await bench.checkpointer.load(holder.workflow),
@@ -493,7 +493,7 @@ async def mend_replaces_the_mark(bench: Bench) -> None:
 
 @shows("CKP-TRANSACT-LIVE", "effects", when=transacts, short=True)
 async def an_effect_is_a_sign_of_life(bench: Bench) -> None:
-    """Effects every half window keep the claim, and not past its budget."""
+    """Effects every half lease keep the claim, and not past its budget."""
     await kept_alive(
         bench,
         LONG,

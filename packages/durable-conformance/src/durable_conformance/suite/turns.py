@@ -35,7 +35,7 @@ async def finish_by_a_superseded_pass_changes_neither_half(bench: Bench) -> None
     same(
         third.delivery.lapses,
         new.delivery.lapses + 1,
-        "the lapses when the rival's delivery lapsed in its turn",
+        "the lapses when the rival's delivery expired in its turn",
     )
     same(
         (await answers(bench.durable.finish(third, "new"), "finish by the third")).value,
@@ -46,7 +46,7 @@ async def finish_by_a_superseded_pass_changes_neither_half(bench: Bench) -> None
 
 @shows("DUR-TURN-FENCED", short=True)
 async def the_other_ends_change_nothing_of_the_rivals(bench: Bench) -> None:
-    """pause, fail and hand_back by a superseded pass raise nothing, release nothing and answer
+    """pause, fail and hand_back by a superseded pass raise nothing, release nothing and acknowledge
     nothing.
     """
     ends: dict[str, Callable[[Turn], Coroutine[object, object, None]]] = {
@@ -75,7 +75,7 @@ async def the_other_ends_change_nothing_of_the_rivals(bench: Bench) -> None:
 
 @shows("DUR-TURN-FENCED", short=True)
 async def they_answer_while_the_receipt_is_current(bench: Bench) -> None:
-    """Where only the claim was lost, the end releases nothing and answers for the delivery."""
+    """Where only the claim was lost, the end releases nothing and acknowledges the delivery."""
     turn = await begun(bench)
     workflow = turn.holder.workflow
     await bench.checkpointer.discard(workflow)
@@ -84,13 +84,13 @@ async def they_answer_while_the_receipt_is_current(bench: Bench) -> None:
     await held(bench, workflow, "the rival's claim")
     await lapse(bench)
     await bench.checkpointer.release(rival)
-    await bench.no_turn("its delivery was answered for")
+    await bench.no_turn("its delivery was acknowledged")
 
 
 @shows("DUR-TURN-FENCED")
 async def a_repeated_finish_is_not_fenced(bench: Bench) -> None:
-    """Repeated after it landed, finish gives the stored outcome; with another value it is told that
-    it was not first.
+    """Repeated after it committed, finish returns the stored outcome; with another value, `first`
+    is false.
     """
     turn = await begun(bench)
     await bench.durable.finish(turn, "done")
@@ -156,8 +156,8 @@ async def it_says_how_the_workflow_ended(bench: Bench) -> None:
 
 @shows("DUR-RESULT", real=True)
 async def watch_returns_when_it_has_one(bench: Bench) -> None:
-    """At once where there is a result, soon where one comes, by whichever instance, and after the
-    wait where none does.
+    """Immediately where there is a result, soon where one comes, by whichever instance, and after
+    the wait where none does.
     """
     other = await bench.open()
     for ending in ("finish", "give_up"):

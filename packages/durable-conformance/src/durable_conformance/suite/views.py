@@ -28,7 +28,7 @@ async def everything(bench: Bench) -> list[Listed]:
 
 @shows("CAT-QUEUE", "queues", when=lists)
 async def one_of_another_queue_says_which(bench: Bench) -> None:
-    """Whether it has failed, is tried again or waits. One of the caller's own queue names none."""
+    """Whether it has failed, is retrying or waits. One of the caller's own queue names none."""
     name = f"{bench.at.queue}-other"
     other, own = await bench.open(queue=name), await begun(bench)
     await bench.durable.fail(own, "broken", None)
@@ -47,8 +47,8 @@ async def one_of_another_queue_says_which(bench: Bench) -> None:
 
 @shows("CAT-LIST", when=lists)
 async def one_that_failed_is_retrying(bench: Bench) -> None:
-    """It waits to be tried again, after `fail` and after a `pause` with a reason, and is listed as
-    such until it is due.
+    """It waits for its next attempt, after `fail` and after a `pause` with a reason, and is listed
+    as such until it is due.
     """
     failed, paused, asleep = await begun(bench), await begun(bench), await begun(bench)
     later = await bench.scheduler.now() + LONG
@@ -166,8 +166,8 @@ async def the_longest_due_comes_first(bench: Bench) -> None:
 
 @shows("CAT-ENDED", when=lists)
 async def minute_by_minute(bench: Bench) -> None:
-    """Who finished and who was given up is counted once, in the minute of its end, from an instant
-    on; who was deleted is not.
+    """A finished or failed workflow is counted once, in the minute of its end, from an instant on;
+    a deleted one is not.
     """
     ends = list[tuple[datetime, bool]]()
     for number in range(5):

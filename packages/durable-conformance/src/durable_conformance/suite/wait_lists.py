@@ -25,7 +25,7 @@ async def holding(bench: Bench, slots: Sequence[Slot]) -> Pass:
 
 
 async def granted(bench: Bench, holder: Pass, slots: Sequence[Slot], when: str) -> None:
-    """Asks that a pass gets the slots."""
+    """Checks that a pass gets the slots."""
     standing = await answers(bench.as_a(WaitList).acquire(holder, slots, LONG), "acquire")
     same(standing, None, f"what acquire gives {when}")
 
@@ -33,7 +33,7 @@ async def granted(bench: Bench, holder: Pass, slots: Sequence[Slot], when: str) 
 async def refused(
     bench: Bench, holder: Pass, slots: Sequence[Slot], when: str, patience: timedelta = LONG
 ) -> Standing:
-    """Asks that a pass has to wait."""
+    """Checks that a pass has to wait."""
     standing = await answers(bench.as_a(WaitList).acquire(holder, slots, patience), "acquire")
     if standing is None:
         raise Broken(f"acquire gives no slot {when}", "it gave one")
@@ -49,7 +49,7 @@ async def asleep(bench: Bench, slots: Sequence[Slot]) -> str:
 
 
 async def woken(bench: Bench, promised: Sequence[str], when: str) -> dict[str, Turn]:
-    """Asks that exactly these workflows are due, and begins their turns."""
+    """Checks that exactly these workflows are due, and begins their turns."""
     turns = dict[str, Turn]()
     while begins := await bench.durable.begin(NOW, LONG, limit=10):
         turns |= {turn.holder.workflow: turn for turn in begins}
@@ -66,7 +66,7 @@ async def shared_with_enter_and_all_or_none(bench: Bench) -> None:
     await refused(bench, (await begun(bench)).holder, (*TWO, rate), "while the second is taken")
     rivals = [await bench.claim(bench.workflow()) for _ in range(2)]
     entered = [await bench.places.enter(rival, "limit", "s", most=2) for rival in rivals]
-    same([one is None for one in entered], [True, False], "who gets a place by enter")
+    same([one is None for one in entered], [True, False], "who gets a slot by enter")
     await bench.as_a(WaitList).vacate(holder, (*TWO, rate), LONG)
     await refused(bench, rivals[1], [rate], "while one with `keep` was only vacated")
     old, _ = await superseded(bench)
@@ -75,7 +75,7 @@ async def shared_with_enter_and_all_or_none(bench: Bench) -> None:
 
 @shows("LIM-SLOTS", of=WaitList)
 async def never_more_than_most(bench: Bench) -> None:
-    """Of many that ask at once, through several instances, exactly so many get a slot."""
+    """Of many concurrent requests through several instances, exactly `most` get a slot."""
     holders = [(await begun(bench)).holder for _ in range(12)]
     stores = [bench.as_a(WaitList, await bench.open()) for _ in range(3)]
     calls = [stores[n % 3].acquire(holder, TWO, LONG) for n, holder in enumerate(holders)]
@@ -116,7 +116,7 @@ async def in_a_later_pass(bench: Bench) -> None:
 
 @shows("LIM-NEXT", of=WaitList)
 async def only_the_first_has_a_time(bench: Bench) -> None:
-    """The first waiter is told when the slot ends, and the second is not."""
+    """The first waiter learns when the slot ends, and the second is not."""
     rate = [Slot("rate", "s", 1, LONG)]
     await holding(bench, rate)
     first, second = [await refused(bench, (await begun(bench)).holder, rate, "") for _ in range(2)]

@@ -200,7 +200,7 @@ async def an_append_whose_reply_was_lost_is_one_entry(bench: Bench) -> None:
 
 @shows("SCH-NEXT-REPEAT", "wire", short=True)
 async def a_take_whose_reply_was_lost_is_no_lapse(bench: Bench) -> None:
-    """The client gets the delivery that was taken, at attempt one, and can answer for it."""
+    """The client gets the delivery that was taken, at attempt one, and can acknowledge it."""
     async with line(bench) as wire:
         scheduler = wire.durable.scheduler
         for _ in range(3):
@@ -220,7 +220,7 @@ async def a_take_whose_reply_was_lost_is_no_lapse(bench: Bench) -> None:
             )
             await scheduler.done(delivery)
             await bench.elapse(scheduler.lease)
-            await bench.nothing_due("the one delivery was answered")
+            await bench.nothing_due("the one delivery was acknowledged")
 
 
 @shows("DUR-BEGIN-REPEAT", "wire")

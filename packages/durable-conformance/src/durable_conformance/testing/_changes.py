@@ -162,7 +162,7 @@ def _names(code: CodeType) -> set[str]:
 
 
 def _is_application(module: str | None) -> bool:
-    """Says whether a module is the application's: a library's own state is not an effect."""
+    """Returns whether a module is the application's: a library's own state is not an effect."""
     if module == "unittest.mock":  # a call that a mock has counted is an effect
         return True
     top = (module or "").partition(".")[0]

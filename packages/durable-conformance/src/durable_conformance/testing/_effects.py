@@ -31,7 +31,7 @@ class Branch:
         return None if self._task is None else self._task()
 
     def contains(self, other: Branch | None) -> bool:
-        """Says whether the other branch is this one, or was started below it."""
+        """Returns whether the other branch is this one, or was started below it."""
         while other is not None and other is not self:
             other = other.above
         return other is self
@@ -57,7 +57,7 @@ class Attempt:
     passed_over: int | None = None
 
     def was_passed_over(self, records: int) -> bool:
-        """Says whether, at so many records, the body had recorded something after the failure."""
+        """Returns whether, at so many records, the body had written a record after the failure."""
         return self.passed_over is not None and self.passed_over < records
 
 
@@ -82,7 +82,7 @@ class Effects:
         self.asked[key] = None
 
     def may_run(self, key: str) -> bool:
-        """Says whether a step may go on. If not, its branch stops there."""
+        """Returns whether a step may go on. If not, its branch stops there."""
         return True
 
     async def run(self, key: str, effect: Callable[[], Awaitable[object]]) -> object:
@@ -178,14 +178,14 @@ class RealEffects(Effects):
 
 
 class KnownEffects(RealEffects):
-    """Runs only those effects that did not run before; each other one gives what it gave then."""
+    """Runs only those effects that did not run before; the others return their earlier results."""
 
     def __init__(self, before: RealEffects) -> None:
         super().__init__()
         self._before = before
 
     async def run(self, key: str, effect: Callable[[], Awaitable[object]]) -> object:
-        """Runs the effect of a step, or gives what it gave."""
+        """Runs the effect of a step, or returns its earlier result."""
         return await super().run(key, partial(self._result, key, effect))
 
     async def _result(self, key: str, effect: Callable[[], Awaitable[object]]) -> object:
@@ -193,7 +193,7 @@ class KnownEffects(RealEffects):
         return await effect() if made is None or made[-1].kind == "unfinished" else _given(made[-1])
 
     def apply(self, key: str, effect: MemoryEffect, data: dict[str, object]) -> object:
-        """Applies an effect of the store, or gives what it gave."""
+        """Applies an effect of the store, or returns its earlier result."""
         made = self._before.attempts.get(key)
         return super().apply(key, effect if made is None else lambda _: _given(made[-1]), data)
 
@@ -205,7 +205,7 @@ def _given(attempt: Attempt) -> object:
 
 
 class RepeatedEffects(Effects):
-    """Runs no effect after a crash: each call gives what it gave without the crash."""
+    """Runs no effect after a crash: each call returns its result from the run without a crash."""
 
     def __init__(self, real: RealEffects, crashed_at: int, records: Sequence[str]) -> None:
         super().__init__()

@@ -37,7 +37,7 @@ class EffectsInterceptor(StepInterceptor[MemoryEffect]):
         self._effects.losers.update(keys)
 
     def may_run(self, key: str) -> bool:
-        """Says whether `effects` lets the step run."""
+        """Returns whether `effects` lets the step run."""
         return self._effects.may_run(key)
 
     async def run_effect(self, key: str, effect: Callable[[], Awaitable[object]]) -> object:

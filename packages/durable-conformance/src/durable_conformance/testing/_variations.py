@@ -36,7 +36,7 @@ class VariedEffects(KnownEffects):
         self._late, self._is_reversed, self._explores = late, is_reversed, explores
 
     def may_run(self, key: str) -> bool:
-        """Says whether the effect has a known result, or may be run to get one."""
+        """Returns whether the effect has a known result, or may be run to get one."""
         made = self._before.attempts.get(key)
         return (
             self._explores
