@@ -1,6 +1,7 @@
 """Serialization: `JsonCodec`, and `Coding`, which stores use."""
 
 import json
+import json.encoder
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from json.scanner import make_scanner
@@ -286,9 +287,24 @@ def _no_constant(name: str) -> NoReturn:
     raise ValueError(f"{name} is not JSON")
 
 
-_encode = json.JSONEncoder(
-    ensure_ascii=False, check_circular=False, allow_nan=False, separators=(",", ":")
-).encode
+def _make_encoder() -> Callable[[object], str]:
+    """Returns what gives the JSON text of a plain form.
+
+    `JSONEncoder.encode` sets up its C encoder for each value, which takes longer than a small one.
+    """
+    encoder = json.JSONEncoder(
+        ensure_ascii=False, check_circular=False, allow_nan=False, separators=(",", ":")
+    )
+    try:
+        parts: Callable[[object, int], list[str]] = vars(json.encoder)["c_make_encoder"](
+            None, encoder.default, json.encoder.encode_basestring, None, ":", ",", *[False] * 3
+        )
+    except (KeyError, TypeError):  # this Python has none, or it takes other arguments
+        return encoder.encode
+    return lambda stored: "".join(parts(stored, 0))
+
+
+_encode = _make_encoder()
 _decoder = json.JSONDecoder(parse_constant=_no_constant)
 _scan = make_scanner(_decoder)  # type: ignore[arg-type] # pyright: ignore[reportArgumentType] # their stub wants a scanner
 

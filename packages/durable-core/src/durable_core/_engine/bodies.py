@@ -11,6 +11,7 @@ from types import FunctionType
 from typing import TYPE_CHECKING, Protocol, TypeVar, cast
 
 from durable_core._engine.unawaited import NotAwaited
+from durable_core._values.effects import is_async_def
 from durable_core._values.hints import written_annotations
 from durable_core.contract import T, T_co
 from durable_core.errors import Misconfigured
@@ -106,7 +107,7 @@ def call_body(
     """Calls a body, and returns what is to be awaited."""
     cause = None
     returned: object = None
-    if not inspect.iscoroutinefunction(body):
+    if not is_async_def(body):
         check_body(body)
     try:
         returned = body(run)

@@ -1,7 +1,6 @@
 """The arguments of a step, and the errors for wrong ones."""
 
 import inspect
-import types
 from collections.abc import Coroutine
 from datetime import timedelta
 from typing import TypeAlias, TypedDict, cast
@@ -9,7 +8,7 @@ from typing import TypeAlias, TypedDict, cast
 from durable_core._backoff import Retry
 from durable_core._engine.limits import Limiting
 from durable_core._values.classes import is_sequence, is_set
-from durable_core._values.effects import is_async
+from durable_core._values.effects import is_async, is_async_def
 from durable_core.errors import Misconfigured, shortened
 from durable_core.keys import check_duration
 from durable_core.parsing import Parser, check_parser, function_of, returned_by
@@ -102,10 +101,7 @@ def parser_of(workflow: str, key: str, effect: object, returns: Returns) -> Pars
 
     Raises: `Misconfigured` for a wrong effect or parser.
     """
-    is_async_def = (
-        type(effect) is types.FunctionType and effect.__code__.co_flags & inspect.CO_COROUTINE
-    )
-    if not is_async_def:
+    if not is_async_def(effect):
         _check_effect(key, effect)
     try:
         return returned_by(effect) if returns is None else check_parser(returns)

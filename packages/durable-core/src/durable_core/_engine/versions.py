@@ -1,6 +1,5 @@
 """How far another version of a workflow's function has got. [RUN-PATCHED] [RUN-REPLAY]"""
 
-from collections import Counter
 from collections.abc import Collection
 from functools import partial
 from itertools import takewhile
@@ -24,7 +23,7 @@ class Patches(Generic[E_contra]):
 
     def __init__(self, replay: Replay[E_contra]) -> None:
         self._replay = replay
-        self._counts = Counter[str]()  # how often the body has asked, by the name of the patch
+        self._counts: dict[str, int] = {}  # how often each patch was asked for
 
     async def is_patched(self, name: str) -> bool:
         """Returns the recorded answer, and decides it the first time."""
@@ -33,8 +32,7 @@ class Patches(Generic[E_contra]):
         keys.check_name(name, "the name of a patch", workflow=replay.workflow)
         replay.not_awaited.pop(name, None)
         record = keys.PATCH + name
-        self._counts[name] += 1
-        count = self._counts[name]
+        count = self._counts[name] = self._counts.get(name, 0) + 1
         key = record if count == 1 else f"{record} {count}"  # the order needs a key for each call
         result = replay.resolve(key, record, False, bool, self._decide, record)
         return await replay.in_order(key, result, [record])

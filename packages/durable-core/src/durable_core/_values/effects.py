@@ -21,12 +21,19 @@ def function_of(effect: object) -> object:
     return function_of(effect.func) if isinstance(effect, partial) else effect
 
 
+def is_async_def(function: object) -> bool:
+    """Says whether it is a function or a method written with `async def`, faster than `inspect`."""
+    if type(function) is MethodType:
+        function = function.__func__
+    return type(function) is FunctionType and bool(function.__code__.co_flags & CO_COROUTINE)
+
+
 def is_async(effect: object) -> bool:
     """Returns whether an effect is to be called in the event loop, because it returns an awaitable.
 
     A decorator may wrap a plain function in an async one, or the other way round.
     """
-    if type(effect) is FunctionType and effect.__code__.co_flags & CO_COROUTINE:
+    if is_async_def(effect):
         return True
     function = function_of(effect)
     if not callable(function):

@@ -15,6 +15,7 @@
 """
 
 import asyncio
+import math
 import time
 from collections.abc import Coroutine, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -41,6 +42,7 @@ from durable_core.errors import Misconfigured, SchemaMismatch
 from durable_core.events import log
 
 _MOVED_CLOCK = 0.02  # seconds between two readings of a clock that a test moves
+_LEAST_PORTION = 10  # turns; to ask for fewer would not be worth another call
 
 
 class Stage(IntEnum):
@@ -159,8 +161,11 @@ class Loop(Generic[E]):
         settings = self._settings
         wait = timedelta(0) if self._settling else settings.lease / 3
         is_starting = not self._settling
+        # Turns that are taken together record and finish together, so the worker and the store
+        # would wait for each other. With three groups, both have work.
+        portion = max(math.ceil(settings.limit / 3), _LEAST_PORTION)
         while self._stage < Stage.DRAINING:
-            room = settings.limit - len(self._turns)
+            room = min(settings.limit - len(self._turns), portion)
             if room <= 0:
                 await self._wait_for_one_turn()
                 continue
