@@ -7,9 +7,9 @@ import psycopg
 import pytest
 from psycopg import AsyncConnection
 
-from durable_core import Run, Worker, result, start, told
+from durable_core import Run, Worker, result, start, status, told
 from durable_core.contract import Failed, Finished, Recorded, Start
-from durable_core.errors import Fenced, NotAsked
+from durable_core.errors import Fenced, NotAsked, Unread
 from durable_postgres import _notifications, sql
 from durable_postgres._connection import Connections
 
@@ -117,6 +117,76 @@ async def test_each_record_of_a_group_gets_its_own_answer(durable, sent) -> None
     ]
     assert isinstance(fenced, Fenced)
     assert (await store.history("new"))["k"].token == holders["new"].token
+
+
+async def test_each_start_of_a_group_gets_its_own_answer(durable, sent) -> None:
+    """[DUR-ARRIVE] The inputs of new workflows are written together, and the others are not."""
+    await durable.start_many([Start("old", "before"), Start("elsewhere", "before", queue="gpu")])
+    await durable.checkpointer.supply("answered", "early", 0)
+    names = ["new", "old", "elsewhere", "answered", "twice", "twice"]
+    sent.clear()
+    *answers, urgent, refused = await asyncio.gather(
+        *(durable.arrive(name, "input", place) for place, name in enumerate(names)),
+        durable.arrive("urgent", "input", 6, ahead=LONG),
+        durable.arrive("unknown", "input", 7, asked=True),
+        return_exceptions=True,
+    )
+    assert sent.count("ADD group") == 1
+    assert [one.value for one in answers] == [0, "before", "before", 3, 4, 4]
+    assert urgent == Recorded(6, True)
+    assert isinstance(refused, NotAsked)
+    turns = await durable.begin(NOW, LONG, limit=10)
+    assert turns[0].holder.workflow == "urgent"
+    assert {turn.holder.workflow: dict(turn.records) for turn in turns[1:]} == {
+        "new": {"input": 0},
+        "old": {"input": "before"},
+        "answered": {"early": 0, "input": 3},
+        "twice": {"input": 4},
+    }
+
+
+async def test_each_finish_of_a_group_gets_its_own_answer(durable, sent, operator) -> None:
+    """[DUR-FINISH] The usual ones share their statements, and the others do not."""
+    names = ["ended", "new", "read", "twice", "twice", "waited"]
+    await durable.start_many([Start(name) for name in names])
+    turns = {
+        one.holder.workflow: one for one in await durable.begin(NOW, LONG, limit=5, worker="w")
+    }
+    await durable.checkpointer.record(turns["ended"].holder, "outcome:", "before")
+    await durable.pause(turns["waited"], None)
+    await durable.arrive("waited", "answer", 1)
+    (turns["waited"],) = await durable.begin(NOW, LONG, worker="w")
+    seen = (await durable.checkpointer.append("read", "message")).key
+    sent.clear()
+    answers = await asyncio.gather(
+        *(durable.finish(turns[name], place, seen=seen) for place, name in enumerate(names))
+    )
+    assert [name for name in sent if name != "NOTIFY"] == ["FINISH group"]
+    assert [one.value for one in answers] == ["before", 1, 2, 3, 3, 5]
+    assert [await durable.result(name) for name in names] == [Finished(a.value) for a in answers]
+    outcome = (await durable.checkpointer.history("new"))["outcome:"]
+    assert (outcome.token, outcome.worker) == (turns["new"].holder.token, "w")
+    for left in ("workflow_queue", "workflow_waiting", "workflow_claim WHERE held"):
+        assert operator.execute(f"SELECT workflow FROM {left}").fetchall() == []
+
+
+@pytest.mark.parametrize("refusal", [Fenced, Unread])
+async def test_a_refused_finish_disturbs_no_other_of_its_group(durable, refusal) -> None:
+    """[DUR-FINISH-UNREAD] [DUR-TURN-FENCED]"""
+    await durable.start_many([Start("refused"), Start("usual")])
+    turns = sorted(await durable.begin(NOW, LONG, limit=2), key=lambda one: one.holder.workflow)
+    if refusal is Unread:
+        await durable.deliver("refused", "message")
+    else:
+        await durable.hand_back(turns[0], NOW)
+        assert await durable.begin(NOW, LONG)
+    refused, usual = await asyncio.gather(
+        *(durable.finish(turn, 1, seen="") for turn in turns), return_exceptions=True
+    )
+    assert isinstance(refused, refusal)
+    assert usual == Recorded(1, True)
+    assert await durable.result("refused") is None
+    assert (await status(durable, "refused")).state == "running"
 
 
 @pytest.mark.usefixtures("no_poll")

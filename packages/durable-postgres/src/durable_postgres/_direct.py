@@ -5,7 +5,6 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Sequence
 from contextlib import suppress
-from weakref import WeakSet
 
 from psycopg.adapt import Transformer
 from psycopg.errors import DuplicatePreparedStatement, InvalidSqlStatementName
@@ -28,13 +27,14 @@ class DirectStatement:
         numbered = first + "".join(f"${place}{part}" for place, part in enumerate(rest, 1))
         self._text = numbered.replace("{schema}", quoted(schema) + ".").encode()
         self._name = b"durable_" + hashlib.blake2b(self._text, digest_size=8).hexdigest().encode()
-        self._prepared: WeakSet[Connection] = WeakSet()
+        # The connections that know the statement. Finding a connection's loaders takes long.
+        self._prepared: dict[Connection, Transformer] = {}
 
     async def run(
         self, connection: Connection, params: Sequence[object], seconds: float, *, prepare: bool
     ) -> Rows:
         """Runs it on an idle connection, and returns the rows that a cursor would."""
-        transformer = Transformer(connection)
+        transformer = self._prepared.get(connection) or Transformer(connection)
         encoding = transformer.encoding
         values = [
             None if one is None else (one if isinstance(one, str) else str(one)).encode(encoding)
@@ -43,17 +43,24 @@ class DirectStatement:
         answers = answers_of(connection, seconds)
         try:
             if prepare:
-                result = await self._run_prepared(connection, answers, values)
+                result = await self._run_prepared(connection, transformer, answers, values)
             else:
                 connection.pgconn.send_query_params(self._text, values, result_format=Format.BINARY)
                 result = await answers.result()
         finally:
             answers.stop()
         transformer.set_pgresult(result)
-        return transformer.load_rows(0, result.ntuples, tuple)
+        try:
+            return transformer.load_rows(0, result.ntuples, tuple)
+        finally:
+            transformer.set_pgresult(None)
 
     async def _run_prepared(
-        self, connection: Connection, answers: Answers, values: Sequence[bytes | None]
+        self,
+        connection: Connection,
+        transformer: Transformer,
+        answers: Answers,
+        values: Sequence[bytes | None],
     ) -> PGresult:
         wire = connection.pgconn
         if connection in self._prepared:
@@ -63,6 +70,7 @@ class DirectStatement:
         wire.send_prepare(self._name, self._text)
         with suppress(DuplicatePreparedStatement):  # by another store on this pool
             await answers.result()
-        self._prepared.add(connection)
+        self._prepared = {one: its for one, its in self._prepared.items() if not one.closed}
+        self._prepared[connection] = transformer
         wire.send_query_prepared(self._name, values, result_format=Format.BINARY)
         return await answers.result()

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import sys
 import time
 from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
-from functools import cached_property, partial
+from functools import cached_property
 
 from psycopg_pool import AsyncConnectionPool
 
@@ -15,15 +14,10 @@ from durable_core.errors import Misconfigured
 from durable_core.home import Home
 from durable_postgres._driver import Connection, Pool, close, heard_from, idle
 from durable_postgres._driver_check import check_pool
+from durable_postgres._tasks import start_now
 
 # connections that a `WarmPool` keeps at hand: a start, a take, an end and a read may overlap
 _SPARES = 4
-
-# a task that waits for nothing then takes no turn of the event loop
-if sys.version_info >= (3, 12):
-    _start_task = partial(asyncio.Task, eager_start=True)
-else:
-    _start_task = asyncio.Task
 
 
 class Borrower:
@@ -84,9 +78,7 @@ class Borrower:
         if not (isinstance(self.pool, WarmPool) and not switched and self.pool.keep(connection)):
             # Shielded against a second cancellation, or the pool would lose this connection for
             # ever.
-            await asyncio.shield(
-                _start_task(self._put(connection, switched), loop=asyncio.get_running_loop())
-            )
+            await asyncio.shield(start_now(self._put(connection, switched)))
 
     async def _put(self, connection: Connection, switched: bool) -> None:
         if not idle(connection):

@@ -17,6 +17,7 @@ from durable_postgres import sql
 from durable_postgres._coding import span
 from durable_postgres._connection import UNREACHABLE, Connections
 from durable_postgres._notifications import READY, Notifier, Probe, Topic
+from durable_postgres._tasks import start_now
 
 T = TypeVar("T")
 
@@ -163,7 +164,7 @@ async def _shielded(
     look: Coroutine[object, object, Look[T]], take_back: Callable[[T], Awaitable[None]] | None
 ) -> Look[T]:
     """Polls in its own task, so that no cancellation comes between the commit and its reply."""
-    task: asyncio.Task[Look[T]] = asyncio.get_running_loop().create_task(look)
+    task = start_now(look)
     try:
         return await asyncio.shield(task)
     except asyncio.CancelledError:

@@ -271,6 +271,17 @@ BEGIN
     RAISE EXCEPTION 'the store has been moved into the Citus layout: restart this program';
 END $durable$;
 
+CREATE OR REPLACE FUNCTION @schema@.workflow_add_all_v1(calls jsonb) RETURNS TABLE (key text, stored text, state text, waits jsonb) @owner@
+AS $durable$
+BEGIN
+    RAISE EXCEPTION 'the store has been moved into the Citus layout: restart this program';
+END $durable$;
+
+CREATE OR REPLACE FUNCTION @schema@.workflow_finish_all_v1(calls jsonb) RETURNS TABLE (stored text, met boolean) @owner@ AS $durable$
+BEGIN
+    RAISE EXCEPTION 'the store has been moved into the Citus layout: restart this program';
+END $durable$;
+
 CREATE OR REPLACE FUNCTION @schema@.workflow_record_all_v1(calls jsonb) RETURNS SETOF text @owner@ AS $durable$
 BEGIN
     RAISE EXCEPTION 'the store has been moved into the Citus layout: restart this program';
@@ -435,7 +446,7 @@ DECLARE
         workflow_due_v1, workflow_seen_v1, workflow_pause_v1, workflow_begin_v1, workflow_begin_v2, workflow_record_all_v1, workflow_sweep_v1,
         workflow_page_v1, workflow_recent_v1, workflow_find_v1, workflow_tagged_v1, workflow_lapses_v1, workflow_changed_v1, workflow_enter_v1,
         workflow_leave_v1, workflow_lock_slots_v1, workflow_vacancy_v1, workflow_bring_forward_v1, workflow_advance_v1, workflow_acquire_v1,
-        workflow_vacate_v1}';
+        workflow_add_all_v1, workflow_finish_all_v1, workflow_vacate_v1}';
     name_ text;
     function_ regprocedure;
 BEGIN

@@ -462,6 +462,98 @@ BEGIN
     FROM jsonb_array_elements(calls) AS one;
 END $durable$;
 
+-- What `workflow_add_v1` gives for each list of its arguments. The usual calls take two INSERTs together: the input of a workflow that the
+-- store does not know, alone of its workflow here. All others are left to that function. [DUR-ARRIVE]
+CREATE FUNCTION @schema@.workflow_add_all_v1(calls jsonb) RETURNS TABLE (key text, stored text, state text, waits jsonb) @owner@ AS $durable$
+DECLARE
+    inputs text[];
+    woken text[];
+    written text[];
+    one jsonb;
+    unused text;
+BEGIN
+    unused := @schema@.workflow_check_v1(true);
+    inputs := ARRAY(
+        SELECT x ->> 0 FROM jsonb_array_elements(calls) AS x GROUP BY 1
+        HAVING count(*) = 1 AND bool_and(x ->> 1 IS NOT NULL AND x ->> 2 = 'input' AND NOT (x ->> 5)::boolean AND (x ->> 6)::interval = '0'));
+    IF inputs <> '{}' THEN
+        WITH usual AS (
+            INSERT INTO @schema@.workflow_queue (workflow, queue, due, attempt, lapses, newer)
+            SELECT x ->> 0, x ->> 1, clock_timestamp(), 1, 0, false FROM jsonb_array_elements(calls) AS x
+            WHERE x ->> 0 = ANY (inputs) AND coalesce(
+                (SELECT false FROM @schema@.workflow_claim c WHERE c.workflow = x ->> 0),
+                (SELECT false FROM @schema@.workflow_queue r WHERE r.workflow = x ->> 0 LIMIT 1),
+                (SELECT false FROM @schema@.workflow_priority p WHERE p.workflow = x ->> 0), true)
+            ON CONFLICT DO NOTHING RETURNING workflow
+        )
+        SELECT array_agg(usual.workflow) INTO woken FROM usual;
+        WITH usual AS (
+            INSERT INTO @schema@.workflow_checkpoint (workflow, key, value, position, at)
+            SELECT x ->> 0, 'input', x ->> 3, 1, clock_timestamp() FROM jsonb_array_elements(calls) AS x
+            WHERE CASE WHEN x ->> 0 = ANY (woken) THEN pg_try_advisory_xact_lock(hashtextextended(x ->> 0, @lock@)) END
+            ON CONFLICT DO NOTHING RETURNING workflow
+        )
+        SELECT array_agg(usual.workflow) INTO written FROM usual;
+    END IF;
+    FOR one IN SELECT jsonb_array_elements(calls) LOOP
+        IF one ->> 0 = ANY (written) THEN
+            key := 'input';
+            RETURN NEXT;
+        ELSE
+            RETURN QUERY SELECT * FROM @schema@.workflow_add_v1(
+                one ->> 0, one ->> 1, one ->> 2, one ->> 3, one ->> 4, (one ->> 5)::boolean, (one ->> 6)::interval, (one ->> 7)::boolean);
+        END IF;
+    END LOOP;
+END $durable$;
+
+-- What `workflow_finish_v1` gives for each list of its arguments. The usual calls share their statements: the pass holds its claim, nobody
+-- waits for that, and there is neither an outcome nor an unread message. All others are left to that function. [DUR-FINISH]
+-- Rows are found by `= ANY` and not by a join, which a plan that was made for empty tables would begin at the table.
+CREATE FUNCTION @schema@.workflow_finish_all_v1(calls jsonb) RETURNS TABLE (stored text, met boolean) @owner@ AS $durable$
+DECLARE
+    workflows text[] := ARRAY(SELECT x ->> 0 FROM jsonb_array_elements(calls) AS x);
+    written integer[];
+    place integer := 0;
+    one jsonb;
+    unused text;
+BEGIN
+    unused := @schema@.workflow_check_v1(true);
+    -- `array_position` finds the first call of a workflow, and the places of a JSON list count from 0.
+    DELETE FROM @schema@.workflow_queue r WHERE r.workflow = ANY (workflows)
+        AND (r.queue = calls -> (array_position(workflows, r.workflow) - 1) ->> 2
+            AND r.receipt = (calls -> (array_position(workflows, r.workflow) - 1) ->> 3)::bigint) IS TRUE;
+    PERFORM pg_advisory_xact_lock(hashtextextended(w, @lock@)) FROM unnest(workflows) AS w;
+    WITH released AS (
+        UPDATE @schema@.workflow_claim c SET held = false, waiting = NULL, reason = NULL, trace = NULL, failed = NULL, moved = clock_timestamp()
+        WHERE c.workflow = ANY (workflows) AND c.held AND NOT c.wanted
+            AND c.token = (calls -> (array_position(workflows, c.workflow) - 1) ->> 1)::bigint
+            AND coalesce(
+                (SELECT false FROM @schema@.workflow_checkpoint p WHERE p.workflow = c.workflow AND p.key = 'outcome:'),
+                (SELECT false FROM @schema@.workflow_checkpoint p WHERE p.workflow = c.workflow AND p.key >= 'inbox:' AND p.key < 'inbox;'
+                    AND p.key > calls -> (array_position(workflows, c.workflow) - 1) ->> 5 LIMIT 1), true)
+        RETURNING c.workflow, c.token, c.worker, array_position(workflows, c.workflow) - 1 AS call
+    ), outcomes AS (
+        INSERT INTO @schema@.workflow_checkpoint (workflow, key, value, position, at, token, worker)
+        SELECT c.workflow, 'outcome:', calls -> c.call ->> 4, 1 + coalesce(
+            (SELECT p.position FROM @schema@.workflow_checkpoint p WHERE p.workflow = c.workflow ORDER BY p.position DESC LIMIT 1), 0),
+            clock_timestamp(), c.token, c.worker
+        FROM released c
+    ), ended AS (
+        DELETE FROM @schema@.workflow_waiting x WHERE x.workflow = ANY (ARRAY(SELECT c.workflow FROM released c))
+    )
+    SELECT array_agg(c.call) INTO written FROM released c;
+    met := false;
+    FOR one IN SELECT jsonb_array_elements(calls) LOOP
+        IF place = ANY (written) THEN
+            RETURN NEXT;
+        ELSE
+            RETURN QUERY SELECT * FROM @schema@.workflow_finish_v1(
+                one ->> 0, (one ->> 1)::bigint, one ->> 2, (one ->> 3)::bigint, one ->> 4, one ->> 5);
+        END IF;
+        place := place + 1;
+    END LOOP;
+END $durable$;
+
 -- As in 0002, and it forgets tags and priority. [TAG-KEPT]
 CREATE OR REPLACE FUNCTION @schema@.workflow_discard_v1(w text, q text, alone boolean) RETURNS bigint @owner@ AS $durable$
 DECLARE
@@ -777,4 +869,4 @@ END $durable$;
 ALTER FUNCTION @schema@.workflow_page_v1 SET plan_cache_mode = force_generic_plan;
 
 REVOKE ALL ON FUNCTION @schema@.workflow_tag_v1, @schema@.workflow_start_v1, @schema@.workflow_deliver_or_start_v1, @schema@.workflow_pause_v1,
-    @schema@.workflow_begin_v2, @schema@.workflow_record_all_v1 FROM PUBLIC;
+    @schema@.workflow_begin_v2, @schema@.workflow_record_all_v1, @schema@.workflow_add_all_v1, @schema@.workflow_finish_all_v1 FROM PUBLIC;
