@@ -126,7 +126,8 @@ async def test_work_asks_for_as_many_turns_as_there_are_free_slots() -> None:
         await start(durable, f"job/{number}")
     await Worker(durable, limit=50).settle({"job": quick})
     assert durable.begun[0] == (timedelta(0), 50)
-    assert max(limit for _, limit in durable.begun[1:]) == 17
+    assert durable.begun[1] == (timedelta(0), 17)
+    assert max(limit for _, limit in durable.begun) == 50
     assert len(durable.begun) < 40
 
 

@@ -162,7 +162,7 @@ class Loop(Generic[E]):
         wait = timedelta(0) if self._settling else settings.lease / 3
         is_starting = not self._settling
         # Turns that are taken together record and finish together, so the worker and the store
-        # would wait for each other. So only the first call asks for more than a third.
+        # would wait for each other. So a busy worker takes a third of its limit at a time.
         portion = max(math.ceil(settings.limit / 3), _LEAST_PORTION)
         most = settings.limit
         while self._stage < Stage.DRAINING:
@@ -175,7 +175,7 @@ class Loop(Generic[E]):
             taken = await self._begin(room, wait, is_starting=is_starting)
             if taken is None:
                 continue
-            most = portion
+            most = portion if len(taken) >= portion else settings.limit
             for turn in taken:
                 self._start(turn, sent)
             # Only with room left: work comes first. By then a store that detects dead processes has
