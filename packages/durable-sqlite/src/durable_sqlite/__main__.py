@@ -1,7 +1,7 @@
-"""Commands for those who change the schema themselves.
+"""CLI for applications that manage the schema themselves.
 
 `python -m durable_sqlite schema [FILE]` prints the SQL that a file lacks.
-`python -m durable_sqlite migrate FILE` brings a file up to date, also one of data format 1.
+`python -m durable_sqlite migrate FILE` migrates a file, including one of data format 1.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ def _migrate(path: str) -> None:
 
 
 def _change(path: str) -> str:
-    """Says what a migration does to a file."""
+    """Describes what a migration does to a file."""
     try:
         version = schema.version_of(path)
     except schema.Unmigrated:

@@ -1,7 +1,7 @@
 """Opening a file as a user who is not its owner, or may only read it.
 
-SQLite makes `-wal` and `-shm` files even for a reader. They then belong to that user, and keep the
-application from writing.
+SQLite creates `-wal` and `-shm` files even for a reader. They then belong to that user, and keep
+the application from writing.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ class Stamp(NamedTuple):
 
 
 def may_write(path: str) -> bool:
-    """Returns whether this user may write to a database and to its log, or may make the file."""
+    """Returns whether this user may write to a database and to its log, or may create the file."""
     if not os.path.exists(path):
         return True
     has_log = os.path.exists(path + "-shm")
@@ -62,7 +62,7 @@ def read_only_options(path: str, stamp: Stamp | None) -> str:
 
 def uri(path: str, options: str) -> str:
     """Returns the URI with which SQLite opens a file."""
-    from urllib.parse import quote  # only whoever opens a file pays for its import
+    from urllib.parse import quote  # imported lazily, to keep `import durable_sqlite` fast
 
     return f"file:{quote(path)}?{options}"
 

@@ -13,9 +13,9 @@ T = TypeVar("T")
 
 
 class Borrowed:
-    """A connection of the application, and the way to its thread.
+    """A connection of the application, with access to its thread.
 
-    Raises: `Misconfigured` for what is no connection to SQLite.
+    Raises: `Misconfigured` for anything but a SQLite connection.
     """
 
     def __init__(self, driver: object, *, of_orm: bool = False) -> None:
@@ -26,8 +26,8 @@ class Borrowed:
             driver = getattr(driver, "_conn", driver)
         if not isinstance(driver, sqlite3.Connection):
             raise Misconfigured(
-                "the store is in SQLite, and takes a connection of sqlite3 or aiosqlite, or of "
-                f"Django or SQLAlchemy on one of these, not {name_of_type(driver)}"
+                "a SQLite store takes a connection of sqlite3 or aiosqlite, or of Django or "
+                f"SQLAlchemy on one of these, not {name_of_type(driver)}"
             )
         self.connection: sqlite3.Connection = driver
         self._of_orm = of_orm
@@ -41,7 +41,7 @@ class Borrowed:
         """Calls a function in the connection's thread."""
         if self._in_its_thread is None:
             return self.with_plain_text(call)
-        # what `call` gave
+        # the result of `call`
         return cast("T", await self._in_its_thread(lambda: self.with_plain_text(call)))
 
     def with_plain_text(self, call: Callable[[], T]) -> T:

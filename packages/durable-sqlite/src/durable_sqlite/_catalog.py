@@ -1,4 +1,4 @@
-"""Listings for operators, and the sweep, which works in batches so as not to block others."""
+"""Listings for operators, and the purge, which works in batches so as not to block writers."""
 
 from __future__ import annotations
 
@@ -104,7 +104,7 @@ def due(tx: Tx, own: str, before: int, limit: int) -> list[Listed]:
     found: list[Listed] = []
     passed_over, looked_at = 0, limit
     with one_moment(tx):
-        while len(found) < limit == looked_at:  # among those that are due, some may be held
+        while len(found) < limit == looked_at:  # some of the due workflows may be claimed
             values = {"before": min(before, tx.now), "limit": limit, "passed_over": passed_over}
             ids: list[str] = [workflow for (workflow,) in tx.execute(sql.DUE, values).fetchall()]
             found += [
@@ -161,7 +161,7 @@ def ended(tx: Tx, since: int) -> list[Minute]:
 
 
 def asked(tx: Tx, worker: str, queue: str) -> None:
-    """Notes that a worker asked a queue for work. [CAT-WORKERS] [QUE-LIST]"""
+    """Records that a worker polled a queue. [CAT-WORKERS] [QUE-LIST]"""
     tx.execute(sql.FORGET_WORKERS, (tx.now - LATELY,))
     tx.execute(sql.WORKER_ASKED, (worker, tx.now))
     if schema.is_current(tx):
@@ -170,7 +170,7 @@ def asked(tx: Tx, worker: str, queue: str) -> None:
 
 
 def workers(tx: Tx) -> list[WorkerSeen]:
-    """Returns the workers that hold a workflow or asked for one lately. [CAT-WORKERS]"""
+    """Returns the workers that hold a workflow or polled recently. [CAT-WORKERS]"""
     rows = tx.execute(sql.WORKERS, {"now": tx.now, "lately": tx.now - LATELY}).fetchall()
     return [WorkerSeen(worker, moment(at), holds) for worker, at, holds in rows]
 
@@ -182,7 +182,7 @@ def failure(tx: Tx, workflow: str) -> Failure | None:
 
 
 def sweep(tx: Tx, before: int, place: Place) -> tuple[int, Place | None]:
-    """Discards a batch that finished before an instant; returns a cursor, or `None` at the end.
+    """Purges a batch that finished before an instant; returns a cursor, or `None` at the end.
 
     Clauses: [CAT-SWEEP]
     """

@@ -1,4 +1,4 @@
-"""Tells the other stores on a file that there was a commit, sooner than their polling would.
+"""Notifies the other stores on a file of a commit, sooner than their polling would find it.
 
 A notification is an empty datagram to an abstract Unix socket, so it needs Linux and one network
 namespace, and leaves no file behind. It is only a hint: polling finds what it misses.

@@ -14,8 +14,8 @@ from durable_sqlite._transaction import Tx
 class Claim(NamedTuple):
     """The claim of a workflow: its last token, and until when the pass with that token holds it.
 
-    It lapses `alive` after the last sign of life (`seen`), and at the end of its budget (`until`)
-    at the latest. `wanted` says that a worker met it and waits for its end.
+    It expires `alive` after the last heartbeat (`seen`), and at the end of its budget (`until`)
+    at the latest. `wanted` says that a worker is waiting for it to end.
     """
 
     token: int
@@ -29,7 +29,7 @@ class Claim(NamedTuple):
     listed: int
 
     def lapses(self) -> int:
-        """Says when it lapses, should nothing more be heard. [CKP-CLAIM-LAPSE]"""
+        """Returns when it expires without another heartbeat. [CKP-CLAIM-LAPSE]"""
         return min(self.seen + self.alive, self.until)
 
 
@@ -57,7 +57,7 @@ def find(tx: Tx, workflow: str) -> Claim | None:
 def unless_fenced(tx: Tx, workflow: str, token: int) -> Claim | None:
     """Returns the claim, or `None` if the pass is fenced: the check for a stale worker.
 
-    Only the last token counts: with that a pass may write even when its claim has lapsed or was
+    Only the last token counts: with that a pass may write even when its claim has expired or was
     released. [CKP-RECORD-FENCED] [CKP-RECORD-LAPSED]
     """
     claim = find(tx, workflow)
@@ -65,12 +65,12 @@ def unless_fenced(tx: Tx, workflow: str, token: int) -> Claim | None:
 
 
 def live_until(tx: Tx, workflow: str) -> int | None:
-    """Says when the live claim lapses, or `None` without one. [CKP-CLAIM-LAPSE] [CKP-CLAIM-BACK]"""
+    """Returns when the live claim expires, or `None`. [CKP-CLAIM-LAPSE] [CKP-CLAIM-BACK]"""
     claim = find(tx, workflow)
     if claim is None or not claim.held or tx.alive.is_dead(claim.process):
         return None
     ahead = claim.seen - tx.now
-    if ahead > 0:  # the clock was set back since: count the window from now
+    if ahead > 0:  # the clock was set back since: count the lease from now
         claim = claim._replace(seen=tx.now, until=claim.until - ahead)
         tx.execute(sql.KEEP, (claim.until, claim.alive, claim.seen, workflow))
     lapses = claim.lapses()
@@ -92,7 +92,7 @@ def dead(tx: Tx) -> list[str]:
 
 
 def count_as_sign_of_life(tx: Tx, workflow: str, claim: Claim) -> None:
-    """Takes an accepted write as a sign of life, if the last one is a while ago.
+    """Counts an accepted write as a heartbeat, unless the last one is recent.
 
     Clauses: [CKP-RECORD-LIVE] [CKP-RELEASE-FINAL]
     """
@@ -107,7 +107,7 @@ def numbers(tx: Tx, count: int) -> range:
 
 
 def grant(tx: Tx, workflow: str, token: int, budget: int, alive: int, worker: str) -> None:
-    """Gives the workflow to a new pass."""
+    """Grants the claim to a new pass."""
     tx.execute(sql.CLAIM, (workflow, token, tx.now + budget, alive, tx.now, worker, tx.alive.name))
 
 
@@ -133,7 +133,7 @@ def extend(tx: Tx, workflow: str, token: int, budget: int, alive: int) -> bool:
 
 
 def renew(tx: Tx, workflow: str, token: int, alive: int) -> bool:
-    """Notes a sign of life. [CKP-RENEW-LIVE] [CKP-RENEW-BUDGET] [CKP-HOLD-LOST]"""
+    """Records a heartbeat. [CKP-RENEW-LIVE] [CKP-RENEW-BUDGET] [CKP-HOLD-LOST]"""
     claim = unless_fenced(tx, workflow, token)
     if claim is None or not claim.held or tx.now >= claim.until:
         return False
@@ -142,9 +142,9 @@ def renew(tx: Tx, workflow: str, token: int, alive: int) -> bool:
 
 
 def _keep(tx: Tx, workflow: str, claim: Claim, until: int, alive: int) -> None:
-    """Notes a sign of life.
+    """Records a heartbeat.
 
-    If the claim lapses earlier than before, those who wait for it look again. [DUR-BEGIN]
+    If the claim expires earlier than before, the workers that wait for it check again. [DUR-BEGIN]
     """
     seen = max(claim.seen, tx.now)
     tx.execute(sql.KEEP, (until, alive, seen, workflow))
@@ -153,7 +153,7 @@ def _keep(tx: Tx, workflow: str, claim: Claim, until: int, alive: int) -> None:
 
 
 def release(tx: Tx, workflow: str, token: int, said: Said | None = None) -> None:
-    """Takes the claim back, and lets whoever waits for it look again. [CKP-RELEASE-FREE]"""
+    """Releases the claim, and wakes the workers that wait for it. [CKP-RELEASE-FREE]"""
     claim = unless_fenced(tx, workflow, token)
     if claim is not None and claim.held:
         released(tx, workflow, claim, said)

@@ -21,7 +21,7 @@ _STARTS = 1_000  # in one commit at most, so that other writers get their turn
 
 
 class ClientHalf:
-    """What a handler needs; `_write` says in which transaction."""
+    """The client's methods. `_write` determines their transaction."""
 
     def __init__(self, queue: str, coding: SqliteCoding) -> None:
         self._queue, self._coding = queue, coding
@@ -103,7 +103,7 @@ class ClientHalf:
         return self._coding.entry(start.workflow, entry)
 
     async def delete(self, workflow: str, /) -> int:
-        """Forgets the workflow, whatever it is doing, and says how many records it had.
+        """Deletes the workflow in any state, and returns how many records it had.
 
         Clauses: [DUR-DELETE]
         """

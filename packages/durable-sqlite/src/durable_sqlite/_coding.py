@@ -1,4 +1,4 @@
-"""Between Python and the file: the codec, which gives text or bytes."""
+"""Converts between Python values and the file's text or bytes, with the codec."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class SqliteCoding(Coding[Stored]):
         self.capacity: int | None = _longest_row() - _BESIDE_VALUE
 
     def entry(self, workflow: str, found: tuple[str, Stored]) -> Entry[object]:
-        """Returns the answer of an append."""
+        """Returns the result of an append."""
         return Entry(found[0], self.decode(workflow, found[0], found[1]))
 
 

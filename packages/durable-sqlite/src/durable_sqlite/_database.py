@@ -23,8 +23,8 @@ Ts = TypeVarTuple("Ts")
 
 # after these the connection is opened again
 _SUSPECT = codes("READONLY IOERR CORRUPT CANTOPEN PROTOCOL NOTADB NOMEM")
-_LONG_LOG = 32 << 20  # bytes; from there on the log is emptied, which waits for readers
-_COMMITS = 32  # between two looks at the size of the log
+_LONG_LOG = 32 << 20  # bytes; above this size the log is truncated, which waits for readers
+_COMMITS = 32  # between two checks of the size of the log
 _FOR_READERS = 1.0  # seconds to wait for them at most, and a tenth of the time
 
 # A forked process must not close its parent's connections. This set keeps them from the garbage
@@ -85,7 +85,7 @@ class Database:
         self._stamp: _access.Stamp | None = None  # see `OpenFile`
         self._commits = 0
         self._no_waiting_before = 0.0
-        # when the next transaction was asked for, by the monotonic clock
+        # when the next transaction was requested, by the monotonic clock
         self.asked: float | None = None
 
     def __repr__(self) -> str:
@@ -179,7 +179,7 @@ class Database:
             self._empty_long_log(tx)
 
     def _empty_long_log(self, tx: Tx) -> None:
-        """Empties the log when it is large.
+        """Truncates the log when it is large.
 
         SQLite never does that by itself as long as there is always a reader.
         """
@@ -187,7 +187,7 @@ class Database:
             if os.path.getsize(self.path + "-wal") < _LONG_LOG:
                 return
             begun = time.monotonic()
-            while tx.execute(sql.EMPTY_LOG).fetchall()[0][0]:  # somebody still reads in it
+            while tx.execute(sql.EMPTY_LOG).fetchall()[0][0]:  # a reader still uses it
                 if begun < self._no_waiting_before or time.monotonic() > begun + _FOR_READERS:
                     self._no_waiting_before = max(
                         self._no_waiting_before, begun + 10 * _FOR_READERS
@@ -209,7 +209,7 @@ class Database:
             self._close()
 
     def close(self) -> None:
-        """Closes the file for good.
+        """Closes the file permanently.
 
         Claims that are still held are left to their lease: this process lives on.
         """

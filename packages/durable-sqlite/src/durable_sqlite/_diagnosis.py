@@ -19,7 +19,7 @@ _VOLATILE = ("tmpfs", "ramfs")
 
 
 def diagnose(tx: Tx, path: str) -> list[Check]:
-    """Returns a verdict and a sentence for each check."""
+    """Returns a verdict and a message for each check."""
     checks = (
         _check_version(),
         _check_file_system(path),
@@ -58,7 +58,11 @@ def _check_space(path: str) -> Check | None:
     free = shutil.disk_usage(path).free
     if free >= _LITTLE_SPACE:
         return None
-    return "bad", f"the disk has {free // _MEGABYTE} MB free, and writes fail at none: make room"
+    return (
+        "bad",
+        f"the disk has {free // _MEGABYTE} MB free, and writes fail when it is full: free some "
+        "space",
+    )
 
 
 def _check_access(path: str) -> Check | None:

@@ -17,7 +17,7 @@ T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
 
 _OLDEST = (3, 37, 0)  # STRICT tables
-_PAUSE = 0.0005  # seconds between two tries to get a lock
+_PAUSE = 0.0005  # seconds between two attempts to get a lock
 _NETWORK_NAMES = """
 9p afs ceph cifs coda davfs drvfs fuse.davfs fuse.glusterfs fuse.grpcfuse fuse.gvfsd-fuse
 fuse.rclone fuse.s3fs fuse.sshfs glusterfs gpfs lustre ncpfs nfs nfs4 prl_fs smb3 smbfs
@@ -102,9 +102,9 @@ def _connect(
 
 
 def unless_busy(patience: float, attempt: Callable[[*Ts], T], *args: *Ts) -> T:
-    """Tries until SQLite gets its lock, for so many seconds at most.
+    """Retries until SQLite gets its lock, up to a timeout in seconds.
 
-    SQLite could wait by itself, but it asks less and less often, and beside busy writers some
+    SQLite could wait by itself, but its backoff keeps growing, and beside busy writers some
     processes would wait for seconds.
     """
     deadline = None
@@ -166,7 +166,7 @@ def mounts() -> str:
 
 
 def _refuse_no_file(path: str, create: bool) -> None:
-    """Gives a clear error where SQLite would only say "unable to open database file"."""
+    """Raises a clear error where SQLite would only say "unable to open database file"."""
     if os.path.isdir(path):
         raise Misconfigured(f"{path!r} is a folder, and the store needs a file")
     if not os.path.isdir(os.path.dirname(path)):
@@ -174,13 +174,13 @@ def _refuse_no_file(path: str, create: bool) -> None:
             f"{path!r} cannot be opened: the folder {os.path.dirname(path)!r} does not exist"
         )
     if not create and not os.path.exists(path):
-        raise Misconfigured(f"{path!r} does not exist, and create=False does not make it")
+        raise Misconfigured(f"{path!r} does not exist, and create=False does not create it")
 
 
 def _refuse_orphan(path: str) -> None:
     """Refuses a log without its database: SQLite would delete it, and with it what was committed.
 
-    The log is looked at first.
+    The log is checked first.
     """
     log = path + "-wal"
     if _access.size(log) and not _access.size(path):
@@ -203,7 +203,7 @@ def _set_up(
         mode: str = connection.execute(sql.JOURNAL_MODE).fetchall()[0][0]
         if mode != "wal":
             raise Misconfigured(
-                f"{path!r} cannot use SQLite's write-ahead log: its journal mode stays {mode!r}"
+                f"{path!r} cannot use SQLite's write-ahead log: its journal mode is still {mode!r}"
             )
     if create:
         schema.create(connection, path)

@@ -1,4 +1,4 @@
-"""The store as a guest in the application's transactions: joined calls, and steps of an ORM."""
+"""Writes in the application's transactions: joined calls, and transactional steps of an ORM."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ class SqliteGuest:
         tx = self._check(borrowed)
         tx.execute(sql.JOINED)
         try:
-            # After a read SQLite would not wait for the lock, and fail at once.
+            # After a read SQLite would not wait for the lock, and fail immediately.
             tx.execute(sql.LOCK)
             self._verify_schema(tx)
             schema.adapt(tx)
@@ -124,7 +124,9 @@ def _find_record(tx: Tx, holder: Pass, key: str) -> Stored | None:
 
 def _record(tx: Tx, holder: Pass, key: str, stored: Stored, took: int) -> None:
     if _records.record(tx, holder, key, stored, took) is not None:
-        raise Misconfigured(f"step {key!r} of workflow {holder.workflow!r} has answered itself")
+        raise Misconfigured(
+            f"step {key!r} of workflow {holder.workflow!r} wrote a record under its own key"
+        )
 
 
 class _CommitGuard:
@@ -151,8 +153,8 @@ async def _without_commit(
     connection = borrowed.connection
     guard = _CommitGuard()
     ended = Misconfigured(
-        f"{step} tried to end its transaction, and is undone: remove the commit or rollback, "
-        "because the step commits when the function returns"
+        f"{step} tried to end its transaction, and was rolled back: remove the commit or "
+        "rollback, because the step commits when the function returns"
     )
     try:
         await borrowed.run(partial(connection.set_authorizer, guard))
@@ -172,7 +174,7 @@ async def _without_commit(
 class JoinedClient(ClientHalf):
     """A `Client` bound to an open transaction.
 
-    Each call is all or nothing within it; its commit decides about all of them.
+    Each call is atomic within it, and takes effect when the transaction commits.
     """
 
     def __init__(

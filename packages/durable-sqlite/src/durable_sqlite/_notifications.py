@@ -1,22 +1,22 @@
-"""Seeing that another process has committed, without asking the database."""
+"""Detects the commits of other processes without querying the database."""
 
 from __future__ import annotations
 
 import os
 import time
 
-POLL = 0.02  # seconds between two looks at the file
-_PAUSES = (0.02, 0.06, 0.18, 0.54)  # between the looks at the database that follow a change
+POLL = 0.02  # seconds between two checks of the file
+_PAUSES = (0.02, 0.06, 0.18, 0.54)  # between the queries that follow a change
 _RECENT = 1_500_000_000
 _AT_LEAST_EVERY = 5.0
 
 
 class LogWatcher:
-    """Watches the write-ahead log, and says when to query the database again.
+    """Watches the write-ahead log, to decide when to query the database again.
 
     The log changes before the commit can be seen (by as long as the sync takes), and two changes
-    within one tick of the file system's clock look like one: so after each change it asks for some
-    more looks, at growing pauses.
+    within one tick of the file system's clock look like one: so after each change it requests a few
+    more queries, with backoff.
     """
 
     def __init__(self, path: str) -> None:
@@ -29,14 +29,14 @@ class LogWatcher:
         return f"<LogWatcher {self._log!r}>"
 
     def begin(self) -> None:
-        """Notes the state before a look at the database; what changes from now on is seen."""
+        """Saves the log's state before a query, so that any later change is detected."""
         self._state = self._stat()
         self._schedule_next_poll(
             changed=self._state is not None and time.time_ns() - self._state[0] < _RECENT
         )
 
     def should_query(self) -> bool:
-        """Says whether to look at the database now."""
+        """Returns whether to query the database now."""
         state = self._stat()
         changed, self._state = state != self._state, state
         if not changed and time.monotonic() < self._next_look:
@@ -45,7 +45,7 @@ class LogWatcher:
         return True
 
     def should_check_processes(self) -> bool:
-        """Says whether it is time to look for dead processes.
+        """Returns whether it is time to check for dead processes.
 
         It needs a timer: a process that dies changes no file.
         """

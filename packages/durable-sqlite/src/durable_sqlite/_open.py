@@ -28,7 +28,7 @@ def open(
 
     Use it as `async with durable_sqlite.open("sqlite:///shop.db") as store: …`.
 
-    Three slashes begin a relative path, four an absolute one; what is special in a URL is
+    Three slashes begin a relative path, four an absolute one; special characters are
     percent-encoded. See `SqliteConnection` and `SqliteDurable` for the options. Raises:
     `Misconfigured` for a URL that names no file.
     """
@@ -46,7 +46,7 @@ def open(
 
 
 def _path_of(url: str) -> str:
-    from urllib.parse import unquote, urlsplit  # only whoever has a URL pays for its import
+    from urllib.parse import unquote, urlsplit  # imported lazily: it is slow to load
 
     try:
         parts = urlsplit(url)
@@ -64,7 +64,7 @@ def _path_of(url: str) -> str:
     path = unquote(parts.path).removeprefix("/")
     if not path or path == ":memory:":
         raise Misconfigured(
-            f"{url!r} names no file: for a store in memory take "
+            f"{url!r} names no file: for an in-memory store use "
             "durable_conformance.memory.MemoryDurable"
         )
     return path

@@ -15,7 +15,7 @@ if sys.platform == "linux":
     _LOCK = "hhqqi"  # C's `struct flock`: type, whence, start, length, process
 
     def _held(descriptor: int, place: int) -> bool:
-        """Says whether anybody but this descriptor holds the lock on a byte."""
+        """Returns whether another descriptor holds the lock on a byte."""
         wanted = struct.pack(_LOCK, fcntl.F_WRLCK, os.SEEK_SET, place, 1, 0)
         found = struct.unpack(_LOCK, fcntl.fcntl(descriptor, fcntl.F_OFD_GETLK, wanted))
         return bool(found[0] != fcntl.F_UNLCK)
@@ -42,7 +42,7 @@ class Alive:
     """Shows that this process is alive, by a lock on one byte of a file beside the database.
 
     It holds for containers too, which may not see each other's processes, and no process can be
-    taken for an earlier one with the same number. `name` says which byte of which file, and is
+    taken for an earlier one with the same number. `name` identifies the file and the byte, and is
     empty where nothing can be proven: then a claim ends with its lease.
     """
 
@@ -87,7 +87,7 @@ class Alive:
         return descriptor
 
     def is_dead(self, name: str) -> bool:
-        """Says whether it is proven that the process of this name has died."""
+        """Returns whether it is proven that the process of this name has died."""
         file, _, place = name.partition(":")
         if self._descriptor is None or name == self.name or file != self._file:
             return False
@@ -97,7 +97,7 @@ class Alive:
             return False
 
     def close(self) -> None:
-        """Gives the lock back."""
+        """Releases the lock."""
         if self._descriptor is not None:
             os.close(self._descriptor)
             self._descriptor, self._file, self.name = None, "", ""

@@ -18,13 +18,13 @@ def queues(tx: Tx) -> list[QueueSeen]:
 
 
 def pause(tx: Tx, queue: str) -> None:
-    """Stops giving out the workflows of a queue. [QUE-PAUSE]"""
+    """Stops delivering the workflows of a queue. [QUE-PAUSE]"""
     schema.require(tx, "pausing a queue")
     tx.execute(sql.PAUSE_QUEUE, (queue,))
 
 
 def resume(tx: Tx, queue: str) -> None:
-    """Gives out the workflows of a queue again. [QUE-RESUME]"""
+    """Resumes delivering the workflows of a queue. [QUE-RESUME]"""
     if schema.is_current(tx):
         tx.execute(sql.RESUME_QUEUE, (queue,))
         tx.changes.due = True

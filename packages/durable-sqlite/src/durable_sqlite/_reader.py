@@ -1,4 +1,4 @@
-"""Hands reads to a thread. Those of one turn of the event loop go together."""
+"""Hands reads to a thread. Those of one iteration of the event loop are batched."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class Reader:
         return f"<Reader {self._database.path!r}>"
 
     def read(self, work: Callable[[Tx], T], *, is_short: bool = False) -> asyncio.Future[T]:
-        """Queues a read. One that is not short has a batch of its own, and is sent at once."""
+        """Queues a read. One that is not short has a batch of its own, and is sent immediately."""
         future: _Future = self._loop.create_future()
         if is_short:
             self._send_soon()
@@ -76,7 +76,7 @@ class Reader:
                 answers.append(self._failed(future, error))
         for work, asked in lookups.items():
             answers += self._look_up(work, asked)
-        with suppress(RuntimeError):  # the loop is closed, and nobody hears
+        with suppress(RuntimeError):  # the loop is closed, so no caller is waiting
             self._loop.call_soon_threadsafe(_settle, answers)
 
     def _look_up(self, work: ReadMany[object], asked: list[_Lookup]) -> list[_Answer]:

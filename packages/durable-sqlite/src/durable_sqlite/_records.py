@@ -44,7 +44,7 @@ def load_some(tx: Tx, workflow: str, records: int, size: int) -> dict[str, Store
 def history(
     tx: Tx, workflow: str
 ) -> list[tuple[str, Stored, int, int | None, int | None, str | None]]:
-    """Returns the records in order, each with its time and its maker.
+    """Returns the records in order, each with its time and its writer.
 
     Clauses: [CKP-HISTORY-SAME] [CKP-HISTORY-MAKER]
     """
@@ -83,7 +83,7 @@ def supply(
 
     Returns `None`, or the stored value if that differs. [CKP-SUPPLY-ONCE]
     """
-    if key == OUTCOME:  # whoever waits for its claim need wait no longer
+    if key == OUTCOME:  # the workers that wait for its claim can stop waiting
         _wakeups.look_again(tx, workflow)
     return write(tx, workflow, key, value, claim, took)
 
@@ -163,7 +163,7 @@ def restart(tx: Tx, workflow: str, token: int, value: Stored, life: Stored, afte
     if claim is None or not claim.held or recorded(tx, workflow, OUTCOME) is not None:
         if tx.execute(sql.BEGAN_BY, (workflow,)).fetchone() != (token,):
             raise Fenced(workflow, token, INPUT)
-        return  # this restart has landed before
+        return  # this restart was already applied
     staying = tx.execute(sql.STAYING, (workflow, after)).fetchall()
     clear(tx, workflow, after)
     for key, message, at, once in staying:
@@ -174,7 +174,7 @@ def restart(tx: Tx, workflow: str, token: int, value: Stored, life: Stored, afte
 
 
 def clear(tx: Tx, workflow: str, last_read: str | None = None) -> None:
-    """Removes the records for a new life. [DUR-RESTART-ONCE] [CKP-APPEND-ABOVE]
+    """Removes the records for a new iteration. [DUR-RESTART-ONCE] [CKP-APPEND-ABOVE]
 
     It remembers the senders' ids of the messages up to `last_read`, or of all.
     """
@@ -186,7 +186,7 @@ def clear(tx: Tx, workflow: str, last_read: str | None = None) -> None:
 
 
 def discard(tx: Tx, workflow: str) -> int:
-    """Forgets records and claim, and says how many records there were.
+    """Deletes the records and the claim, and returns how many records there were.
 
     Triggers delete the tags and the priority.
 

@@ -1,4 +1,4 @@
-"""Limits over all processes, inside an open transaction."""
+"""Concurrency and rate limits across processes, inside an open transaction."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from durable_sqlite._transaction import Tx, micros
 
 
 def enter(tx: Tx, holder: Pass, slot: Slot) -> int | None:
-    """Takes a place, or says after how long one ends by itself.
+    """Takes a slot, or returns how long until one expires.
 
     Clauses: [PLC-MOST] [PLC-REPEAT] [PLC-FULL]
     """
@@ -25,7 +25,7 @@ def enter(tx: Tx, holder: Pass, slot: Slot) -> int | None:
 
 
 def leave(tx: Tx, workflow: str, token: int, name: str, step: str) -> None:
-    """Gives a place back, unless it was taken for a time. [PLC-END]"""
+    """Releases a slot, unless it was taken for a fixed time. [PLC-END]"""
     tx.execute(sql.LEAVE, (name, workflow, token, step))
 
 
@@ -36,7 +36,7 @@ def check_holder(tx: Tx, workflow: str, token: int, step: str) -> None:
 
 
 def remove_ended(tx: Tx, name: str) -> None:
-    """Removes the places under a name that have ended. [PLC-END]"""
+    """Removes the expired slots of a limit. [PLC-END]"""
     tx.execute(sql.PLACES_OVER, (name, tx.now))
     for workflow, token in tx.execute(sql.PLACES_HELD, (name,)).fetchall():
         if _lapses(tx, workflow, token) is None:
@@ -44,24 +44,24 @@ def remove_ended(tx: Tx, name: str) -> None:
 
 
 def is_taken(tx: Tx, holder: Pass, slot: Slot) -> bool:
-    """Returns whether the step of a pass has its place."""
+    """Returns whether the step of a pass has its slot."""
     values = (slot.name, holder.workflow, holder.token, slot.step)
     return bool(tx.execute(sql.PLACE, values).fetchall())
 
 
 def taken(tx: Tx, name: str) -> tuple[int, int]:
-    """Returns how many places are taken under a name, and when the first of them ends."""
+    """Returns how many slots of a limit are taken, and when the first of them expires."""
     ((count, first_end),) = tx.execute(sql.PLACES_TAKEN, {"name": name, "now": tx.now}).fetchall()
     return count, first_end or 0
 
 
 def take(tx: Tx, holder: Pass, slot: Slot) -> None:
-    """Takes a place that is known to be free."""
+    """Takes a slot that is known to be free."""
     until = 0 if slot.keep is None else tx.now + micros(slot.keep)
     tx.execute(sql.ENTER, (slot.name, until, holder.workflow, holder.token, slot.step))
 
 
 def _lapses(tx: Tx, workflow: str, token: int) -> int | None:
-    """Says when the claim of a pass lapses, or `None` when it does not hold its workflow."""
+    """Returns when the claim of a pass expires, or `None` when it does not hold its workflow."""
     lapses = _claims.live_until(tx, workflow)
     return None if lapses is None or _claims.unless_fenced(tx, workflow, token) is None else lapses

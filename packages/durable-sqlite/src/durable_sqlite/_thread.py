@@ -58,10 +58,10 @@ class FileThread:
 
 
 class Handover:
-    """Brings one answer from the thread to the event loop.
+    """Brings one result from the thread to the event loop.
 
     To wake the event loop takes about as long as a commit that does not wait for the disk. So with
-    `is_awaited` the loop waits for a moment, and is woken only if the answer takes longer.
+    `is_awaited` the loop waits for a moment, and is woken only if the result takes longer.
     """
 
     def __init__(self, loop: asyncio.AbstractEventLoop, *, is_awaited: bool) -> None:
@@ -80,8 +80,8 @@ class Handover:
         try:
             self._loop.call_soon_threadsafe(answer)
         except RuntimeError:
-            # the loop is closed; the workflows that its callers took come back when their lease
-            # ends
+            # the loop is closed; the workflows that its callers took are redelivered when their
+            # lease expires
             pass
 
     def wait(self, seconds: float) -> None:

@@ -20,7 +20,7 @@ class Clock:
 
     Clauses: [ANY-CLOCK]
 
-    When the machine's clock is set back, this one goes on from where it was, a tenth slower than
+    When the machine's clock is set back, this one continues from where it was, a tenth slower than
     real time, until the machine's has caught up. So nothing that is due waits for that, and no two
     times are in the wrong order.
     """

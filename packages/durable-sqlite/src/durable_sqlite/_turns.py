@@ -18,10 +18,10 @@ from durable_sqlite._coding import SqliteCoding, Stored
 from durable_sqlite._transaction import Tx, moment
 from durable_sqlite._wakeups import Due
 
-# how often one transaction looks for more when due workflows are finished or held; the next one
+# how often one transaction fetches more when due workflows are finished or held; the next one
 # continues
 _ROUNDS = 20
-_ROWS = 50  # wakeups that each round but the first looks at, at least
+_ROWS = 50  # wakeups that each round but the first reads, at least
 # A worker may have a longer history in its cache, and then loads only what is new.
 _RECORDS = 64  # a turn brings so many records at most,
 _SIZE = 1_000_000  # and so many characters or bytes of values
@@ -104,7 +104,7 @@ def revive(tx: Tx, workflow: str) -> bool:
 
 
 def begin(tx: Tx, taking: Taking) -> list[Turn] | None:
-    """Takes, claims and loads; `None` when it found nothing yet.
+    """Takes, claims and loads; `None` when nothing is due yet.
 
     Clauses: [DUR-BEGIN] [DUR-BEGIN-ALL] [DUR-BEGIN-FRESH]
     """
@@ -126,7 +126,7 @@ def begin(tx: Tx, taking: Taking) -> list[Turn] | None:
 def _free(tx: Tx, queue: str, limit: int, look_at: int) -> list[Due] | None:
     """Returns wakeups whose workflows can run, or `None` when nothing is due.
 
-    Others that it finds are removed or put off.
+    Others that it finds are removed or postponed.
     """
     rows = _wakeups.in_order(tx, queue, look_at)
     free: list[Due] = []
@@ -181,7 +181,10 @@ def finish(
     stored: Stored,
     last_seen: str | None,
 ) -> Stored | None:
-    """Records the outcome, releases, answers. [DUR-FINISH] [DUR-FINISH-UNREAD] [DUR-TURN-FENCED]"""
+    """Records the outcome, releases the claim, and acknowledges the delivery.
+
+    Clauses: [DUR-FINISH] [DUR-FINISH-UNREAD] [DUR-TURN-FENCED]
+    """
     claim = _claims.unless_fenced(tx, holder.workflow, holder.token)
     if claim is None or not (
         claim.held or _records.recorded(tx, holder.workflow, OUTCOME) is not None
@@ -210,7 +213,7 @@ def restart(
     life: Stored,
     after: str,
 ) -> None:
-    """Begins again, and answers: due at once, with attempt one. [DUR-RESTART]"""
+    """Continues as new, and acknowledges: due immediately, as attempt one. [DUR-RESTART]"""
     _records.restart(tx, holder.workflow, holder.token, stored, life, after)
     _wakeups.wake_at(tx, workflow, queue, receipt, tx.now, 1, 0)
 
@@ -218,7 +221,7 @@ def restart(
 def pause(
     tx: Tx, queue: str, holder: Pass, workflow: str, receipt: int, due: int | None, said: Said
 ) -> None:
-    """Releases and answers, with the next wakeup when there is a due time. [DUR-PAUSE]"""
+    """Releases and acknowledges, with the next wakeup when there is a due time. [DUR-PAUSE]"""
     _claims.release(
         tx,
         holder.workflow,
@@ -242,7 +245,7 @@ def again(
     lapses: int,
     said: Said | None = None,
 ) -> None:
-    """Releases and answers, with a wakeup after `delay` that has these counts.
+    """Releases and acknowledges, with a wakeup after `delay` that has these counts.
 
     Clauses: [DUR-FAIL] [DUR-HAND-BACK]
     """
@@ -253,7 +256,7 @@ def again(
 def give_up(
     tx: Tx, queue: str, holder: Pass, workflow: str, receipt: int, reason: str, said: Said
 ) -> None:
-    """Releases, and gives the workflow up. [DUR-FAIL]"""
+    """Releases, and marks the workflow as failed permanently. [DUR-FAIL]"""
     _claims.release(tx, holder.workflow, holder.token, said)
     _wakeups.give_up(tx, workflow, queue, receipt, reason)
 

@@ -11,11 +11,11 @@ from durable_core.keys import FORGOTTEN_AFTER, MOST_SHOWN, MOST_WOKEN, WAKE_SLAC
 from durable_sqlite import _slots, _wakeups, schema, sql
 from durable_sqlite._transaction import Tx, micros, moment
 
-_POLL = timedelta(seconds=1)  # how often a waiter asks where the schema has no wait lists
+_POLL = timedelta(seconds=1)  # how often a waiter polls where the schema has no wait lists
 
 
 class Vacancy(NamedTuple):
-    """How many slots are free, and when the first waiter who gets none of them should ask."""
+    """How many slots are free, and when the first waiter who gets none of them should retry."""
 
     free: int
     soon: int
@@ -55,7 +55,7 @@ def acquire(
 
 
 def vacate(tx: Tx, holder: Pass, slots: Sequence[Slot], patience: int) -> None:
-    """Gives the slots back, and wakes the next waiters. [LIM-WAKE]"""
+    """Releases the slots, and wakes the next waiters. [LIM-WAKE]"""
     for slot in slots:
         _slots.leave(tx, holder.workflow, holder.token, slot.name, slot.step)
     if tx.execute(sql.WAITERS, (slots[0].name, -1, 1)).fetchall():
@@ -78,7 +78,7 @@ def limits(tx: Tx, limit: int) -> list[LimitSeen]:
 
 
 class Waiter(NamedTuple):
-    """A workflow in a wait list. `asks` is when it will ask again; `None` until it is woken."""
+    """A workflow in a wait list. `asks` is when it will retry; `None` until it is woken."""
 
     ticket: int
     workflow: str

@@ -19,12 +19,12 @@ class Due(NamedTuple):
     receipt: int | None
     ahead: int  # the lasting priority of its workflow
     is_finished: int
-    held_until: int | None  # when the claim on its workflow lapses, if one is held
+    held_until: int | None  # when the claim on its workflow expires, if one is held
     is_unsorted: int  # whether any wakeup of the queue has to be moved ahead first
 
 
 class Taken(NamedTuple):
-    """A wakeup that is given out. `newer` says that it was made due since."""
+    """A wakeup that was delivered. `newer` says that it was made due since."""
 
     newer: int
     ahead: int
@@ -55,7 +55,7 @@ def bring_forward(tx: Tx, workflow: str, queue: str, due: int) -> bool:
 
 
 def next_due(tx: Tx, queue: str) -> int | None:
-    """Says when a taker of the queue should look again. [SCH-NEXT-DEEP]"""
+    """Returns when a worker of the queue should poll again. [SCH-NEXT-DEEP]"""
     earliest: int | None = tx.execute(sql.NEXT_DUE, (queue,)).fetchall()[0][0]
     return earliest
 
@@ -81,7 +81,7 @@ def _first_due(tx: Tx, queue: str, limit: int) -> list[Due]:
 
 
 def take(tx: Tx, queue: str, row: Due, receipt: int, lease: int) -> Delivery:
-    """Gives it out under a receipt. [SCH-NEXT-ONE] [SCH-NEXT-LAPSED]"""
+    """Delivers it under a receipt. [SCH-NEXT-ONE] [SCH-NEXT-LAPSED]"""
     lapsed = 0 if row.receipt is None else 1
     attempt, lapses = row.attempt + lapsed, row.lapses + lapsed
     until = tx.now + lease
@@ -91,7 +91,7 @@ def take(tx: Tx, queue: str, row: Due, receipt: int, lease: int) -> Delivery:
 
 
 def renew(tx: Tx, workflow: str, queue: str, receipt: int, lease: int) -> None:
-    """Keeps a delivery for another lease. [SCH-RENEW-SILENT]"""
+    """Renews the lease of a delivery. [SCH-RENEW-SILENT]"""
     until = tx.now + lease
     tx.execute(sql.RENEW_DELIVERY, (until, until, workflow, queue, receipt))
 
@@ -99,7 +99,7 @@ def renew(tx: Tx, workflow: str, queue: str, receipt: int, lease: int) -> None:
 def wake_at(
     tx: Tx, workflow: str, queue: str, receipt: int, when: int, attempt: int, lapses: int
 ) -> None:
-    """Answers, and sets the next wakeup.
+    """Acknowledges, and sets the next wakeup.
 
     Clauses: [SCH-WAKE-ANSWERS] [SCH-WAKE-NEWER] [SCH-WAKE-STALE] [SCH-WAKE-CANCELLED]
     """
@@ -112,7 +112,7 @@ def wake_at(
 
 
 def done(tx: Tx, workflow: str, queue: str, receipt: int) -> None:
-    """Answers. [SCH-DONE-ANSWERS] [SCH-DONE-NEWER] [SCH-DONE-STALE] [SCH-DONE-CANCELLED]"""
+    """Acknowledges. [SCH-DONE-ANSWERS] [SCH-DONE-NEWER] [SCH-DONE-STALE] [SCH-DONE-CANCELLED]"""
     taken = _taken(tx, workflow, queue, receipt)
     if taken is None:
         return
@@ -125,12 +125,15 @@ def done(tx: Tx, workflow: str, queue: str, receipt: int) -> None:
 
 
 def finish(tx: Tx, workflow: str, queue: str, receipt: int) -> None:
-    """Answers for a workflow that has ended, whatever has arrived since. [DUR-FINISH]"""
+    """Acknowledges for a finished workflow, whatever has arrived since. [DUR-FINISH]"""
     tx.execute(sql.ANSWERED, (workflow, queue, receipt))
 
 
 def give_up(tx: Tx, workflow: str, queue: str, receipt: int, reason: str) -> None:
-    """Answers, and gives the workflow up. [SCH-BURY-KEEPS] [SCH-BURY-CANCELLED] [SCH-BURY-STALE]"""
+    """Acknowledges, and fails the workflow permanently.
+
+    Clauses: [SCH-BURY-KEEPS] [SCH-BURY-CANCELLED] [SCH-BURY-STALE]
+    """
     if tx.execute(sql.GIVE_UP, (reason, workflow, queue, receipt)).rowcount:
         tx.changes.ended.add(workflow)
 
@@ -142,12 +145,12 @@ def given_up(tx: Tx, workflow: str, queue: str) -> str | None:
 
 
 def cancel(tx: Tx, workflow: str, queue: str) -> None:
-    """Forgets the wakeup, whatever it is doing. [SCH-CANCEL-ALL]"""
+    """Deletes the wakeup, in any state. [SCH-CANCEL-ALL]"""
     tx.execute(sql.DONE, (workflow, queue))
 
 
 def cancel_everywhere(tx: Tx, workflow: str) -> None:
-    """Forgets the workflow's wakeups in all queues."""
+    """Deletes the workflow's wakeups in all queues."""
     tx.execute(sql.DONE_EVERYWHERE, (workflow,))
 
 
@@ -161,7 +164,7 @@ def put_off(tx: Tx, workflow: str, queue: str, lapses: int) -> None:
 
 
 def look_again(tx: Tx, workflow: str) -> None:
-    """Lets takers look again now at the wakeups that were put off because of a claim.
+    """Makes the wakeups that were postponed because of a claim available again.
 
     Clauses: [DUR-BEGIN]
     """
@@ -170,13 +173,13 @@ def look_again(tx: Tx, workflow: str) -> None:
 
 
 def _taken(tx: Tx, workflow: str, queue: str, receipt: int) -> Taken | None:
-    """Returns the wakeup that was given out under a receipt, or `None` if that is stale."""
+    """Returns the wakeup that was delivered under a receipt, or `None` if that is stale."""
     row = tx.execute(sql.DELIVERY_ROW, (workflow, queue, receipt)).fetchone()
     return None if row is None else Taken._make(row)
 
 
 def _look_at(tx: Tx, workflow: str, queue: str, when: int, ahead: int) -> int:
-    """Returns the place in the queue's order for a wakeup at `when`. [STA-AHEAD]
+    """Returns the position in the queue's order for a wakeup at `when`. [STA-AHEAD]
 
     One that is not due keeps its time, and is noted for `in_order` to move.
     """

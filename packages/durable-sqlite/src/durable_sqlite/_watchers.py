@@ -1,7 +1,7 @@
 """The callers that wait for a result, or for an entry of a stream. [DUR-RESULT] [STR-READ]
 
 A commit of this store wakes only the watchers of the workflows that it changed. After a commit of
-another connection, one query looks at all watched workflows.
+another connection, one query checks all watched workflows.
 """
 
 from __future__ import annotations
@@ -17,8 +17,8 @@ from durable_sqlite._notifications import POLL, LogWatcher
 from durable_sqlite._reader import Reader
 from durable_sqlite._transaction import Changes, Tx
 
-# Seconds between two queries, for each workflow that they look at. So however many wait, the
-# queries take a small share of the time.
+# Seconds between two queries, for each workflow that they check. So however many wait, the queries
+# take a small share of the time.
 _PAUSE_EACH = 0.000_04
 
 
@@ -110,7 +110,7 @@ class Watchers:
         await self._wait(self._streams, workflow, after, seconds, is_checked=False)
 
     def saw_no_result(self, workflow: str, events: int) -> None:
-        """Spares the watcher that follows at once a read. `events` is as it was before the read."""
+        """Saves the next watcher a read. `events` is as it was before the read."""
         self._no_result = _NoResult(workflow, events, self._loop.time())
 
     def committed(self, changes: Changes) -> None:
@@ -120,7 +120,7 @@ class Watchers:
         self._streams.wake(changes.published)
 
     def query(self) -> None:
-        """Looks at all watched workflows, as soon as the last query and its pause are over."""
+        """Queries all watched workflows, as soon as the last query and its pause are over."""
         self.events += 1
         self._should_query = self._is_querying
         if self._is_querying or self._is_closed or not self._count():
@@ -130,7 +130,7 @@ class Watchers:
         self._reader.read(read).add_done_callback(self._queried)
 
     def close(self) -> None:
-        """Ends every wait as if its time were over."""
+        """Ends every wait as if it had timed out."""
         self._is_closed = True
         if self._poll_timer is not None:
             self._poll_timer.cancel()

@@ -1,4 +1,4 @@
-"""Everything that is written goes through here, and what waits together is committed together.
+"""Group commit: every write goes through here, and concurrent writes share a transaction.
 
 Clauses: [CKP-RECORD-CONCURRENT]
 """
@@ -29,16 +29,16 @@ _GROUP = 256  # calls in one transaction at most
 _CHAIN = 3
 _MOMENT = 0.0003  # seconds that the event loop waits for such a call, where commits are quick
 _IN_A_ROW = 5  # one of so many calls is not waited for
-_TURNS = 3  # of the event loop, from the answer to a step until the body has asked for the next one
+_TURNS = 3  # of the event loop, from a step's result until the workflow calls the next step
 
 
 class Job(Generic[T_co]):
-    """A call that writes, and its answer.
+    """A call that writes, and its result.
 
     `work` refuses before it writes, so other calls in the transaction are not affected.
 
     With a `context` it has a transaction of its own, which is rolled back if it raises. `take_back`
-    undoes the call if its caller was cancelled before it got the answer.
+    undoes the call if its caller was cancelled before it got the result.
     """
 
     value: T_co | None = None
@@ -53,14 +53,14 @@ class Job(Generic[T_co]):
         context: contextvars.Context | None = None,
     ) -> None:
         self.work, self.take_back, self.context = work, take_back, context
-        self.future: asyncio.Future[None] = loop.create_future()  # set when there is an answer
+        self.future: asyncio.Future[None] = loop.create_future()  # set when there is a result
         self.asked = time.monotonic()
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.work}>"
 
     def make(self, tx: Tx) -> None:
-        """Runs the call. A refusal counts as its answer. A `Wait` may have no answer yet."""
+        """Runs the call. A refusal counts as its result. A `Wait` may have no result yet."""
         tx.tick()
         try:
             self.value = self.work(tx)
@@ -69,28 +69,28 @@ class Job(Generic[T_co]):
             self.fail(refused)
 
     def fail(self, error: BaseException) -> None:
-        """Lets an error be the answer."""
+        """Sets an error as the result."""
         self.error, self.done = error, True
 
     def again(self) -> None:
-        """Forgets the answer: the transaction that it was made in is gone."""
+        """Discards the result, because its transaction was rolled back."""
         self.value, self.error, self.done = None, None, False
 
     def answer(self) -> T_co:
-        """Returns the answer, or raises the error."""
+        """Returns the result, or raises the error."""
         if self.error is not None:
             try:
                 raise self.error
             finally:
                 self.error = None  # it holds this frame, which holds it
-        return cast("T_co", self.value)  # None only where the call gave it
+        return cast("T_co", self.value)  # None only where the call returned it
 
 
 class Wait(Job[T_co]):
     """A call that waits while `work` returns `None`, until the monotonic time `deadline`.
 
-    `look` is a read that says when there may be something: an instant of the store's clock, or
-    `None` if only a change can tell. `nothing` is the answer at the deadline.
+    `look` is a read that returns when there may be something: an instant of the store's clock, or
+    `None` if only a change can tell. `nothing` is the result at the deadline.
     """
 
     def __init__(
@@ -104,7 +104,7 @@ class Wait(Job[T_co]):
     ) -> None:
         super().__init__(loop, work, take_back)
         self.look, self.nothing, self.deadline = look, nothing, deadline
-        self.due: int | None = 0  # look at once
+        self.due: int | None = 0  # poll immediately
 
 
 class Writer:
@@ -112,9 +112,9 @@ class Writer:
 
     Calls that arrive meanwhile gather for the next one.
 
-    Nothing is answered before its commit. When a call fails in the database its transaction is
-    undone, and each call of it is made again alone. All state belongs to the event loop; only what
-    is handed over runs in the thread.
+    No call returns before its commit. When a call fails in the database its transaction is rolled
+    back, and each of its calls is retried alone. All state belongs to the event loop; only what is
+    handed over runs in the thread.
     """
 
     def __init__(
@@ -156,11 +156,11 @@ class Writer:
         else:
             self._jobs.append(job)
         if not self._working and not self._gathering:
-            # Others that were woken with this one may be about to ask too.
+            # Others that were woken with this one may be about to write too.
             self._send_after(int(self._lone < _CHAIN))
 
     def look(self) -> None:
-        """Lets those that wait look again."""
+        """Makes the waiting calls poll again."""
         self._look = True
         self._send()
 
@@ -171,7 +171,7 @@ class Writer:
             self._wakeups.stop_listening()
 
     async def end(self) -> None:
-        """Finishes pending calls. Calls that wait end as if their wait were over."""
+        """Finishes pending calls. Calls that wait end as if they had timed out."""
         for wait in self._waits:
             wait.deadline = 0.0
         while True:
@@ -233,7 +233,7 @@ class Writer:
     def _answer(
         self, jobs: Sequence[Job[object]], looked: bool, changes: Changes | None = None
     ) -> None:
-        """Wakes the callers, and goes on with what has come meanwhile."""
+        """Wakes the callers, and continues with the calls that arrived meanwhile."""
         self._working = False
         # one of these may have been given many workflows
         over = self._over() if self._waits else ()
@@ -252,7 +252,7 @@ class Writer:
     def _send_after(self, turns: int) -> None:
         """Sends pending calls after `turns` turns of the event loop.
 
-        Callers that were answered together thus stay together.
+        Callers that completed together thus stay together.
 
         Otherwise they would soon split into two groups, and the thread and the event loop would
         keep slowing each other down.
@@ -330,7 +330,7 @@ class Writer:
                 changed = bool(jobs or due) and self._together((*jobs, *due), waits)
             if changed or due:
                 self._due([wait for wait in waits if not wait.done])
-        except BaseException as error:  # whatever it is, somebody waits for an answer
+        except BaseException as error:  # whatever it is, a caller waits for a result
             self._database.doubt(error)
             for job in (*jobs, *waits):
                 if not job.done:
@@ -358,7 +358,7 @@ class Writer:
     def _together(self, jobs: Sequence[Job[object]], waits: Sequence[Wait[object]]) -> bool:
         """Runs calls in one transaction, with the waits that they may satisfy.
 
-        Says whether other waits should look again.
+        Returns whether other waits should poll again.
         """
         begun = False
         # so nobody waits longer than twice the busy timeout [ANY-ENDS]
@@ -387,7 +387,7 @@ class Writer:
             return again
 
     def _alone(self, job: Job[object], context: contextvars.Context) -> bool:
-        """Runs a call in its own transaction; an exception rolls that back and is its answer."""
+        """Runs a call in its own transaction; an exception rolls that back and is its result."""
         self._database.asked = job.asked
         try:
             with self._database as tx:

@@ -47,17 +47,17 @@ class SqliteCheckpointer:
 
     The clauses of `durable_core.contract.Checkpointer` hold.
 
-    A codec may give `str` or `bytes`. Its `encode` is also called in the store's thread, for the
-    result of an effect. SQLite has one writer: while an open transaction of the application, or an
-    effect, holds the file, every write waits, at most for the connection's `busy_timeout`. Every
-    method may raise `sqlite3.Error` for what is wrong with the file, and `Misconfigured` once the
-    store is closed.
+    A codec may return `str` or `bytes`. Its `encode` is also called in the store's thread, for the
+    result of a transactional step. SQLite has one writer: while an open transaction of the
+    application, or a transactional step, holds the file, every write waits, at most for the
+    connection's `busy_timeout`. Every method may raise `sqlite3.Error` for a problem with the file,
+    and `Misconfigured` once the store is closed.
     """
 
     def __init__(self, connection: SqliteConnection, *, codec: SqliteCodec | None = None) -> None:
         if not isinstance(connection, SqliteConnection):  # pyright: ignore[reportUnnecessaryIsInstance]
             raise Misconfigured(
-                f"SqliteCheckpointer takes a SqliteConnection, and not {type(connection).__name__}"
+                f"SqliteCheckpointer takes a SqliteConnection, not {type(connection).__name__}"
             )
         self.connection: SqliteConnection = connection
         self.coding: SqliteCoding = SqliteCoding(codec)
@@ -83,7 +83,7 @@ class SqliteCheckpointer:
     async def record(
         self, holder: Pass, key: str, value: object, /, *, took: timedelta | None = None
     ) -> Recorded:
-        """Records as the holder.
+        """Writes a record as the holder of the claim.
 
         Raises: `Fenced`, `NotEncodable`. [CKP-RECORD-ONCE] [CKP-RECORD-FENCED] [CKP-RECORD-DURABLE]
         """
@@ -95,15 +95,15 @@ class SqliteCheckpointer:
         return self.coding.recorded(workflow, key, loaded, other)
 
     async def transact(self, holder: Pass, key: str, effect_: SqliteEffect, /) -> object:
-        """Applies an effect and records its result in one commit, or does neither.
+        """Runs a transactional step and records its result in one commit, or does neither.
 
         Clauses: [CKP-TRANSACT-ATOMIC] [CKP-TRANSACT-OWN]
 
-        The effect runs in the store's thread, in a copy of the caller's context, and holds SQLite's
-        only writer meanwhile: keep it well below a third of the liveness window. It must not call
-        the store, nor wait for a task that does.
+        The step function runs in the store's thread, in a copy of the caller's context, and holds
+        SQLite's only writer meanwhile: keep it well below a third of the lease duration. It must
+        not call the store, nor wait for a task that does.
 
-        Raises: `Fenced`, `NotEncodable`, `Misconfigured`, and whatever the effect raises,
+        Raises: `Fenced`, `NotEncodable`, `Misconfigured`, and whatever the function raises,
         unchanged.
         """
         workflow = holder.workflow
@@ -160,7 +160,7 @@ class SqliteCheckpointer:
     async def claim(
         self, workflow: str, budget: timedelta, alive: timedelta, /, *, worker: str = ""
     ) -> Pass | None:
-        """Takes the workflow for one pass, or returns `None`.
+        """Claims the workflow for one pass, or returns `None`.
 
         Clauses: [CKP-CLAIM-ONE] [CKP-CLAIM-RISING] [CKP-CLAIM-LAPSE]
         """
@@ -188,7 +188,7 @@ class SqliteCheckpointer:
         )
 
     async def renew(self, holder: Pass, alive: timedelta, /) -> bool:
-        """Gives a sign of life. [CKP-RENEW-LIVE] [CKP-RENEW-BUDGET] [CKP-HOLD-LOST]"""
+        """Sends a heartbeat. [CKP-RENEW-LIVE] [CKP-RENEW-BUDGET] [CKP-HOLD-LOST]"""
         check_workflow(holder.workflow)
         check_duration(alive, "alive")
         return await self.connection.write(
@@ -196,12 +196,12 @@ class SqliteCheckpointer:
         )
 
     async def release(self, holder: Pass, /) -> None:
-        """Gives the claim back. [CKP-RELEASE-FREE] [CKP-RELEASE-FINAL]"""
+        """Releases the claim. [CKP-RELEASE-FREE] [CKP-RELEASE-FINAL]"""
         check_workflow(holder.workflow)
         await self.connection.write(_claims.release, holder.workflow, holder.token)
 
     async def restart(self, holder: Pass, value: object, /, *, after: str | None = None) -> None:
-        """Begins again with another input, and gives the claim back.
+        """Continues as new with another input, and releases the claim.
 
         Raises: `Fenced`, `NotEncodable`. [CKP-RESTART]
         """
@@ -214,7 +214,7 @@ class SqliteCheckpointer:
         )
 
     async def history(self, workflow: str, /) -> dict[str, Written]:
-        """Returns every record, with its time and its maker.
+        """Returns every record, with its time and its writer.
 
         Raises: `NotParsed`. [CKP-HISTORY-SAME] [CKP-HISTORY-MAKER]
         """
@@ -229,14 +229,14 @@ class SqliteCheckpointer:
         }
 
     async def discard(self, workflow: str, /) -> int:
-        """Forgets every record, and returns how many there were.
+        """Deletes every record, and returns how many there were.
 
         Clauses: [CKP-DISCARD-ALL] [CKP-DISCARD-FENCE] [CKP-DISCARD-FREE]
         """
         check_workflow(workflow)
         return await self.connection.write(_records.discard, workflow)
 
-    # --------------------------------------------------------------------------- streams and places
+    # ---------------------------------------------------------------------------- streams and slots
 
     async def publish(
         self, holder: Pass, step: str, values: Sequence[object], /, *, keep: int = 10_000
@@ -287,7 +287,7 @@ class SqliteCheckpointer:
     async def enter(
         self, holder: Pass, name: str, step: str, /, *, most: int, keep: timedelta | None = None
     ) -> timedelta | None:
-        """Takes a place, or says after how long one ends by itself.
+        """Takes a slot, or returns how long until one expires.
 
         Raises: `Fenced`. [PLC-MOST] [PLC-END] [PLC-FULL]
         """
@@ -299,12 +299,12 @@ class SqliteCheckpointer:
         return None if left is None else timedelta(microseconds=left)
 
     async def leave(self, holder: Pass, name: str, step: str, /) -> None:
-        """Gives the place back, unless it was taken with `keep`. [PLC-END]"""
+        """Releases the slot, unless it was taken with `keep`. [PLC-END]"""
         check_place(holder.workflow, name, step)
         await self.connection.write(_slots.leave, holder.workflow, holder.token, name, step)
 
     async def describe(self, /) -> Description:
-        """Says what the store promises now. [DUR-DESCRIBE]"""
+        """Returns the store's current guarantees. [DUR-DESCRIBE]"""
         return await self.connection.describe()
 
 

@@ -91,12 +91,12 @@ class SqliteDurable(ClientHalf, Opened):
     The clauses of `durable_core.contract` hold, with those of `Starter`, `Tags`, `Queues` and
     `WaitList`.
 
-    `retention` is how long a finished workflow is kept: for ever by default. Workers on this store
-    delete the older ones, in every queue of the file. [DUR-RETENTION]
+    `retention` is how long a finished workflow is kept: indefinitely by default. Workers on this
+    store delete the older ones, in every queue of the file. [DUR-RETENTION]
 
-    `async with` prepares the file and closes it. Both halves must have been given one and the same
+    `async with` prepares the file and closes it. Both halves must share one
     `SqliteConnection`, since two on one file would be two transactions. Every method may raise
-    `sqlite3.Error` for what is wrong with the file, and `Misconfigured` once it is closed.
+    `sqlite3.Error` for a problem with the file, and `Misconfigured` once it is closed.
 
     Raises: `Misconfigured` for halves that do not share their connection. [DUR-CO-COMMIT]
     """
@@ -111,7 +111,7 @@ class SqliteDurable(ClientHalf, Opened):
         if checkpointer.connection is not scheduler.connection:
             raise Misconfigured(
                 f"{checkpointer!r} and {scheduler!r} do not share one SqliteConnection, so no "
-                "commit can hold both: give both the same object, or compose them with "
+                "commit can hold both: pass the same object to both, or compose them with "
                 "durable_split.SplitDurable"
             )
         super().__init__(scheduler.queue, checkpointer.coding)
@@ -162,12 +162,12 @@ class SqliteDurable(ClientHalf, Opened):
 
     @property
     def checkpointer(self) -> SqliteCheckpointer:
-        """The half that keeps records."""
+        """The half that stores records and claims."""
         return self._checkpointer
 
     @property
     def scheduler(self) -> SqliteScheduler:
-        """The half that keeps wakeups."""
+        """The half that stores wakeups: the task queue."""
         return self._scheduler
 
     # --------------------------------------------------------------------------------------- client
@@ -181,7 +181,7 @@ class SqliteDurable(ClientHalf, Opened):
         `connection` is of sqlite3 or aiosqlite, or of Django or SQLAlchemy on one of these, on the
         same file. From the first call to its commit it holds SQLite's only writer, as its own
         writes do: put these calls last. A transaction that reads first has to begin with `BEGIN
-        IMMEDIATE`. Workers notice the commit by themselves.
+        IMMEDIATE`. Workers detect the commit without a notification.
 
         Raises: `Misconfigured` for a connection to another file, without the schema, or without an
         open transaction. The client's methods raise it too.
@@ -259,20 +259,20 @@ class SqliteDurable(ClientHalf, Opened):
         return await self._connection.wait(work, look, list[Turn](), wait, self._take_back)
 
     async def _say_who_asks(self, worker: str) -> None:
-        """Notes that the worker is there, once a minute. [CAT-WORKERS]"""
+        """Records the worker's heartbeat, once a minute. [CAT-WORKERS]"""
         now = time.monotonic()
         if worker and now >= self._say_again.get(worker, 0.0):
             self._say_again[worker] = now + _MINUTE
             await self._connection.write(_catalog.asked, worker, self._queue)
 
     def _take_back(self, tx: Tx, turns: list[Turn]) -> None:
-        """Puts back what was begun for a caller who was cancelled meanwhile."""
+        """Requeues the turns of a caller that was cancelled meanwhile."""
         for turn in turns:
             delivery = turn.delivery
             _turns.again(tx, *self._answer(turn), 0, delivery.attempt, delivery.lapses)
 
     async def renew(self, turn: Turn, /, *, waiting: Sequence[Wait] | None = None) -> Turn | None:
-        """Gives a sign of life for the turn; `None` when its claim is lost.
+        """Sends a heartbeat for the turn, and returns `None` if its claim is lost.
 
         Clauses: [DUR-KEEP] [DUR-KEEP-SAID]
         """
@@ -296,7 +296,7 @@ class SqliteDurable(ClientHalf, Opened):
         return self._coding.recorded(workflow, OUTCOME, loaded, other)
 
     async def restart(self, turn: Turn, value: object, /, *, after: str | None = None) -> None:
-        """Begins the workflow again with another input.
+        """Continues the workflow as new, with another input.
 
         Raises: `Fenced`, `NotEncodable`. [DUR-RESTART] [DUR-RESTART-ONCE]
         """
@@ -331,7 +331,7 @@ class SqliteDurable(ClientHalf, Opened):
         trace: str = "",
         attempt: int | None = None,
     ) -> None:
-        """Ends the pass as a failed attempt, to be tried again or given up.
+        """Ends the pass as a failed attempt, to be retried or to fail permanently.
 
         Clauses: [DUR-FAIL] [DUR-FAIL-SAID] [DUR-TURN-FENCED]
         """
@@ -345,7 +345,7 @@ class SqliteDurable(ClientHalf, Opened):
             await self._connection.write(_turns.again, *answer, micros(again_in), attempt, 0, said)
 
     async def hand_back(self, turn: Turn, again_in: timedelta, /) -> None:
-        """Ends the pass without counting an attempt; an `again_in` of zero means at once.
+        """Requeues the workflow after `again_in`, without counting an attempt.
 
         Clauses: [DUR-HAND-BACK] [DUR-TURN-FENCED]
         """
@@ -381,14 +381,14 @@ class SqliteDurable(ClientHalf, Opened):
         await self._connection.watchers().result(workflow, check_wait(wait).total_seconds())
 
     async def describe(self, /) -> Description:
-        """Says what the store is and promises now. [DUR-DESCRIBE]"""
+        """Returns the store's product and current guarantees. [DUR-DESCRIBE]"""
         return await self._connection.describe()
 
     async def diagnose(self) -> Sequence[tuple[Literal["good", "warning", "bad", "unknown"], str]]:
         """Checks the version of SQLite, the file and its disk, for `durable doctor`.
 
         Returns:
-            A verdict and a sentence for each check. The sentence of a fault has the remedy.
+            A verdict and a message for each check. The message of a fault includes the remedy.
         """
         return await self._connection.read(_diagnosis.diagnose, self._connection.path)
 
@@ -413,7 +413,7 @@ class SqliteDurable(ClientHalf, Opened):
         check_limit(limit)
         state = current_state(state)
         if state is not None and state not in _catalog.STATES:
-            raise ValueError(f"state must be one of {', '.join(_catalog.STATES)}, and is {state!r}")
+            raise ValueError(f"state must be one of {', '.join(_catalog.STATES)}, not {state!r}")
         filters = _search.Filters(prefix, state, dict(tags or {}), contains)
         is_short = limit == 1 and state is None and not (tags or contains)  # as `status` asks
         return await self._connection.read(
@@ -450,11 +450,11 @@ class SqliteDurable(ClientHalf, Opened):
         )
 
     async def ended(self, since: datetime, /) -> Sequence[Minute]:
-        """Returns how many workflows ended, minute by minute. [CAT-ENDED]"""
+        """Returns how many workflows ended, per minute. [CAT-ENDED]"""
         return await self._connection.read(_catalog.ended, micros_at(check_moment(since, "since")))
 
     async def workers(self, /) -> Sequence[WorkerSeen]:
-        """Returns the workers that hold a workflow or asked for one lately, whatever their queue.
+        """Returns the workers that hold a workflow or polled recently, in every queue.
 
         Clauses: [CAT-WORKERS]
         """
@@ -469,9 +469,9 @@ class SqliteDurable(ClientHalf, Opened):
         return await self._connection.read(_catalog.failure, workflow)
 
     async def sweep(self, finished_before: datetime, /) -> int:
-        """Discards workflows that finished before an instant of the store's clock.
+        """Purges workflows that finished before an instant of the store's clock.
 
-        One commit discards a few hundred.
+        One commit deletes a few hundred.
 
         Clauses: [CAT-SWEEP]
         """
@@ -506,7 +506,7 @@ class SqliteDurable(ClientHalf, Opened):
         )
 
     async def vacate(self, holder: Pass, slots: Sequence[Slot], patience: timedelta, /) -> None:
-        """Gives the slots back, and wakes the next waiters. [LIM-WAKE]"""
+        """Releases the slots, and wakes the next waiters. [LIM-WAKE]"""
         check_slots(holder.workflow, slots, patience)
         await self._connection.write(_wait_lists.vacate, holder, slots, micros(patience))
 
@@ -520,12 +520,12 @@ class SqliteDurable(ClientHalf, Opened):
         return await self._connection.read(_queues.queues)
 
     async def pause_queue(self, queue: str, /) -> None:
-        """Stops giving out the workflows of a queue. [QUE-PAUSE]"""
+        """Stops delivering the workflows of a queue. [QUE-PAUSE]"""
         check_queue(queue)
         await self._connection.write(_queues.pause, queue)
 
     async def resume_queue(self, queue: str, /) -> None:
-        """Gives out the workflows of a queue again. [QUE-RESUME]"""
+        """Resumes delivering the workflows of a queue. [QUE-RESUME]"""
         check_queue(queue)
         await self._connection.write(_queues.resume, queue)
 
@@ -538,7 +538,7 @@ _queues_too: type[Queues] = SqliteDurable
 
 
 def _said(reason: str | None, trace: str, waiting: Sequence[Wait] = ()) -> Said:
-    """Returns what a pass says when it ends, as the file keeps it."""
+    """Returns what a pass reports when it ends, as the file stores it."""
     return Said(
         _waits(waiting), None if reason is None else storable(reason), storable(trace) or None
     )

@@ -1,4 +1,4 @@
-"""What `transact` commits with a record: a function that gets a cursor in the transaction."""
+"""Transactional steps: `transact` runs a function that gets a cursor in the transaction."""
 
 from __future__ import annotations
 
@@ -44,12 +44,12 @@ _OURS = frozenset(f"workflow_{name}" for name in _TABLES)
 
 
 class EffectCursor(sqlite3.Cursor):
-    """A cursor in the transaction that will also hold the record. It ends with the effect.
+    """A cursor in the transaction that will also hold the record. It is valid during the step.
 
     It is a `sqlite3.Cursor` that cannot end the transaction: statements that begin, commit, roll
-    back, savepoint, attach or detach, a PRAGMA, and what writes to the store's own tables raise
+    back, savepoint, attach or detach, a PRAGMA, and writes to the store's own tables raise
     `sqlite3.DatabaseError`; `connection` and `executescript` are refused. Once a statement has
-    raised, the effect fails with that error (`failed`) even if it catches it. [CKP-TRANSACT-OWN]
+    raised, the step fails with that error (`failed`) even if it catches it. [CKP-TRANSACT-OWN]
     """
 
     def __init__(self, connection: sqlite3.Connection) -> None:
@@ -64,7 +64,7 @@ class EffectCursor(sqlite3.Cursor):
     def connection(self) -> Never:
         """Refuses: the connection is the store's."""
         raise Misconfigured(
-            "an effect has a cursor and no connection: the transaction is the store's"
+            "a transactional step has a cursor and no connection: the store owns the transaction"
         )
 
     def execute(self, sql: str, parameters: _Parameters = (), /) -> EffectCursor:
@@ -90,7 +90,8 @@ class EffectCursor(sqlite3.Cursor):
     def executescript(self, sql_script: str, /) -> Never:
         """Refuses: it would commit first."""
         raise Misconfigured(
-            "an effect cannot use executescript, which commits: execute one statement at a time"
+            "a transactional step cannot use executescript, which commits: execute one statement "
+            "at a time"
         )
 
     if not TYPE_CHECKING:  # so that rows keep the type which sqlite3 gives them
@@ -120,7 +121,7 @@ class EffectCursor(sqlite3.Cursor):
     def __open(self) -> None:
         if not self.__connection.in_transaction:
             raise sqlite3.ProgrammingError(
-                "the transaction of this effect is over: a statement rolled it back"
+                "the transaction of this step is over: a statement rolled it back"
             )
 
     def __note(self, error: sqlite3.Error) -> None:
@@ -129,31 +130,32 @@ class EffectCursor(sqlite3.Cursor):
 
 
 SqliteEffect: TypeAlias = Callable[[EffectCursor], object]
-"""`def effect(cursor): …`: runs in the store's thread, in the open transaction; what it returns is
-recorded with it.
+"""`def effect(cursor): …`: the function of a transactional step.
+
+It runs in the store's thread, and its result is recorded in the same transaction.
 """
 
 
 def check(effect: SqliteEffect) -> None:
     """Refuses what is not an ordinary function."""
     if type(effect) is FunctionType and not effect.__code__.co_flags & inspect.CO_COROUTINE:
-        return  # as nearly every effect is
+        return  # as nearly every step function is
     if not callable(effect):
         raise Misconfigured(
-            "on SQLite an effect is a function that takes a cursor, and this is "
+            "on SQLite a transactional step is a function that takes a cursor, not "
             f"{type(effect).__name__}"
         )
     if inspect.iscoroutinefunction(effect):
         raise Misconfigured(
-            "on SQLite an effect is an ordinary function and not `async def`: it runs while the "
-            "transaction is open"
+            "on SQLite a transactional step is an ordinary function and not `async def`: it runs "
+            "while the transaction is open"
         )
 
 
 class Guard:
     """The authorizer that SQLite asks about each statement it prepares.
 
-    It restricts only the statements of effects.
+    It restricts only the statements of transactional steps.
     """
 
     __slots__ = ("effect",)
@@ -172,7 +174,7 @@ class Guard:
         _database: str | None,
         _trigger: str | None,
     ) -> int:
-        """Says whether SQLite may prepare it."""
+        """Returns whether SQLite may prepare it."""
         if self.effect and (
             action in _DENIED or (action in _WRITES and (first in _OURS or second in _OURS))
         ):
@@ -183,7 +185,7 @@ class Guard:
 class GuardedConnection(sqlite3.Connection):
     """The store's connection.
 
-    Its guard is there from the start, so that turning it on for an effect costs nothing.
+    Its guard is there from the start, so that turning it on for a step costs nothing.
     """
 
     def guarded(self) -> None:
@@ -193,7 +195,7 @@ class GuardedConnection(sqlite3.Connection):
 
 
 def apply(connection: sqlite3.Connection, effect: SqliteEffect) -> object:
-    """Runs the effect and returns its result.
+    """Runs the step function and returns its result.
 
     Raises: what it raises, or the database error that it swallowed.
     """
@@ -208,5 +210,7 @@ def apply(connection: sqlite3.Connection, effect: SqliteEffect) -> object:
     if cursor.failed is not None:
         raise cursor.failed
     if not connection.in_transaction:
-        raise sqlite3.ProgrammingError("the effect ended the transaction that it was handed")
+        raise sqlite3.ProgrammingError(
+            "the transactional step ended the transaction that it was given"
+        )
     return result

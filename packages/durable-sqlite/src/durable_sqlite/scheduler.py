@@ -28,9 +28,9 @@ LEASE = timedelta(seconds=60)
 class SqliteScheduler(FormerSchedulerMethods):
     """A `Scheduler`: the clauses of `durable_core.contract.Scheduler` hold.
 
-    A wakeup made in this process is seen at once, one made in another process after some tens of
-    milliseconds. `queue` divides wakeups only. Every method may raise `sqlite3.Error` for what is
-    wrong with the file, and `Misconfigured` once the store is closed.
+    A wakeup made in this process is seen immediately, one made in another process after some tens
+    of milliseconds. `queue` divides wakeups only. Every method may raise `sqlite3.Error` for a
+    problem with the file, and `Misconfigured` once the store is closed.
     """
 
     def __init__(
@@ -38,7 +38,7 @@ class SqliteScheduler(FormerSchedulerMethods):
     ) -> None:
         if not isinstance(connection, SqliteConnection):  # pyright: ignore[reportUnnecessaryIsInstance]
             raise Misconfigured(
-                f"SqliteScheduler takes a SqliteConnection, and not {type(connection).__name__}"
+                f"SqliteScheduler takes a SqliteConnection, not {type(connection).__name__}"
             )
         check_queue(queue)
         check_duration(lease, "lease")
@@ -51,7 +51,7 @@ class SqliteScheduler(FormerSchedulerMethods):
 
     @property
     def lease(self) -> timedelta:
-        """How long a delivery belongs to its taker without a `renew`."""
+        """How long a delivery belongs to its worker without a `renew`."""
         return self._lease
 
     async def now(self, /) -> datetime:
@@ -78,7 +78,7 @@ class SqliteScheduler(FormerSchedulerMethods):
         return await self.connection.wait(self._take, self._next_due, None, wait, self._take_back)
 
     def _next_due(self, tx: Tx) -> int | None:
-        """Says when there may be something to take."""
+        """Returns when the next wakeup may be due."""
         return _wakeups.next_due(tx, self.queue)
 
     def _take(self, tx: Tx) -> Delivery | None:
@@ -89,7 +89,7 @@ class SqliteScheduler(FormerSchedulerMethods):
         return _wakeups.take(tx, self.queue, row, receipt, micros(self._lease))
 
     def _take_back(self, tx: Tx, delivery: Delivery | None) -> None:
-        """Puts back what was taken for a caller who was cancelled meanwhile."""
+        """Requeues the delivery of a caller that was cancelled meanwhile."""
         if delivery is not None:
             receipt = receipt_number(delivery)
             _wakeups.wake_at(
@@ -103,7 +103,7 @@ class SqliteScheduler(FormerSchedulerMethods):
             )
 
     async def renew(self, delivery: Delivery, /) -> Delivery:
-        """Keeps the delivery for another lease; its receipt stays.
+        """Renews the lease of the delivery, which keeps its receipt.
 
         Clauses: [SCH-RENEW-NAME] [SCH-RENEW-SILENT]
         """
@@ -115,7 +115,7 @@ class SqliteScheduler(FormerSchedulerMethods):
     async def wake_at(
         self, delivery: Delivery, when: datetime, /, *, attempt: int = 1, lapses: int = 0
     ) -> None:
-        """Answers, and sets the next wakeup.
+        """Acknowledges the delivery, and sets the next wakeup.
 
         Clauses: [SCH-WAKE-ANSWERS] [SCH-WAKE-COUNT] [SCH-WAKE-NOT-BEFORE] [SCH-WAKE-NEWER]
         """
@@ -133,7 +133,7 @@ class SqliteScheduler(FormerSchedulerMethods):
         )
 
     async def done(self, delivery: Delivery, /) -> None:
-        """Answers, with nothing further to do.
+        """Acknowledges the delivery, without another wakeup.
 
         Clauses: [SCH-DONE-ANSWERS] [SCH-DONE-NEWER] [SCH-DONE-STALE] [SCH-DONE-CANCELLED]
         """
@@ -143,7 +143,7 @@ class SqliteScheduler(FormerSchedulerMethods):
         )
 
     async def give_up(self, delivery: Delivery, reason: str, /) -> None:
-        """Answers, and gives the workflow up.
+        """Acknowledges the delivery, and marks the workflow as failed permanently.
 
         Clauses: [SCH-BURY-KEEPS] [SCH-BURY-CANCELLED] [SCH-BURY-STALE]
         """
@@ -162,12 +162,12 @@ class SqliteScheduler(FormerSchedulerMethods):
         return await self.connection.read(_wakeups.given_up, workflow, self.queue)
 
     async def cancel(self, workflow: str, /) -> None:
-        """Forgets the workflow's wakeups. [SCH-CANCEL-ALL]"""
+        """Deletes the workflow's wakeups. [SCH-CANCEL-ALL]"""
         check_workflow(workflow)
         await self.connection.write(_wakeups.cancel, workflow, self.queue)
 
     async def describe(self, /) -> Description:
-        """Says what the store promises now. [DUR-DESCRIBE]"""
+        """Returns the store's current guarantees. [DUR-DESCRIBE]"""
         return await self.connection.describe()
 
 

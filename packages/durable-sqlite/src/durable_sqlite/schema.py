@@ -30,7 +30,7 @@ def unmigrated(path: str, obstacle: str, remedy: str) -> Unmigrated:
 @cache
 def migrations() -> tuple[str, ...]:
     """Returns the text of each schema file, in order."""
-    from importlib.resources import files  # only whoever opens a file pays for its import
+    from importlib.resources import files  # imported lazily, to keep `import durable_sqlite` fast
 
     folder = files("durable_sqlite") / "migrations"
     names = sorted(entry.name for entry in folder.iterdir() if entry.name.endswith(".sql"))
@@ -38,7 +38,7 @@ def migrations() -> tuple[str, ...]:
 
 
 def verify(connection: sqlite3.Connection, path: str) -> bool:
-    """Says whether this code can work with the schema; `False` where it is missing or too old.
+    """Returns whether this code can work with the schema; `False` where it is missing or too old.
 
     Raises: `SchemaMismatch`.
     """
@@ -106,7 +106,7 @@ def missing(path: str | None) -> str:
 
 def version_of(path: str) -> int:
     """Returns the schema version of a file, or 0 without one. Raises: `SchemaMismatch`."""
-    if not os.path.exists(path):  # to connect would make the file
+    if not os.path.exists(path):  # connecting would create the file
         return 0
     if _access.may_write(path):
         connection = sqlite3.connect(path)
@@ -146,8 +146,8 @@ def _version(connection: sqlite3.Connection, path: str) -> int:
     version, oldest = rows[0] if rows else (0, 0)
     if oldest > VERSION:
         raise SchemaMismatch(
-            f"{path!r} has schema version {version}, which needs a durable-sqlite that knows "
-            f"version {oldest}, and this one knows {VERSION}: upgrade it"
+            f"{path!r} has schema version {version}, which needs a durable-sqlite that supports "
+            f"version {oldest}, and this one supports {VERSION}: upgrade it"
         )
     return version
 

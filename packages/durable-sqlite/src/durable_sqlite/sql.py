@@ -19,8 +19,8 @@ def listed(workflows: Sequence[str]) -> str:
 # ------------------------------------------------------------------------------ opening and closing
 
 # SQLite asks the authorizer only when it prepares a statement, and `sqlite3` caches prepared
-# statements by their text. This random comment keeps an effect that runs COMMIT from getting the
-# store's cached statement. [CKP-TRANSACT-OWN]
+# statements by their text. This random comment keeps a transactional step that runs COMMIT from
+# getting the store's cached statement. [CKP-TRANSACT-OWN]
 _OURS = f" -- {os.urandom(8).hex()}"
 BEGIN = "BEGIN IMMEDIATE" + _OURS
 COMMIT = "COMMIT" + _OURS
@@ -74,7 +74,7 @@ VALUES (ifnull({_LAST}, {_NEW}) + 1, ?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)
 ON CONFLICT (workflow, key) DO NOTHING
 """
 # The usual record of a pass in one statement: its token is the last one, its workflow is listed,
-# and no sign of life is due. Otherwise `at` is NULL, so that the row is left out, as it is when the
+# and no heartbeat is due. Otherwise `at` is NULL, so that the row is left out, as it is when the
 # key is there already. [CKP-RECORD-FENCED]
 RECORD_USUAL = f"""
 INSERT OR IGNORE INTO workflow_checkpoint (id, workflow, key, value, took, token, worker, at)
@@ -141,8 +141,8 @@ UNION ALL SELECT queue FROM workflow_queue WHERE workflow = ?1 LIMIT 1
 """
 
 PROCESSES = "SELECT DISTINCT process FROM workflow_claim WHERE held = 1"
-# The deliveries of a dead process are due now. Wakeups that were put off because of its claims need
-# not wait for the lapse.
+# The deliveries of a dead process are due now. Wakeups that were postponed because of its claims
+# need not wait for the lease to expire.
 DEAD_DELIVERIES = f"""
 UPDATE workflow_queue
 SET due = iif(receipt IS NULL, due, min(due, ?1)),
@@ -205,7 +205,7 @@ WHERE workflow = ? AND number > ? ORDER BY number LIMIT ?
 
 PLACES_OVER = "DELETE FROM workflow_place WHERE name = ? AND until > 0 AND until <= ?"
 PLACE = "SELECT 1 FROM workflow_place WHERE name = ? AND workflow = ? AND token = ? AND step = ?"
-# The places with their ends: one that lasts as long as its pass ends with the claim.
+# The slots and when they expire. One that is held for a pass expires with the claim.
 _PLACES = """
 SELECT name, place.workflow, step, iif(place.until > 0, place.until, (
     SELECT min(seen + alive, claim.until) FROM workflow_claim AS claim
@@ -257,7 +257,7 @@ SELECT name, sum(taken), sum(waiting) FROM (
 SLOT_HOLDERS = (
     f"SELECT workflow, step FROM ({_PLACES}) WHERE name = :name AND ends > :now LIMIT :limit"
 )
-# Removes places that have ended, also under names that nobody uses any more. [CAT-SWEEP]
+# Removes expired slots, also under names that nobody uses any more. [CAT-SWEEP]
 SWEEP_PLACES = """
 DELETE FROM workflow_place WHERE iif(until > 0, until <= ?, NOT EXISTS (
     SELECT 1 FROM workflow_claim AS claim
@@ -344,7 +344,7 @@ GIVEN_UP = "SELECT reason FROM workflow_queue WHERE workflow = ? AND queue = ?"
 LOAD_SOME = f"SELECT key, value {_IN_ORDER} LIMIT ?2"
 PUT_OFF = "UPDATE workflow_queue SET look = ? WHERE workflow = ? AND queue = ?"
 WANTED = "UPDATE workflow_claim SET wanted = 1 WHERE workflow = ?"
-# For wakeups that were put off because of a claim, which is gone now; in all queues. [DUR-BEGIN]
+# For wakeups that were postponed because of a claim, which is gone now; in all queues. [DUR-BEGIN]
 LOOK_AGAIN = f"""
 UPDATE workflow_queue SET look = due - iif(due <= ?2, {_AHEAD.format("?1")}, 0)
 WHERE workflow = ?1 AND look > due
@@ -528,7 +528,7 @@ FINISHED = (
 )
 
 # Nearly every workflow that has not finished has one wakeup, which tells its state, or none. The
-# others are looked at one by one.
+# others are checked one by one.
 WAKEUPS = """
 SELECT count(*), min(queue) = max(queue), ifnull(sum(reason IS NOT NULL), 0),
        ifnull(sum(reason IS NULL AND due <= :now), 0),
