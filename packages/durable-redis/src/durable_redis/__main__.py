@@ -1,4 +1,4 @@
-"""`python -m durable_redis`: the command that migrates a namespace."""
+"""`python -m durable_redis`: the CLI that migrates a namespace."""
 
 import sys
 

@@ -1,4 +1,4 @@
-"""The largest value that a server takes. It drops the connection on which a larger one comes."""
+"""The largest value that a server accepts. It drops a connection that sends a larger one."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from durable_redis._connection import Argument, Reply, SharedConnection, flat, p
 SETTINGS = ("proto-max-bulk-len", "client-query-buffer-limit")
 _SPARE = 32 * 1024  # bytes of the query buffer for what is read together with a value
 ALWAYS_TAKEN = 1024 * 1024 - _SPARE  # neither setting can be lower than a megabyte
-_PRECISION = 1 / 32  # of a limit that is found by trying
+_PRECISION = 1 / 32  # of a limit that is found by probing
 
 
 class LargeValue(bytes):
@@ -39,9 +39,9 @@ def named(argument: Argument, workflow: str, key: str) -> Argument:
 
 
 class Capacity:
-    """Refuses a command that one server would not take, before it is sent.
+    """Refuses a command that one server would not accept, before it is sent.
 
-    Only what the server takes is remembered, so a setting that was raised counts at once.
+    Only accepted sizes are cached, so a raised setting takes effect immediately.
     """
 
     def __init__(self, connect: Callable[[], SharedConnection]) -> None:
@@ -49,7 +49,7 @@ class Capacity:
         self._taken = ALWAYS_TAKEN
 
     async def check(self, command: tuple[Argument, ...]) -> None:
-        """Raises `TooLarge` if an argument is larger than the server takes."""
+        """Raises `TooLarge` if an argument is larger than the server accepts."""
         largest = max(map(_as_bytes, command), key=len)
         size = len(largest)
         if size <= self._taken:
@@ -62,7 +62,7 @@ class Capacity:
         if size > self._taken:
             about = "about " if limit is None else ""
             reason = (
-                f"it has {size:,} bytes, and the server takes {about}{self._taken:,} at most. "
+                f"it has {size:,} bytes, and the server accepts {about}{self._taken:,} at most. "
                 f"{VALUE_REMEDY}; or raise the server's {' and '.join(SETTINGS)}"
             )
             if isinstance(largest, LargeValue):
@@ -78,7 +78,7 @@ class Capacity:
         return None if bulk is None or buffer is None else min(bulk, buffer - _SPARE)
 
     async def _find_by_trying(self, size: int) -> None:
-        """Finds out whether the server takes this size and, if not, roughly what it takes."""
+        """Probes whether the server accepts this size and, if not, roughly what its limit is."""
         if await self._takes(size):
             self._taken = max(self._taken, size)
             return
@@ -92,9 +92,9 @@ class Capacity:
         self._taken = taken
 
     async def _takes(self, size: int) -> bool:
-        """Sends so many bytes to a script that ignores them.
+        """Sends that many bytes to a script that ignores them.
 
-        They count as refused if that fails twice while the server goes on answering.
+        They count as refused if that fails twice while the server keeps responding.
         """
         for _ in range(2):
             try:

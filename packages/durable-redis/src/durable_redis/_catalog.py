@@ -1,4 +1,4 @@
-"""Listings for operators, and the sweep, both in batches so as not to block the server."""
+"""Listings for operators, and the purge, both in batches so as not to block the server."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _COUNTED: tuple[State, ...] = (
     "running",
 )
 _NEVER = 3_999_999_999_999_999  # a time after all others, as scripts have it
-LATELY = timedelta(minutes=5)  # how long a worker that asks for nothing is remembered
+LATELY = timedelta(minutes=5)  # how long a worker that does not poll is remembered
 
 
 class RedisCatalog:
@@ -66,7 +66,7 @@ class RedisCatalog:
         check_search(tags, contains)
         state = current_state(state)
         if state is not None and state not in get_args(State):
-            raise ValueError(f"state must be one of {', '.join(get_args(State))}, and is {state!r}")
+            raise ValueError(f"state must be one of {', '.join(get_args(State))}, not {state!r}")
         page, search = list[Listed](), (contains, *tag_prefixes(tags or {}))
         for partition in range(self._layout.partitions):
             page += await self._page_of(partition, prefix, state, after, limit, search)
@@ -210,7 +210,7 @@ class RedisCatalog:
         return [one for *_, one in page[:limit]]
 
     async def ended(self, since: datetime, /) -> Sequence[Minute]:
-        """Returns how many workflows ended, minute by minute. [CAT-ENDED]"""
+        """Returns how many workflows ended, per minute. [CAT-ENDED]"""
         first = micros_at(check_moment(since, "since"))
         finished, failed = Counter[datetime](), Counter[datetime]()
         for partition in range(self._layout.partitions):
@@ -234,7 +234,7 @@ class RedisCatalog:
         ]
 
     async def workers(self, /) -> Sequence[WorkerSeen]:
-        """Returns the workers that the store heard of lately. [CAT-WORKERS]"""
+        """Returns the workers with a recent heartbeat. [CAT-WORKERS]"""
         heard, holds = dict[str, int](), Counter[str]()
         for partition in range(self._layout.partitions):
             now, asked, claims = parts(
@@ -273,9 +273,9 @@ class RedisCatalog:
         return None if reason is None else Failure(text(reason), moment(since))
 
     async def sweep(self, finished_before: datetime, /) -> int:
-        """Discards workflows that finished before an instant of the store's clock.
+        """Purges workflows that finished before an instant of the store's clock.
 
-        One script discards a hundred.
+        One script deletes a hundred.
 
         Clauses: [CAT-SWEEP]
         """

@@ -1,4 +1,4 @@
-"""Between Python and the scripts: the codec, and the types of their replies.
+"""Converts between Python values and the arguments and replies of the scripts.
 
 `lua/include/records.lua` says what a record is.
 """
@@ -62,7 +62,7 @@ def parts(reply: Reply) -> Sequence[Reply]:
 
 
 class Encoded(NamedTuple):
-    """An encoding with its mark, and the value that it will give."""
+    """An encoding with its mark, and the value that it decodes to."""
 
     marked: bytes
     value: object
@@ -78,7 +78,7 @@ class RedisCoding:
         self.is_json: bool = self._coding.is_json
 
     def encode(self, workflow: str, key: str, value: object) -> Encoded:
-        """Returns what is to be stored, after a look whether it can be read back.
+        """Returns what is to be stored, after checking that it can be read back.
 
         Raises: `NotEncodable`.
         """
@@ -89,7 +89,7 @@ class RedisCoding:
         return Encoded(marked, decoded)
 
     def none(self, workflow: str, key: str) -> bytes:
-        """Returns what is stored for an effect that returns nothing."""
+        """Returns what is stored for a `LuaEffect` that returns nothing."""
         return _TEXT + b"null" if self.is_json else self.encode(workflow, key, None).marked
 
     def decode(self, workflow: str, key: str, marked: bytes) -> object:
@@ -117,7 +117,7 @@ class RedisCoding:
         return self._coding.roundtrip(value)
 
     def recorded(self, workflow: str, key: str, mine: Encoded, reply: Reply) -> Recorded:
-        """Returns the answer of a write: 1, or what was there instead.
+        """Returns the reply of a write: 1, or what was there instead.
 
         Raises: `EffectTorn`, `NotParsed`.
         """
@@ -148,7 +148,7 @@ class RedisCoding:
         return found
 
     def history(self, workflow: str, reply: Reply) -> dict[str, Written]:
-        """Returns each record with its time and its maker.
+        """Returns each record with its time and its writer.
 
         Raises: `NotParsed`. [CKP-HISTORY-MAKER]
         """
@@ -194,6 +194,6 @@ def decoded(coding: RedisCoding, workflow: str, reply: Reply) -> Decoded[bytes]:
 
 
 def _split(reply: Reply) -> list[tuple[bytes, bytes, bytes]]:
-    """Splits each record into its key, its mark with time and maker, and its encoding."""
+    """Splits each record into its key, its mark with time and writer, and its encoding."""
     records = cast("Sequence[bytes]", parts(reply))
     return [cast("tuple[bytes, bytes, bytes]", tuple(record.split(b"\0", 2))) for record in records]

@@ -23,8 +23,8 @@ Argument: TypeAlias = bytes | str | int
 Keys: TypeAlias = tuple[bytes, ...]  # of a script; the first one says where on a cluster they are
 Reply: TypeAlias = "bytes | int | Sequence[Reply] | None"
 
-_TIME_LIMIT = 5.0  # seconds that a server may be silent, where the client has no socket timeout
-# calls are sent at once: the server works on them while this process makes the next ones
+_TIME_LIMIT = 5.0  # seconds that a server may take to reply, where the client has no socket timeout
+# calls are pipelined: the server works on them while this process makes the next ones
 _TOGETHER = 10
 _UNFINISHED = object()
 # how a server below 7.0 reports the error of a command inside a script
@@ -34,10 +34,10 @@ _parse_error = cast("Callable[[str], Exception]", DefaultParser.parse_error)  # 
 
 
 class SharedConnection(asyncio.Protocol):
-    """Sends together what is asked at the same time, and answers in the order in which it was sent.
+    """Pipelines concurrent calls on one connection, and delivers the replies in order.
 
     redis-py connects, because it knows addresses, encryption and credentials. Then this class reads
-    and writes by itself, which takes a third of the processor time. It makes one connection and
+    and writes by itself, which takes a third of the CPU time. It makes one connection and
     never another. However that ends, each call that is left gets an error.
     """
 
@@ -57,7 +57,7 @@ class SharedConnection(asyncio.Protocol):
         self._task.add_done_callback(self._fail_the_rest)
 
     def __repr__(self) -> str:
-        return f"<SharedConnection: {len(self._unanswered)} calls under way>"
+        return f"<SharedConnection: {len(self._unanswered)} calls in flight>"
 
     @property
     def has_ended(self) -> bool:
@@ -65,7 +65,7 @@ class SharedConnection(asyncio.Protocol):
         return self._lost.done() or self._task.done()
 
     def send(self, command: bytes) -> asyncio.Future[Reply]:
-        """Sends a command, and returns a future for its answer.
+        """Sends a command, and returns a future for its reply.
 
         Cancelling that future does not affect other calls.
         """
@@ -90,11 +90,11 @@ class SharedConnection(asyncio.Protocol):
             self._unsent.clear()
 
     def data_received(self, data: bytes) -> None:
-        """Answers the calls whose replies are complete."""
+        """Completes the calls whose replies are complete."""
         self._silent_since = self._loop.time()
         self._reader.feed(data)
         while (reply := self._reader.gets()) is not _UNFINISHED:
-            # news that the server sends by itself
+            # a push message
             if not isinstance(reply, hiredis.PushNotification):
                 settle(self._unanswered.popleft(), cast("Reply | Exception", reply))
 
@@ -106,7 +106,7 @@ class SharedConnection(asyncio.Protocol):
     async def _live(self) -> None:
         """Connects, and runs until the connection is lost or a reply is overdue."""
         made = self._made
-        made.retry = Retry(NoBackoff(), 0)  # `Server` decides whether to ask again
+        made.retry = Retry(NoBackoff(), 0)  # `Server` decides whether to retry
         try:
             async with asyncio.timeout(max(self._time_limit, made.socket_connect_timeout or 0.0)):
                 await made.connect()  # type: ignore[no-untyped-call]
@@ -121,17 +121,19 @@ class SharedConnection(asyncio.Protocol):
             # read as well.
             transport = self._transport = cast("asyncio.Transport", writer.transport)
             reader: asyncio.StreamReader | None = getattr(made, "_reader", None)
-            # If the connection is closed already, only the stream was told: `connection_lost` will
-            # not be called.
+            # If the connection is closed already, only the stream was notified: `connection_lost`
+            # will not be called.
             if transport.is_closing() or (reader is not None and reader.at_eof()):
-                raise RedisConnectionError("the server closed the connection at once")
+                raise RedisConnectionError("the server closed the connection immediately")
             transport.set_protocol(self)
             self._silent_since = self._loop.time()
             self._flush()
             while not self._lost.done():
                 silent = self._loop.time() - self._silent_since if self._unanswered else 0.0
                 if silent >= self._time_limit:
-                    raise RedisTimeoutError(f"the server did not answer for {self._time_limit:g} s")
+                    raise RedisTimeoutError(
+                        f"the server did not respond for {self._time_limit:g} s"
+                    )
                 await asyncio.wait((self._lost,), timeout=self._time_limit - silent)
         finally:
             if self._transport is not None:
@@ -142,7 +144,7 @@ class SharedConnection(asyncio.Protocol):
     def _fail_the_rest(self, task: asyncio.Task[None]) -> None:
         error = None if task.cancelled() else task.exception()
         if error is None:
-            error = RedisConnectionError("the connection was closed before the answer came")
+            error = RedisConnectionError("the connection was closed before the reply arrived")
         elif isinstance(error, TimeoutError):
             error = RedisTimeoutError(f"no connection within {self._time_limit:g} s")
         elif not isinstance(error, (RedisError, OSError, Misconfigured)):
@@ -218,7 +220,7 @@ def _error(reply: str) -> Exception:
 
 
 def settle(answer: asyncio.Future[Reply], reply: Reply | Exception) -> None:
-    """Answers a call, unless its caller was cancelled."""
+    """Completes a call, unless its caller was cancelled."""
     if answer.done():
         return
     if isinstance(reply, Exception):

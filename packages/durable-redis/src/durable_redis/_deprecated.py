@@ -61,7 +61,7 @@ def accepts_workflow_first(hash_key: Callable[P, str]) -> Callable[P, str]:
 
 
 def check_argument_order(workflow: str, keys: Sequence[str | bytes]) -> None:
-    """Refuses an effect's key that came from `hash_key(workflow, name)`.
+    """Refuses the key of a `LuaEffect` that came from `hash_key(workflow, name)`.
 
     Raises: `Misconfigured`.
     """

@@ -36,9 +36,9 @@ async def prepare(
     policy = await eviction_policy(server)
     if policy is not None and may_evict(policy, retention=retention) and not evictions:
         raise Misconfigured(
-            f"the server's maxmemory-policy is {policy}: under pressure it would drop records, "
-            "claims and wakeups. Set it to noeviction, or open the store with evictions=True if "
-            "you accept that workflows are forgotten"
+            f"the server's maxmemory-policy is {policy}: under memory pressure it would evict "
+            "records, claims and wakeups. Set it to noeviction, or open the store with "
+            "evictions=True if you accept that workflows may be lost"
         )
     written = f"partitions {layout.partitions}, version {VERSION}"
     kind = "stream" if layout.stream else "set"
@@ -76,7 +76,7 @@ def may_evict(policy: str, *, retention: bool) -> bool:
 async def describe(
     server: Server, *, lists: bool = False, co_commits: bool = False, poll: timedelta = timedelta(0)
 ) -> Description:
-    """Asks the server, and says what that means."""
+    """Queries the server's settings, and returns the guarantees that follow from them."""
     said, settings = await info(server), await _settings(server, "*append*")
     # What is acknowledged with `flushed` is on the disk: without an append-only file nothing is
     # acknowledged.
@@ -103,7 +103,7 @@ async def describe(
         else "unknown"
         if policy == "unknown"
         else "no",
-        # Replicas hear of a write after it was acknowledged, and WAIT does not take back what a
+        # Replicas receive a write after it was acknowledged, and WAIT does not restore what a
         # failover has dropped.
         survives_failover="no",
         transacts=True,

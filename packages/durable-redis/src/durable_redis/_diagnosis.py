@@ -1,4 +1,4 @@
-"""What an operator has to know about the servers of a store, each with its remedy."""
+"""The checks of `durable doctor` on a store's servers, each with its remedy."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ async def diagnose(server: Server, *, retention: bool) -> list[Finding]:
 
 def _eviction(policy: str | None, *, retention: bool) -> Finding:
     if policy is None:
-        remedy = "see that maxmemory-policy is noeviction, or allow this user INFO or CONFIG GET"
+        remedy = "check that maxmemory-policy is noeviction, or grant this user INFO or CONFIG GET"
         return "unknown", f"whether the server evicts keys when its memory is full: {remedy}"
     if may_evict(policy, retention=retention):
         harm = "the server evicts workflows when its memory is full"
@@ -43,7 +43,10 @@ def _eviction(policy: str | None, *, retention: bool) -> Finding:
 def _role(said: Mapping[str, str]) -> Finding:
     role = said.get("role")
     if role is None:
-        return "unknown", "whether the server is a primary, and has memory left: allow it INFO"
+        return (
+            "unknown",
+            "whether the server is a primary, and has memory left: grant this user INFO",
+        )
     if role == "master":
         return "good", "the server is a primary"
     if said.get("slave_read_only") == "0":
@@ -62,4 +65,7 @@ def _memory(said: Mapping[str, str]) -> Iterator[Finding]:
 
 def _persistence(said: Mapping[str, str]) -> Iterator[Finding]:
     if "err" in (said.get("aof_last_write_status"), said.get("rdb_last_bgsave_status")):
-        yield "bad", "the server's last write to its disk failed: see its log, and the free space"
+        yield (
+            "bad",
+            "the server's last write to its disk failed: check its log and the free disk space",
+        )

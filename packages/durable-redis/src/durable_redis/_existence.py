@@ -1,4 +1,4 @@
-"""Whether workflows exist: what all idle readers of streams ask at the same moment."""
+"""Batches the checks of idle stream subscribers for whether their workflows exist."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _MOST = 500  # ids in one script
 
 
 class Existence:
-    """Asks in one script about the workflows of a partition that are asked about together."""
+    """Checks in one script all workflows of a partition that are queried concurrently."""
 
     def __init__(self, server: Server, keys: Keys) -> None:
         self._server, self._keys = server, keys

@@ -1,4 +1,4 @@
-"""The check before a store's first call, so that data of another format is not taken for none."""
+"""Checks the data format before a store's first call, so that old data is not overlooked."""
 
 from __future__ import annotations
 
@@ -40,8 +40,8 @@ class Found(NamedTuple):
 class FormatCheck:
     """Looks for data of format 1, and has it migrated.
 
-    In that format a checkpointer by itself gave each workflow a tag of its own, and only SCAN finds
-    those. Where the server has too many keys for that, or refuses it, such a checkpointer
+    In that format a standalone checkpointer gave each workflow a tag of its own, and only SCAN
+    finds those. Where the server has too many keys for that, or refuses it, such a checkpointer
     (`is_split`) looks for each workflow when it first uses it.
     """
 
@@ -62,7 +62,7 @@ class FormatCheck:
             await self.is_migration_needed()  # reads the note that the migration has left
 
     async def is_migration_needed(self) -> bool:
-        """Says whether there is data of format 1, or a migration that has not ended."""
+        """Returns whether there is data of format 1, or a migration that has not ended."""
         # Format 1 did not escape its tags. They come first, since a migration that runs meanwhile
         # empties them.
         old_tags = [
@@ -107,11 +107,11 @@ class FormatCheck:
                 await self.server.run_unchecked("format", keys, queue, f"{tag}:r:", f"{tag}:l:")
             )
         except NoPermissionError:
-            return Found()  # these keys were never this user's
+            return Found()  # this user never had access to these keys
         return Found(text(layout), text(state), note == 1)
 
     async def _search(self, pages: int) -> bool:
-        """Says whether some pages of the server's keys show a workflow with a tag of its own."""
+        """Returns whether some pages of the server's keys show a workflow with a tag of its own."""
         namespace = self.layout.namespace
         try:
             keys, is_complete = await self.server.scan(
@@ -142,7 +142,7 @@ class FormatCheck:
         try:
             is_old = await self.server.send("EXISTS", f"{tag}:r".encode(), f"{tag}:c")
         except NoPermissionError:
-            self.may_hide_workflows = False  # these keys were never this user's
+            self.may_hide_workflows = False  # this user never had access to these keys
             return
         if is_old:
             self._has_met_one = True
@@ -156,7 +156,7 @@ class FormatCheck:
 def with_readable_format(coding: RedisCoding, workflow: str, listed: Reply) -> Reply:
     """Returns a list of records in which the mark of a migration is in this codec's encoding.
 
-    A process with another codec, such as the command, may have migrated the workflow.
+    A process with another codec, such as the CLI, may have migrated the workflow.
     """
     records = list(cast("Sequence[bytes]", parts(listed)))  # as LRANGE answers
     for place, record in enumerate(records):

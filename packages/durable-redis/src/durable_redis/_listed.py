@@ -1,6 +1,6 @@
 """One workflow as operators see it, and what its last pass left.
 
-`lua/include/listed.lua` says what a script gives of each.
+`lua/include/listed.lua` says what a script returns for each.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ def listed(now: datetime, one: Sequence[Reply]) -> Listed | None:
     if raw is not None:
         receipt, tried, counted, _, since, said = text(raw).split("|", 5)
         attempt, lost = int(tried), int(counted)
-        if receipt and due is not None and due <= now:  # its lease has run out [QUE-LAPSES]
+        if receipt and due is not None and due <= now:  # its lease has expired [QUE-LAPSES]
             lost += 1
         if receipt == "!":
             reason, failed = said, failed or moment(int(since))

@@ -20,12 +20,12 @@ T = TypeVar("T")
 logger = logging.getLogger("durable_redis")
 
 _LONGEST, _SHORTEST = 10.0, 0.25  # seconds for which one read waits
-_FIRST_PAUSE, _LONGEST_PAUSE = 0.05, 1.0  # seconds between two tries to listen
+_FIRST_PAUSE, _LONGEST_PAUSE = 0.05, 1.0  # seconds between two attempts to listen
 _GOODBYE = 1.0  # seconds that closing may spend on waking other workers
 _LONGEST_TIMER = 3_600.0
-# seconds for which a partition that gives an error is left alone
+# seconds for which a partition is skipped after an error
 _LEFT_ALONE, _LONGEST_LEFT_ALONE = 1.0, 30.0
-# turns of the event loop in which taken workflows can start, before the next look
+# turns of the event loop in which taken workflows can start, before the next poll
 _TURNS_FOR_OTHERS = 8
 _ERRORS = (RedisError, RedisClusterException, OSError)
 
@@ -36,7 +36,7 @@ class Listener:
     `notifications` counts those received from each.
 
     Whoever makes a workflow due puts the token into the list. A worker may die while it has the
-    token, or while only it knows the next due time. So the others look again after `block` seconds
+    token, or while only it knows the next due time. So the others poll again after `block` seconds
     in any case.
     """
 
@@ -114,7 +114,7 @@ class Listener:
             if task and not task.done()
         ]
         left = {task for _, task in listening}
-        while left:  # a client that loses a cancellation is asked again
+        while left:  # a client that loses a cancellation is cancelled again
             for task in left:
                 task.cancel()
             _, left = await asyncio.wait(left, timeout=_GOODBYE)
@@ -134,8 +134,8 @@ class Partitions:
 
     Clauses: [SCH-NEXT-WAIT]
 
-    A partition that gives an error is left alone for a while, so that the workflows of the others
-    go on; the log says so.
+    A partition that returns an error is logged and skipped for a while, so that the workflows of
+    the others continue.
     """
 
     def __init__(self, listener: Listener, count: int) -> None:
@@ -151,11 +151,11 @@ class Partitions:
         wait: float,
         nothing: T,
     ) -> T:
-        """Returns the first result that any partition has, or `nothing` when the wait is over.
+        """Returns the first result that any partition has, or `nothing` on timeout.
 
-        `look` gives that, or `None` and in how many seconds to look there again (`None`: only a
-        change can tell). A partition is looked into once, and then when it is notified or its
-        time has come. An error is raised when all of them had one.
+        `look` returns that result, or `None` and the seconds until the next poll (`None`: only
+        after a notification). A partition is polled once, and then when it is notified or its time
+        has come. An error is raised when all of them had one.
         """
         deadline = time.monotonic() + wait
         if self._gave:
@@ -198,6 +198,6 @@ class Partitions:
             time.monotonic() + seconds,
             seconds,
         )
-        if self._count > 1:  # else the caller is told
-            text = "no workflow of partition %d of %d can run: %s: %s; the next look is in %.0f s"
+        if self._count > 1:  # otherwise it is raised
+            text = "no workflow of partition %d of %d can run: %s: %s; retrying in %.0f s"
             logger.warning(text, partition, self._count, type(error).__name__, error, seconds)

@@ -1,4 +1,4 @@
-"""A store from a URL: one node, a cluster, or whatever the sentinels say is the primary."""
+"""A store from a URL: one node, a cluster, or the primary that Redis Sentinel reports."""
 
 from __future__ import annotations
 
@@ -38,16 +38,20 @@ def open(
 ) -> RedisDurable:
     """Returns the store at a URL.
 
-    Use it as `async with durable_redis.open("redis://localhost") as store: …`.
+    Use it as `async with durable_redis.open("redis://localhost") as store: …`. The URL is one of:
 
-    `redis://` and `rediss://` (with TLS) are one node, `redis+cluster://host,host` and
-    `rediss+cluster://` some nodes of a cluster (which takes `partitions`),
-    `redis+sentinel://host,host/primary/0` the primary that these sentinels name, database 0;
-    `rediss+sentinel://` speaks TLS with it. `unix:///path` is a socket. What follows a `?` goes to
-    redis-py, but for `sentinel_username`, `sentinel_password` and `sentinel_ssl`, which are for the
-    sentinels. `stream` takes `RedisStreamScheduler`. See `RedisDurable` for the others.
+    - `redis://host`, or `rediss://` with TLS: a single node.
+    - `redis+cluster://host,host`, or `rediss+cluster://`: some nodes of a cluster. Pass
+      `partitions` too.
+    - `redis+sentinel://host,host/primary/0`: database 0 of the primary that these sentinels
+      report. `rediss+sentinel://` uses TLS for the primary.
+    - `unix:///path`: a Unix socket.
 
-    Raises: `Misconfigured` for another URL.
+    Query parameters go to redis-py, except `sentinel_username`, `sentinel_password` and
+    `sentinel_ssl`, which are for the sentinels. `stream` selects `RedisStreamScheduler`. See
+    `RedisDurable` for the other options.
+
+    Raises: `Misconfigured` for any other URL.
     """
     client, also = client_of(url)
     kind: type[RedisScheduler] = RedisStreamScheduler if stream else RedisScheduler
@@ -82,7 +86,7 @@ def client_of(url: str) -> tuple[Client, Sequence[Closable]]:
         ) from None
     made = _MAKERS.get(scheme)
     if made is None:
-        raise Misconfigured(f"{scheme}:// is none of {', '.join(sorted(_MAKERS))}")
+        raise Misconfigured(f"{scheme}:// is not one of {', '.join(sorted(_MAKERS))}")
     check_url(url)
     return made(url)
 

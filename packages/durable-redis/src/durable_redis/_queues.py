@@ -38,11 +38,11 @@ class RedisQueues:
         return [found[name] for name in sorted(found)]
 
     async def pause_queue(self, queue: str, /) -> None:
-        """Stops giving out the workflows of a queue. Running passes go on. [QUE-PAUSE]"""
+        """Stops delivering the workflows of a queue. Running passes continue. [QUE-PAUSE]"""
         await self._set_paused(queue, "1")
 
     async def resume_queue(self, queue: str, /) -> None:
-        """Gives out the workflows of a queue again. [QUE-RESUME]"""
+        """Resumes delivering the workflows of a queue. [QUE-RESUME]"""
         await self._set_paused(queue, "")
 
     async def _set_paused(self, queue: str, paused: str) -> None:

@@ -16,7 +16,7 @@ from durable_redis._server import LISTENING, Server
 _OWN_CONNECTIONS = 100  # readers that may block on a connection each
 _SHARED_READ = 0.5  # seconds for which a shared read blocks: a new reader joins the next one
 # Seconds between two shared reads, for each stream. A read names all streams, so this keeps its
-# share of the processor the same for any number of them.
+# share of the CPU the same for any number of them.
 _PAUSE_PER_STREAM = 0.000_1
 _ERRORS = (RedisError, RedisClusterException, OSError)
 
@@ -37,7 +37,7 @@ class Readers:
         try:
             await self._server.listen(f"reader {number}", {stream: after}, min(seconds, LISTENING))
         except _ERRORS:
-            await asyncio.sleep(min(seconds, _SHARED_READ))  # the next read says what is wrong
+            await asyncio.sleep(min(seconds, _SHARED_READ))  # the next read raises the error
         finally:
             self._idle.append(number)
 
@@ -76,7 +76,7 @@ class SharedRead:
                     self._wake(stream, number)
                 await asyncio.sleep(len(after) * _PAUSE_PER_STREAM)
         except _ERRORS:
-            await asyncio.sleep(_SHARED_READ)  # the next read of each says what is wrong
+            await asyncio.sleep(_SHARED_READ)  # the next read of each raises the error
         finally:
             for stream in self._waiting:
                 self._wake(stream, float("inf"))

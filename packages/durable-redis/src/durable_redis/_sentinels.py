@@ -19,7 +19,7 @@ _BOOLEANS = {"true": True, "yes": True, "1": True, "false": False, "no": False, 
 
 
 class Sentinels(Sentinel):
-    """Says which option of the URL helps when no sentinel answers."""
+    """A Sentinel client whose errors name the URL option to fix."""
 
     async def discover_master(self, service_name: str) -> tuple[str, int]:
         """Returns the address of the primary.
@@ -34,12 +34,12 @@ class Sentinels(Sentinel):
                 raise
             if all(isinstance(error, AuthenticationError) for error in errors):
                 raise AuthenticationError(
-                    f"the sentinels refuse the credentials ({errors[0]}): theirs go into the URL "
+                    f"the sentinels refuse the credentials ({errors[0]}): put theirs into the URL "
                     "as ?sentinel_password= and sentinel_username="
                 ) from None
             raise MasterNotFoundError(
-                f"no sentinel answers for {service_name!r} ({errors[0]}). If they take only TLS, "
-                "add ?sentinel_ssl=true to the URL"
+                f"no sentinel answers for {service_name!r} ({errors[0]}). If they accept only "
+                "TLS, add ?sentinel_ssl=true to the URL"
             ) from missing
 
 
@@ -65,13 +65,13 @@ def options_of_sentinels(options: Mapping[str, object]) -> dict[str, object]:
     }
     if unknown := sorted(own.keys() - _OPTIONS):
         known = ", ".join(_PREFIX + name for name in _OPTIONS)
-        raise Misconfigured(f"the URL's option {_PREFIX}{unknown[0]} is none of {known}")
+        raise Misconfigured(f"the URL's option {_PREFIX}{unknown[0]} is not one of {known}")
     has_tls = _BOOLEANS.get(str(own.get("ssl", "false")).lower())
     if has_tls is None:
-        raise Misconfigured(f"sentinel_ssl is true or false, and not {own['ssl']!r}")
+        raise Misconfigured(f"sentinel_ssl must be true or false, not {own['ssl']!r}")
     shared = ("socket_", "ssl_") if has_tls else ("socket_",)
     inherited = {name: value for name, value in options.items() if name.startswith(shared)}
-    no_retry = Retry(NoBackoff(), 0)  # the next sentinel is asked instead, and the store repeats
+    no_retry = Retry(NoBackoff(), 0)  # the next sentinel is tried, and the store retries
     return {**inherited, **own, "ssl": has_tls, "retry": no_retry}
 
 

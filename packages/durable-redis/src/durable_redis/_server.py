@@ -1,4 +1,4 @@
-"""Sends scripts to a server or cluster over few connections, and again if a reply is lost."""
+"""Sends scripts to a server or cluster over few connections, and retries if a reply is lost."""
 
 from __future__ import annotations
 
@@ -45,23 +45,23 @@ from durable_redis._scripts import script
 Client: TypeAlias = "Redis | RedisCluster"
 T = TypeVar("T")
 
-LISTENING = 5.0  # seconds for which a reader waits without another look
-PATIENCE = 10.0  # seconds for which a call is repeated: a restart, a failover, a slot that moves
-_FIRST_PAUSE, _LONGEST_PAUSE = 0.01, 0.5  # seconds between two tries
+LISTENING = 5.0  # seconds for which a reader waits without another poll
+PATIENCE = 10.0  # seconds for which a call is retried: a restart, a failover, a slot that moves
+_FIRST_PAUSE, _LONGEST_PAUSE = 0.01, 0.5  # seconds between two attempts
 _LARGE = 64 * 1024  # bytes of a command that others should not have to wait for
-_TIDYING = 5.0  # seconds that closing waits for what is being put back
-_SCANNED = 1_000  # keys that one SCAN looks at
+_TIDYING = 5.0  # seconds that closing waits for requeues in flight
+_SCANNED = 1_000  # keys that one SCAN examines
 _SMALL_WRITE = b"redis.call('SET', KEYS[1], '')"
 
-# Calls that poll: their callers repeat them, and look elsewhere meanwhile.
+# Calls that poll: their callers repeat them, and poll other partitions meanwhile.
 _LOOKING = frozenset({"begin", "next_delivery", "ended_since"})
 # Calls whose replies may be long. They use another connection, so that short calls do not wait for
 # them.
 _LONG = frozenset(
     {"begin", "workflows", "find", "recent", "due", "counts", "ended", "workers", "queues", "exist"}
 )
-# What has to last when `replicas` or `flushed` is asked for. The others may be lost with a server:
-# a claim and a wakeup then come back by themselves.
+# The writes that must be durable with `replicas` or `flushed`. The others may be lost with a
+# server: a claim and a wakeup are then recovered by lease expiry.
 _LASTING = frozenset(
     {
         "append",
@@ -98,7 +98,7 @@ _ELSEWHERE = (
 class Server:
     """Runs scripts for a store and its halves.
 
-    It has a connection for short calls, which also carries signs of life, so that a worker which
+    It has a connection for short calls, which also carries heartbeats, so that a worker which
     cannot write does not keep its workflows; one for long ones; and with `replicas` or `flushed`
     one for writes that wait. On a cluster it has these for each node. They are made with the
     settings of the client's pool, and are not taken out of it. `longest_wait` is how many seconds a
@@ -131,7 +131,7 @@ class Server:
         return f"<Server: {len(self._connections)} connections>"
 
     async def run(self, name: str, keys: Keys, *arguments: Argument) -> Reply:
-        """Runs the script of an operation. A repetition gives the same answer. [ANY-REPEAT]"""
+        """Runs the script of an operation. A retry returns the same reply. [ANY-REPEAT]"""
         self._home.check()
         if self._check is not None:
             await self.check()
@@ -165,7 +165,7 @@ class Server:
     async def check(self) -> None:
         """Waits for the check, if one is left.
 
-        All callers share it, and it goes on when they are cancelled.
+        All callers share it, and it continues when they are cancelled.
         """
         self._home.check()
         if self._check is None:
@@ -200,7 +200,7 @@ class Server:
 
         The limit applies to each server.
 
-        `on_page` is told how many were found so far.
+        `on_page` receives how many were found so far.
         """
         found = set[bytes]()
         is_complete = True
@@ -210,7 +210,7 @@ class Server:
                 reply = await self._ask(
                     "short", key, ("SCAN", cursor, "MATCH", pattern, "COUNT", _SCANNED)
                 )
-                cursor, keys = cast("tuple[bytes, list[bytes]]", reply)  # as SCAN answers
+                cursor, keys = cast("tuple[bytes, list[bytes]]", reply)  # as SCAN replies
                 found.update(keys)
                 if on_page is not None:
                     on_page(len(found))
@@ -253,7 +253,7 @@ class Server:
                 )
             )
         except BaseException:
-            await connection.aclose()  # the answer may still come
+            await connection.aclose()  # the reply may still come
             raise
 
     async def ask(self, *command: str, key: bytes = b"") -> Reply:
@@ -264,7 +264,7 @@ class Server:
     async def _ask(
         self, purpose: str, key: bytes, command: tuple[Argument, ...], name: str = ""
     ) -> Reply:
-        """Sends a command until there is an answer or time is up.
+        """Sends a command until it gets a reply or times out.
 
         With `name`, `command` holds the arguments of that script.
         """
@@ -344,7 +344,8 @@ class Server:
     def _check_confirmed(self, said: Reply) -> None:
         """Checks the reply of WAIT or WAITAOF.
 
-        WAIT gives how many replicas have the write, WAITAOF how many disks, the server's own first.
+        WAIT returns how many replicas have the write, WAITAOF how many disks, the server's own
+        first.
         """
         here, others = cast("Sequence[int]", said) if self.flushed else (1, cast("int", said))
         if not here or others < self._replicas:
@@ -353,14 +354,14 @@ class Server:
                 if here
                 else "the server's disk does not have"
             )
-            raise NotConfirmed(f"{missing} the write in time; the primary has it: ask again")
+            raise NotConfirmed(f"{missing} the write in time; the primary has it: retry the call")
 
     def _connection(self, purpose: str, node: ClusterNode | None) -> SharedConnection:
         place = "" if node is None else node.name, purpose
         connection = self._connections.get(place)
         if connection is None or connection.has_ended:
             if self._is_closed:
-                raise Misconfigured("the store was closed: make another")
+                raise Misconfigured("the store was closed: open a new one")
             if purpose == "lasting":
                 connection = ConfirmedConnection(self._made(node), self._wait, self._confirmation)
             else:
@@ -373,7 +374,7 @@ class Server:
     async def own_connection(self, key: bytes, extra_time: float) -> SharedConnection:
         """Returns a connection for the caller alone, who closes it.
 
-        The server may be silent on it for so much longer.
+        Its timeout is longer by the given time.
         """
         return SharedConnection(
             self._made(await self._node(key) if self._is_cluster else None), extra_time
@@ -411,7 +412,7 @@ class Server:
     ) -> T:
         """Awaits a call that may grant something.
 
-        When its caller is cancelled meanwhile, what was granted is taken back.
+        When its caller is cancelled meanwhile, what was granted is released.
         """
         task = asyncio.ensure_future(call)
         try:
@@ -444,7 +445,7 @@ class Server:
             task.exception()  # ignored: the cleanup happens another time
 
     async def aclose(self) -> None:
-        """Waits for what is being put back, and ends what is under way with an error.
+        """Waits for requeues in flight, and fails the other pending calls.
 
         The client stays open: it is the application's.
         """
@@ -478,7 +479,7 @@ async def _taken_back(task: asyncio.Future[T], take_back: Callable[[T], Awaitabl
     try:
         await take_back(await task)
     except Exception:
-        return  # nobody is there to hear it, and what was granted lapses by itself
+        return  # no caller is waiting, and what was granted expires
 
 
 def _may_pass(error: Exception) -> bool:
@@ -493,13 +494,13 @@ def _may_pass(error: Exception) -> bool:
 
 
 def _check_client(client: object) -> None:
-    """Refuses what is no client of redis-py, or one that may read from replicas, which lag behind.
+    """Refuses anything but a redis-py client, and one that may read from lagging replicas.
 
     Clauses: [CKP-LOAD-PREFIX]
     """
     if not isinstance(client, (Redis, RedisCluster)):
         raise Misconfigured(
-            f"a store takes a redis.asyncio.Redis or RedisCluster, and not {type(client).__name__}"
+            f"a store takes a redis.asyncio.Redis or RedisCluster, not {type(client).__name__}"
         )
     if isinstance(client, RedisCluster) and (
         client.read_from_replicas or client.load_balancing_strategy
@@ -511,7 +512,7 @@ def _check_client(client: object) -> None:
 
 
 async def together(calls: Sequence[Coroutine[object, object, T]]) -> list[T]:
-    """Awaits calls at the same time, and returns their results.
+    """Awaits calls concurrently, and returns their results.
 
     The first error ends the others, and is raised as it is.
     """
@@ -525,5 +526,5 @@ async def together(calls: Sequence[Coroutine[object, object, T]]) -> list[T]:
 
 
 def nonce() -> str:
-    """Returns a name for one call, so that its repetition is known. [ANY-REPEAT]"""
+    """Returns a name for one call, so that a retry is recognized. [ANY-REPEAT]"""
     return os.urandom(9).hex()

@@ -1,6 +1,6 @@
-"""Limits over all processes.
+"""Concurrency and rate limits across processes.
 
-The places of a name are in one slot, and the claims of those who have them may be in others.
+A limit's slots are in one hash slot, and the claims of their holders may be in others.
 """
 
 from __future__ import annotations
@@ -20,9 +20,9 @@ _FENCED, _TAKEN = 0, 1  # replies of the script `enter`; any other says that all
 
 
 class Usage(NamedTuple):
-    """How the places under a name are taken, at `now`. Times are microseconds.
+    """The usage of a limit's slots, at `now`. Times are microseconds.
 
-    `first_end` is known only when all are taken. `ended` are places whose pass is over, each
+    `first_end` is known only when all are taken. `ended` are slots whose pass is over, each
     followed by its score.
     """
 
@@ -34,7 +34,7 @@ class Usage(NamedTuple):
 
 
 async def enter(server: Server, layout: Layout, holder: Pass, slot: Slot) -> int:
-    """Takes a place and returns zero, or returns in how many microseconds one ends.
+    """Takes a slot and returns zero, or returns in how many microseconds one expires.
 
     Raises: `Fenced`. [PLC-MOST] [PLC-FENCED]
     """
@@ -51,9 +51,9 @@ async def check_holder(server: Server, layout: Layout, holder: Pass, step: str) 
 async def take(server: Server, layout: Layout, holder: Pass, slot: Slot) -> int:
     """Like `enter`, for a pass that is known to hold its workflow.
 
-    Nobody cleans up after a dead worker: whoever finds all places taken asks for the claims of
-    those who have them, and names those that have ended in the next try. A place is removed only as
-    it was seen, so one that was taken again stays.
+    Nobody cleans up after a dead worker: whoever finds all slots taken checks the claims of their
+    holders, and names those that have ended in the next attempt. A slot is removed only as it was
+    seen, so one that was taken again stays.
     """
     ends: tuple[Argument, ...] = (
         (str(holder.token), "") if slot.keep is None else ("", micros(slot.keep))
@@ -73,7 +73,7 @@ async def take(server: Server, layout: Layout, holder: Pass, slot: Slot) -> int:
 
 
 async def usage(server: Server, layout: Layout, holder: Pass, slot: Slot) -> Usage:
-    """Returns how the places under a name are taken. Claims are checked only when all are."""
+    """Returns the usage of a limit's slots. Claims are checked only when all are taken."""
     keys = layout.of_places(slot.name)
     reply = await server.run("vacancy", keys, slot.most, _member(holder, slot))
     clock, taken, own_score, first_kept, held = parts(reply)
@@ -91,7 +91,7 @@ async def usage(server: Server, layout: Layout, holder: Pass, slot: Slot) -> Usa
 async def left_of_held(
     server: Server, layout: Layout, held: Reply
 ) -> dict[tuple[bytes, bytes], int]:
-    """Returns the microseconds left of places that end with a pass, by place and score."""
+    """Returns the microseconds left of slots that end with a pass, by slot and score."""
     listed = [_bytes(part) for part in parts(held)]
     places = list(zip(listed[::2], listed[1::2], strict=True))
     passes = [(holder_of(place)[0], -_score(score)) for place, score in places]
@@ -99,23 +99,23 @@ async def left_of_held(
 
 
 def holder_of(place: Reply) -> tuple[str, str]:
-    """Returns the workflow and the step that have a place."""
+    """Returns the workflow and the step that hold a slot."""
     workflow, step, *_ = text(place).split("\0")
     return workflow, step
 
 
 async def leave(server: Server, layout: Layout, holder: Pass, name: str, step: str) -> None:
-    """Gives a place back. [PLC-END]"""
+    """Releases a slot. [PLC-END]"""
     await server.run("leave", layout.of_places(name), place(holder, step), str(holder.token))
 
 
 def place(holder: Pass, step: str) -> str:
-    """Returns the name of a step's place in the set. [PLC-REPEAT]"""
+    """Returns the name of a step's slot in the set. [PLC-REPEAT]"""
     return f"{holder.workflow}\0{step}"
 
 
 def _member(holder: Pass, slot: Slot) -> str:
-    """A place that ends by time is not replaced by that of a later pass."""
+    """A slot that expires by time is not replaced by that of a later pass."""
     member = place(holder, slot.step)
     return member if slot.keep is None else f"{member}\0{holder.token}"
 

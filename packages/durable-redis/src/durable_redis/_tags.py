@@ -1,4 +1,4 @@
-"""Tags as the scripts take and give them: see `lua/include/tags.lua`."""
+"""Tags as the scripts take and return them: see `lua/include/tags.lua`."""
 
 from __future__ import annotations
 

@@ -28,7 +28,7 @@ from durable_redis.schema import Layout
 
 
 class Vacancy(NamedTuple):
-    """How many slots are free, and when the first waiter who gets none of them should ask."""
+    """How many slots are free, and when the first waiter who gets none of them should retry."""
 
     free: int
     soon: int
@@ -67,7 +67,7 @@ class RedisWaitLists:
                 return None
 
     async def vacate(self, holder: Pass, slots: Sequence[Slot], patience: timedelta, /) -> None:
-        """Gives the slots back, and wakes the next waiters. [LIM-WAKE]"""
+        """Releases the slots, and wakes the next waiters. [LIM-WAKE]"""
         check_slots(holder.workflow, slots, patience)
         for slot in slots:
             if slot.keep is None:
@@ -100,7 +100,7 @@ class RedisWaitLists:
         }
 
     async def _take_all(self, holder: Pass, slots: Sequence[Slot]) -> bool:
-        """Takes the slots, or none if somebody was faster. One with `keep` cannot be given back."""
+        """Takes the slots, or none if another was faster. One with `keep` cannot be released."""
         taken = list[Slot]()
         for slot in sorted(slots, key=lambda slot: slot.keep is not None):
             if await _slots.take(self._server, self._layout, holder, slot):

@@ -22,8 +22,8 @@ _FEWEST_NAMES, _MOST_NAMES = 100, 10_000  # that one poll may return
 class Watchers:
     """Those who wait for the workflows of one partition to end. [DUR-RESULT]
 
-    An end in this process wakes the watchers of that workflow at once. For other processes, one
-    task asks which workflows have ended since it last asked. That needs no write and no channel,
+    An end in this process wakes the watchers of that workflow immediately. For other processes, one
+    task polls which workflows have ended since it last polled. That needs no write and no channel,
     and it sees the workers of every release.
 
     A subscription is a future. Its result is `True` if the workflow has finished, and `False` if
@@ -74,7 +74,7 @@ class Watchers:
                 return
 
     async def _wait(self, workflow: str, ended: asyncio.Future[bool], seconds: float) -> bool:
-        """Waits for a subscription, and says whether the workflow has finished."""
+        """Waits for a subscription, and returns whether the workflow has finished."""
         if self._polling is None or self._polling.done():
             self._polling = self._server.background(self._poll(), "durable-redis watchers")
         timer = ended.get_loop().call_later(seconds, _settle, ended, False)

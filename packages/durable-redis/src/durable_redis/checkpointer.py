@@ -57,11 +57,11 @@ class RedisCheckpointer:
 
     The clauses of `durable_core.contract` hold.
 
-    By itself it is a half of a `SplitDurable`. It puts records where a `RedisDurable` with the same
-    `namespace` and `partitions` has them. A codec may give `str` or `bytes`.
+    On its own it is a half of a `SplitDurable`. It puts records where a `RedisDurable` with the
+    same `namespace` and `partitions` has them. A codec may return `str` or `bytes`.
 
     Every method may raise what redis-py raises when the server cannot be reached. A call whose
-    answer was lost is repeated for ten seconds, and gives the same answer. [ANY-REPEAT] [ANY-ENDS]
+    reply was lost is retried for ten seconds, and returns the same result. [ANY-REPEAT] [ANY-ENDS]
     """
 
     def __init__(
@@ -103,17 +103,17 @@ class RedisCheckpointer:
         await prepare(self._server, self._layout)
 
     async def aclose(self) -> None:
-        """Ends what is under way. The client stays open: it is the application's."""
+        """Ends the calls in flight. The client stays open: it is the application's."""
         await self._server.aclose()
 
     @accepts_workflow_first
     def hash_key(self, name: str, workflow: str | None = None) -> str:
-        """Returns a key for application data that a workflow's effects can use.
+        """Returns a key for application data that a workflow's `LuaEffect` steps can use.
 
         With one partition, all workflows can.
 
         Args:
-            name: What the key is called. Given alone, it is also the id of the workflow, so that
+            name: The name of the key. Given alone, it is also the id of the workflow, so that
                 `hash_key(workflow)` is a prefix for that workflow's own keys.
             workflow: The workflow in whose partition the key lives. All workflows of a partition
                 share the key of one name.
@@ -139,7 +139,7 @@ class RedisCheckpointer:
         return self._coding.values(workflow, await self._list(workflow, skip))
 
     async def history(self, workflow: str, /) -> dict[str, Written]:
-        """Returns every record with its time and its maker.
+        """Returns every record with its time and its writer.
 
         Raises: `NotParsed`. [CKP-HISTORY-SAME] [CKP-HISTORY-MAKER]
         """
@@ -158,7 +158,7 @@ class RedisCheckpointer:
     async def record(
         self, holder: Pass, key: str, value: object, /, *, took: timedelta | None = None
     ) -> Recorded:
-        """Records as the holder.
+        """Writes a record as the holder of the claim.
 
         Raises: `Fenced`, `NotEncodable`. [CKP-RECORD-ONCE] [CKP-RECORD-FENCED] [CKP-RECORD-DURABLE]
         """
@@ -181,7 +181,7 @@ class RedisCheckpointer:
         )
 
     async def _hold(self, name: str, workflow: str, *arguments: Argument) -> Reply:
-        """Runs a script that may let go of a workflow for which this queue waits. [DUR-BEGIN]"""
+        """Runs a script that may release a workflow for which this queue waits. [DUR-BEGIN]"""
         check_workflow(workflow)
         if self._format.may_hide_workflows:
             await self._format.check_workflow(workflow)
@@ -190,11 +190,11 @@ class RedisCheckpointer:
         )
 
     async def transact(self, holder: Pass, key: str, effect_: LuaEffect, /) -> object:
-        """Applies an effect and records its result in one script.
+        """Runs a `LuaEffect` and records its result in one script.
 
         Clauses: [CKP-TRANSACT-ONCE] [CKP-TRANSACT-TORN] [CKP-TRANSACT-OWN]
 
-        The server does nothing else while the effect runs. An error before its first write leaves
+        The server does nothing else while it runs. An error before its first write leaves
         nothing and is raised as redis-py's `ResponseError`; one after it leaves the key torn.
 
         Raises: `Fenced`, `NotEncodable`, `EffectTorn`, `Misconfigured`, and `ValueError` for a key
@@ -263,7 +263,7 @@ class RedisCheckpointer:
     async def claim(
         self, workflow: str, budget: timedelta, alive: timedelta, /, *, worker: str = ""
     ) -> Pass | None:
-        """Takes the workflow for one pass, or returns `None`.
+        """Claims the workflow for one pass, or returns `None`.
 
         Clauses: [CKP-CLAIM-ONE] [CKP-CLAIM-RISING] [CKP-CLAIM-REPEAT]
         """
@@ -301,16 +301,16 @@ class RedisCheckpointer:
         )
 
     async def renew(self, holder: Pass, alive: timedelta, /) -> bool:
-        """Gives a sign of life. [CKP-RENEW-LIVE] [CKP-RENEW-BUDGET] [CKP-HOLD-LOST]"""
+        """Sends a heartbeat. [CKP-RENEW-LIVE] [CKP-RENEW-BUDGET] [CKP-HOLD-LOST]"""
         check_duration(alive, "alive")
         return await self._hold("renew", holder.workflow, str(holder.token), micros(alive)) == 1
 
     async def release(self, holder: Pass, /) -> None:
-        """Gives the claim back. [CKP-RELEASE-FREE] [CKP-RELEASE-FINAL]"""
+        """Releases the claim. [CKP-RELEASE-FREE] [CKP-RELEASE-FINAL]"""
         await self._hold("release", holder.workflow, str(holder.token))
 
     async def restart(self, holder: Pass, value: object, /, *, after: str | None = None) -> None:
-        """Begins the workflow again with another input, and releases.
+        """Continues as new with another input, and releases the claim.
 
         Raises: `Fenced`, `NotEncodable`. [CKP-RESTART]
         """
@@ -319,7 +319,7 @@ class RedisCheckpointer:
     async def begin_anew(
         self, holder: Pass, value: object, after: str | None, receipt: str
     ) -> None:
-        """Does what `restart` does, and answers the delivery where there is a receipt.
+        """Does what `restart` does, and acknowledges the delivery where there is a receipt.
 
         Clauses: [DUR-RESTART]
         """
@@ -335,19 +335,19 @@ class RedisCheckpointer:
             raise Fenced(workflow, holder.token, INPUT)
 
     async def discard(self, workflow: str, /) -> int:
-        """Forgets every record, and returns how many there were.
+        """Deletes every record, and returns how many there were.
 
         Clauses: [CKP-DISCARD-ALL] [CKP-DISCARD-FENCE] [CKP-DISCARD-FREE]
         """
         return number(await self._hold("discard", workflow, nonce()))
 
     async def mend(self, workflow: str, key: str, value: object, /) -> bool:
-        """Replaces a torn or undecodable record with the value that was found to be true.
+        """Replaces a torn or undecodable record with its correct value.
 
         Clauses: [CKP-TRANSACT-TORN]
 
-        Place and time stay. Returns `False` where another value is stored, or none. Raises:
-        `NotEncodable`.
+        The record keeps its position and time. Returns `False` where another value is stored, or
+        none. Raises: `NotEncodable`.
         """
         check_key(workflow, key)
         mine = self._coding.encode(workflow, key, value).marked
@@ -406,7 +406,7 @@ class RedisCheckpointer:
     async def enter(
         self, holder: Pass, name: str, step: str, /, *, most: int, keep: timedelta | None = None
     ) -> timedelta | None:
-        """Takes one of `most` places, or returns when one ends.
+        """Takes one of `most` slots, or returns how long until one expires.
 
         Raises: `Fenced`. [PLC-MOST] [PLC-END] [PLC-REPEAT] [PLC-FULL]
         """
@@ -418,12 +418,12 @@ class RedisCheckpointer:
         return timedelta(microseconds=left) if left else None
 
     async def leave(self, holder: Pass, name: str, step: str, /) -> None:
-        """Gives the place back, unless it was taken with `keep`. [PLC-END]"""
+        """Releases the slot, unless it was taken with `keep`. [PLC-END]"""
         check_place(holder.workflow, name, step)
         await _slots.leave(self._server, self._layout, holder, name, step)
 
     async def describe(self, /) -> Description:
-        """Says what the store promises now. [DUR-DESCRIBE]"""
+        """Returns the store's current guarantees. [DUR-DESCRIBE]"""
         return await describe(self._server, poll=timedelta(seconds=LISTENING))
 
 
@@ -433,7 +433,7 @@ def message_id(once: str | None) -> str:
 
 
 def entry(coding: RedisCoding, workflow: str, reply: Reply) -> Entry[object]:
-    """Returns the answer of an append. Raises: `ValueError` where the inbox is full."""
+    """Returns the result of an append. Raises: `ValueError` where the inbox is full."""
     if reply is None:
         raise ValueError(
             f"the inbox of workflow {workflow!r} is full: the number of its next entry would be "

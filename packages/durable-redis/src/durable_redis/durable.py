@@ -78,8 +78,8 @@ from durable_redis.schema import Layout
 _MOST_TURNS = 100  # of one script
 # turns that other partitions may give before a partition gives its first [SCH-NEXT-OLDEST]
 _MOST_LATE = 256
-_FORGETTING = 30.0  # seconds between two looks for what has expired, at most
-_NOTING = 30.0  # seconds between two notes that a worker asks for work [CAT-WORKERS]
+_FORGETTING = 30.0  # seconds between two purges of expired workflows, at most
+_NOTING = 30.0  # seconds between two heartbeats of a polling worker [CAT-WORKERS]
 
 
 class Closable(Protocol):
@@ -95,22 +95,24 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisWaitLists):
     """A `Durable[LuaEffect]` that makes each transition in one script.
 
     It is also a `Catalog`, `Starter`, `Tags`, `Queues` and `WaitList`. The clauses of
-    `durable_core.contract` hold.
+    `durable_core.contract` hold. `async with` prepares it. The client belongs to the application
+    and stays open, unless `open` created it.
 
-    `partitions` says over how many tags workflows are spread, each with its queue: with one, all is
-    in one slot and effects of all workflows can touch the same keys; on a cluster, more use more
-    nodes. It is written down when the store is first prepared, and another number is refused.
-    `retention` is how long a finished workflow is kept: for ever by default.
+    Args:
+        partitions: Over how many hash tags the workflows are spread, each with its own queue. With
+            one, everything is in one hash slot, and the `LuaEffect` steps of all workflows can use
+            the same keys. On a cluster, more partitions use more nodes. The number is stored when
+            the store is first prepared, and another number is refused.
+        retention: How long a finished workflow is kept: indefinitely by default.
+        replicas: A write returns when this many replicas have it, or raises redis-py's
+            `TimeoutError` after at most a second. A failover then loses less, but can still lose
+            writes.
+        flushed: A write waits until it is on the disks of the server and of those replicas
+            (`WAITAOF`, Redis 7.2 or later). With `appendfsync everysec` that takes a second.
+        evictions: Accepts a server that evicts keys under memory pressure.
 
-    With `replicas` a write returns when so many replicas have it, or raises redis-py's
-    `TimeoutError` after a second at most. A failover then loses less, but can still lose writes.
-    With `flushed` a write waits until it is on the disks of the server and of those replicas
-    (`WAITAOF`, from Redis 7.2 on): with everysec that takes a second. `evictions` accepts a server
-    that evicts keys when memory is short.
-
-    `async with` prepares it; the client stays open: it is the application's, unless `open` made it.
-
-    Raises: `Misconfigured` for a cluster's client without `partitions`.
+    Raises:
+        Misconfigured: The client is a cluster's, and `partitions` is missing.
     """
 
     @accepts_declared
@@ -147,7 +149,7 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisWaitLists):
             for partition in range(self._layout.partitions)
         ]
         self._next_forgetting = 0.0  # in monotonic time
-        self._last_noted = "", 0.0  # who asked for work when the server last noted it
+        self._last_noted = "", 0.0  # the worker that polled when the server last noted it
 
     def __repr__(self) -> str:
         return f"RedisDurable({self._layout!r})"
@@ -167,7 +169,7 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisWaitLists):
         )
 
     async def aclose(self) -> None:
-        """Stops listening, and ends what is under way."""
+        """Stops listening, and ends the calls in flight."""
         await self._scheduler.aclose()
         for client in self._owned:
             await client.aclose()
@@ -178,16 +180,16 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisWaitLists):
 
     @property
     def checkpointer(self) -> RedisCheckpointer:
-        """The half that keeps records."""
+        """The half that stores records and claims."""
         return self._checkpointer
 
     @property
     def scheduler(self) -> RedisScheduler:
-        """The half that keeps wakeups."""
+        """The half that stores wakeups: the task queue."""
         return self._scheduler
 
     def hash_key(self, name: str, workflow: str | None = None) -> str:
-        """Returns a key for application data that the workflow's effects can use.
+        """Returns a key for application data that the workflow's `LuaEffect` steps can use.
 
         With one partition, all workflows can.
 
@@ -283,7 +285,7 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisWaitLists):
             next_life = text(last), str(token), self._coding.encode(workflow, LIFE, token).marked
 
     async def delete(self, workflow: str, /) -> int:
-        """Forgets the workflow, whatever it is doing, and returns how many records it had.
+        """Deletes the workflow in any state, and returns how many records it had.
 
         Clauses: [DUR-DELETE]
         """
@@ -339,8 +341,8 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisWaitLists):
             )
             if turns:
                 return [self._turn(parts(turn), worker) for turn in turns], None
-            # otherwise the first wakeups could not run and were moved away, so look
-            # again [DUR-BEGIN-ALL]
+            # otherwise the first wakeups could not run and were moved away, so poll again
+            # [DUR-BEGIN-ALL]
             if more == 0:
                 return None, seconds_of(again)
 
@@ -354,12 +356,12 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisWaitLists):
         )
 
     async def _take_back(self, begun: tuple[list[Turn] | None, float | None]) -> None:
-        """Puts back what was begun for a caller who was cancelled meanwhile."""
+        """Requeues the turns of a caller that was cancelled meanwhile."""
         for turn in begun[0] or ():
             await self.hand_back(turn, timedelta(0))
 
     async def renew(self, turn: Turn, /, *, waiting: Sequence[Wait] | None = None) -> Turn | None:
-        """Gives a sign of life for the turn; `None` when its claim is lost.
+        """Sends a heartbeat for the turn, and returns `None` if its claim is lost.
 
         Clauses: [DUR-KEEP] [DUR-KEEP-SAID]
         """
@@ -389,7 +391,7 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisWaitLists):
         return self._coding.recorded(workflow, OUTCOME, mine, reply)
 
     async def restart(self, turn: Turn, value: object, /, *, after: str | None = None) -> None:
-        """Ends the pass, and begins the workflow again.
+        """Ends the pass, and continues the workflow as new.
 
         Raises: `Fenced`, `NotEncodable`. [DUR-RESTART] [DUR-RESTART-ONCE]
         """
@@ -420,7 +422,7 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisWaitLists):
         trace: str = "",
         attempt: int | None = None,
     ) -> None:
-        """Ends the pass as a failed attempt, to be tried again or given up.
+        """Ends the pass as a failed attempt, to be retried or to fail permanently.
 
         Clauses: [DUR-FAIL] [DUR-FAIL-SAID] [DUR-TURN-FENCED]
         """
@@ -434,7 +436,7 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisWaitLists):
             self._watchers_of(turn.holder.workflow).notify(turn.holder.workflow)
 
     async def hand_back(self, turn: Turn, again_in: timedelta, /) -> None:
-        """Ends the pass without counting an attempt; an `again_in` of zero means at once.
+        """Requeues the workflow after `again_in`, without counting an attempt.
 
         Clauses: [DUR-HAND-BACK] [DUR-TURN-FENCED]
         """
@@ -473,8 +475,8 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisWaitLists):
     async def watch(self, workflow: str, wait: timedelta, /) -> None:
         """Returns when the workflow has a result, or after `wait`. [DUR-RESULT]
 
-        An end in this process is seen at once, one in another process after a poll: at growing
-        intervals, of a second at most. All watchers of a partition share that poll.
+        An end in this process is seen immediately, one in another process after a poll: with a
+        backoff of up to a second. All watchers of a partition share that poll.
         """
         await self._watchers_of(workflow).watch(workflow, check_wait(wait).total_seconds())
 
@@ -483,7 +485,7 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisWaitLists):
         return self._watchers[self._layout.partition_of(workflow)]
 
     async def describe(self, /) -> Description:
-        """Says what the store is and promises now. [DUR-DESCRIBE]"""
+        """Returns the store's product and current guarantees. [DUR-DESCRIBE]"""
         return await describe(
             self._server,
             lists=True,
@@ -495,7 +497,7 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisWaitLists):
         """Checks the servers for eviction, their role, their memory and their disk.
 
         Returns:
-            For each finding a verdict ("good", "warning", "bad" or "unknown"), and a sentence with
+            For each finding a verdict ("good", "warning", "bad" or "unknown"), and a message with
             the remedy. `durable doctor` prints them.
         """
         return await diagnose(self._server, retention=self._retention is not None)
@@ -518,7 +520,7 @@ def _check_turn(turn: Turn) -> None:
     workflow, other = turn.holder.workflow, turn.delivery.workflow
     if other != workflow:
         raise ValueError(
-            f"the turn's pass is of workflow {workflow!r} and its delivery of {other!r}"
+            f"the turn's pass belongs to workflow {workflow!r}, but its delivery to {other!r}"
         )
 
 

@@ -1,4 +1,4 @@
-"""`LuaEffect`: what Redis can commit beside a record."""
+"""`LuaEffect`: a transactional step in Lua, which Redis commits together with its record."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ from durable_core.errors import Misconfigured
 
 @dataclass(frozen=True, slots=True)
 class LuaEffect:
-    """A piece of Lua that runs in the script that records its result.
+    """A transactional step: Lua code that runs in the script that records its result.
 
     It sees `KEYS`, `ARGV` and `redis.call`, `pcall`, `sha1hex`, `error_reply`, `status_reply`,
     `setresp` and `log`. It returns a string that already is the encoding of its value, or nothing,
     which stands for None: a number, a table or a status is refused, because Lua changes large
     numbers and empty tables. Write `return redis.call('HGET', KEYS[1], 'n')` after the HINCRBY.
 
-    Redis does not undo: check everything before the first write, or an error after it leaves the
-    key torn. [CKP-TRANSACT-TORN] Every key carries the tag of the workflow's partition: see
+    Redis has no rollback: check everything before the first write, or an error after it leaves the
+    key torn. [CKP-TRANSACT-TORN] Every key carries the hash tag of the workflow's partition: see
     `hash_key`. Arguments are sent as their digits or their text.
     """
 
@@ -36,16 +36,15 @@ class LuaEffect:
 
 
 def check(effect: object) -> None:
-    """Refuses what is no effect of this store."""
+    """Refuses anything but a valid `LuaEffect`."""
     if not isinstance(effect, LuaEffect):
         raise Misconfigured(
-            "transact on Redis takes a LuaEffect(source, keys, args), and not "
-            f"{type(effect).__name__}"
+            f"transact on Redis takes a LuaEffect(source, keys, args), not {type(effect).__name__}"
         )
     if effect.source.lstrip().startswith("#!"):
         raise Misconfigured(
-            "the source of a LuaEffect is run inside the store's own script: leave out its first "
-            "line, '#!lua'"
+            "the source of a LuaEffect is run inside the store's own script: omit its first line, "
+            "'#!lua'"
         )
 
 
@@ -57,5 +56,5 @@ def _wire(value: object) -> bytes:
     if isinstance(value, (int, float)) and not isinstance(value, bool):
         return repr(value).encode()
     raise TypeError(
-        f"a LuaEffect sends str, bytes, int and float, and not {type(value).__name__}: {value!r}"
+        f"a LuaEffect sends str, bytes, int and float, not {type(value).__name__}: {value!r}"
     )

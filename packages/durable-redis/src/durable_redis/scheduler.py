@@ -1,4 +1,4 @@
-"""Wakeups in Redis: a sorted set for each queue, scored by when to look at each workflow."""
+"""Wakeups in Redis: a sorted set for each queue, scored by when each workflow is due."""
 
 from __future__ import annotations
 
@@ -34,8 +34,8 @@ class RedisScheduler(FormerSchedulerMethods):
     The clauses of `durable_core.contract.Scheduler` hold.
 
     An idle worker waits on a list and does not poll. `queue` divides wakeups only. Every method may
-    raise what redis-py raises when the server cannot be reached. A call whose answer was lost is
-    repeated for ten seconds, and gives the same answer. [ANY-REPEAT]
+    raise what redis-py raises when the server cannot be reached. A call whose reply was lost is
+    retried for ten seconds, and returns the same result. [ANY-REPEAT]
     """
 
     has_stream: ClassVar[bool] = False
@@ -85,7 +85,7 @@ class RedisScheduler(FormerSchedulerMethods):
         await prepare(self._server, self._layout)
 
     async def aclose(self) -> None:
-        """Stops listening, and ends what is under way.
+        """Stops listening, and ends the calls in flight.
 
         The client stays open: it is the application's.
         """
@@ -94,7 +94,7 @@ class RedisScheduler(FormerSchedulerMethods):
 
     @property
     def lease(self) -> timedelta:
-        """How long a delivery belongs to its taker without a `renew`."""
+        """How long a delivery belongs to its worker without a `renew`."""
         return self._lease
 
     async def now(self, /) -> datetime:
@@ -140,7 +140,7 @@ class RedisScheduler(FormerSchedulerMethods):
             )
 
     async def renew(self, delivery: Delivery, /) -> Delivery:
-        """Keeps the delivery for another lease; its receipt stays.
+        """Renews the lease of the delivery, which keeps its receipt.
 
         Clauses: [SCH-RENEW-NAME] [SCH-RENEW-SILENT]
         """
@@ -152,7 +152,7 @@ class RedisScheduler(FormerSchedulerMethods):
     async def wake_at(
         self, delivery: Delivery, when: datetime, /, *, attempt: int = 1, lapses: int = 0
     ) -> None:
-        """Answers, and sets the next wakeup.
+        """Acknowledges the delivery, and sets the next wakeup.
 
         Clauses: [SCH-WAKE-ANSWERS] [SCH-WAKE-COUNT] [SCH-WAKE-NOT-BEFORE] [SCH-WAKE-NEWER]
         """
@@ -161,14 +161,14 @@ class RedisScheduler(FormerSchedulerMethods):
         await self._run("wake_at", delivery.workflow, receipt_of(delivery), at, attempt, lapses)
 
     async def done(self, delivery: Delivery, /) -> None:
-        """Answers, with nothing further to do.
+        """Acknowledges the delivery, without another wakeup.
 
         Clauses: [SCH-DONE-ANSWERS] [SCH-DONE-NEWER] [SCH-DONE-STALE] [SCH-DONE-CANCELLED]
         """
         await self._run("done", delivery.workflow, receipt_of(delivery))
 
     async def give_up(self, delivery: Delivery, reason: str, /) -> None:
-        """Answers, and gives the workflow up.
+        """Acknowledges the delivery, and marks the workflow as failed permanently.
 
         Clauses: [SCH-BURY-KEEPS] [SCH-BURY-CANCELLED] [SCH-BURY-STALE]
         """
@@ -180,11 +180,11 @@ class RedisScheduler(FormerSchedulerMethods):
         return None if reason is None else text(reason)
 
     async def cancel(self, workflow: str, /) -> None:
-        """Forgets the workflow's wakeups. [SCH-CANCEL-ALL]"""
+        """Deletes the workflow's wakeups. [SCH-CANCEL-ALL]"""
         await self._run("cancel", workflow)
 
     async def describe(self, /) -> Description:
-        """Says what the store promises now. [DUR-DESCRIBE]"""
+        """Returns the store's current guarantees. [DUR-DESCRIBE]"""
         return await describe(self._server, poll=timedelta(seconds=self.bell.block))
 
     async def _run(self, name: str, workflow: str, *arguments: Argument) -> Reply:
@@ -196,7 +196,7 @@ class RedisStreamScheduler(RedisScheduler):
     """A `RedisScheduler` that mirrors its queue in a stream, to monitor with stream commands.
 
     XLEN counts what is due or taken, XPENDING what is taken, by the one consumer of the group
-    `durable`. The stream decides nothing: when somebody trims it, no workflow is lost.
+    `durable`. The stream is only a mirror: trimming it loses no workflow.
     """
 
     has_stream = True
@@ -212,7 +212,7 @@ def receipt_of(delivery: Delivery) -> str:
 
 
 def seconds_of(again: Reply) -> float | None:
-    """Returns in how many seconds to look again, or `None`: only a change can tell."""
+    """Returns the seconds until the next poll, or `None` to wait for a notification."""
     return None if again == b"" else number(again) / 1e6
 
 

@@ -34,7 +34,7 @@ def _limit_names(tag: str) -> bytes:
 
 
 class Layout:
-    """Where everything is.
+    """The key layout of a namespace.
 
     A partition has one tag for its workflows, its queues and the application's own keys.
 
@@ -61,14 +61,12 @@ class Layout:
         if partitions is None and isinstance(client, RedisCluster):
             raise Misconfigured(
                 "on a cluster the store takes partitions=: 1 keeps everything in one slot, on one "
-                "node; more spread workflows over nodes, and an effect then reaches the keys of "
+                "node; more spread workflows over nodes, and a LuaEffect then reaches the keys of "
                 "its own workflow's partition only"
             )
         self.partitions: int = 1 if partitions is None else partitions
         if not 1 <= self.partitions <= MAX_PARTITIONS:
-            raise ValueError(
-                f"partitions must be between 1 and {MAX_PARTITIONS}, and is {partitions}"
-            )
+            raise ValueError(f"partitions must be between 1 and {MAX_PARTITIONS}, not {partitions}")
         check_queue(queue)
         self.namespace: str = namespace
         self.queue: str = queue
@@ -97,8 +95,8 @@ class Layout:
         oldest = stored.partition(", version ")[2]
         if int(oldest or 1) > VERSION:
             raise SchemaMismatch(
-                f"namespace {self.namespace!r} needs a durable-redis that knows version {oldest} "
-                f"of its format, and this one knows {VERSION}: upgrade it"
+                f"namespace {self.namespace!r} needs a durable-redis that supports version "
+                f"{oldest} of its format, and this one supports {VERSION}: upgrade it"
             )
 
     def check_partitions(self, stored: str) -> None:
@@ -107,9 +105,9 @@ class Layout:
         wanted = f"partitions {self.partitions}"
         if found != wanted:
             raise Misconfigured(
-                f"namespace {self.namespace!r} was laid out with {found}, and this store was "
+                f"namespace {self.namespace!r} was created with {found}, and this store was "
                 f"opened with {wanted}: it would not find its workflows. Open it with the first "
-                "number, or take another namespace"
+                "number, or use another namespace"
             )
 
     def partition_of(self, workflow: str) -> int:
@@ -146,11 +144,11 @@ class Layout:
         return (*self.names(workflow)[2:4], base + b":p:" + workflow.encode())
 
     def of_sweep(self, partition: int, nonce: str) -> Keys:
-        """Returns the keys of one call of `sweep`. One of them keeps its answer for a repeat."""
+        """Returns the keys of one call of `sweep`. One of them keeps its reply for a retry."""
         return self.of_partition(partition, f"{self._tags[partition]}:swept:{nonce}".encode())
 
     def of_places(self, name: str) -> Keys:
-        """Returns the key of the places under the name of a limit, and that of the names in use.
+        """Returns the key of a limit's slots, and that of the names in use.
 
         Their partition is found as that of a workflow.
         """
@@ -175,7 +173,7 @@ class Layout:
         return [shared[7] for shared in self._shared]
 
     def hash_key(self, name: str, workflow: str | None = None) -> str:
-        """Returns a key for application data that the workflow's effects can use.
+        """Returns a key for application data that the workflow's `LuaEffect` steps can use.
 
         With one partition, all workflows can.
 
@@ -191,7 +189,7 @@ class Layout:
         return f"{self._tags[self.partition_of(workflow or '')]}/{name}"
 
     def check_effect_keys(self, workflow: str, keys: Sequence[bytes]) -> None:
-        """Refuses an effect's key that is the store's own, or not in the workflow's hash slot.
+        """Refuses a `LuaEffect` key that is the store's own, or not in the workflow's hash slot.
 
         The slot is checked on a single node too.
         """
@@ -202,9 +200,9 @@ class Layout:
             slot, shown = key_slot(tag.encode()), repr(key.decode(errors="replace"))
             if key_slot(key) != slot:
                 raise ValueError(
-                    f"the effect's key {shown} is in slot {key_slot(key)}, and workflow "
+                    f"the LuaEffect's key {shown} is in slot {key_slot(key)}, and workflow "
                     f"{workflow!r} is in slot {slot}: one script cannot reach both on a cluster. "
-                    f"Begin the key with {tag + '/'!r}, as hash_key does"
+                    f"Prefix the key with {tag + '/'!r}, as hash_key does"
                 )
             if key.startswith(f"{tag}:".encode()):
-                raise ValueError(f"the effect's key {shown} belongs to the store: see hash_key")
+                raise ValueError(f"the LuaEffect's key {shown} belongs to the store: see hash_key")

@@ -13,7 +13,7 @@ class AmbiguousKey(str):
 
     The first release read these arguments as `hash_key(workflow, name)`.
 
-    Only an effect shows which was meant, because its workflow is known. So the key carries the
+    Only a `LuaEffect` shows which was meant, because its workflow is known. So the key carries the
     arguments there.
     """
 
@@ -34,19 +34,19 @@ class AmbiguousKey(str):
 def _log_argument_order() -> None:
     logging.getLogger("durable_redis").warning(
         "RedisCheckpointer.hash_key takes (name, workflow), and the first release took (workflow, "
-        "name). Write hash_key(name, workflow=...) or hash_key(workflow, name=...) to say which "
-        "you mean"
+        "name). Write hash_key(name, workflow=...) or hash_key(workflow, name=...) to specify "
+        "which you mean"
     )
 
 
 def refuse_workflow_first(workflow: str, key: object) -> None:
-    """Refuses a key that is named after the effect's workflow and placed with another one.
+    """Refuses a key that is named after the step's workflow, in the partition of another.
 
     Raises: `Misconfigured`.
     """
     if isinstance(key, AmbiguousKey) and key.name == workflow and key.workflow != workflow:
         raise Misconfigured(
-            f"an effect of workflow {workflow!r} uses hash_key({workflow!r}, {key.workflow!r}), "
+            f"a LuaEffect of workflow {workflow!r} uses hash_key({workflow!r}, {key.workflow!r}), "
             "whose arguments are in the first release's order, so it would miss its data: write "
             f"hash_key({workflow!r}, name={key.workflow!r})"
         )
@@ -73,7 +73,7 @@ def partitions_of_half(half: str) -> int:
 def workflow_first(checkpointer: RedisCheckpointer, workflow: str, name: str) -> str:
     """Returns the key of `hash_key(workflow, name=name)`.
 
-    A checkpointer by itself had separate keys for each workflow.
+    A standalone checkpointer had separate keys for each workflow.
     """
     if checkpointer._count is None:  # pyright: ignore[reportPrivateUsage] # it belongs to a RedisDurable
         warn("hash_key(workflow, name=...)", "hash_key(name, workflow)")

@@ -31,14 +31,16 @@ def main(arguments: Sequence[str] | None = None) -> int:
     )
     migrate.add_argument("url", metavar="URL", help="the server, as for durable_redis.open")
     migrate.add_argument(
-        "--namespace", default="durable", help="as the store has it (default: durable)"
+        "--namespace", default="durable", help="the store's namespace (default: durable)"
     )
-    migrate.add_argument("--partitions", type=int, help="as the store has it")
+    migrate.add_argument("--partitions", type=int, help="the store's number of partitions")
     migrate.add_argument(
-        "--split", action="store_true", help="a RedisCheckpointer by itself wrote the records"
+        "--split",
+        action="store_true",
+        help="the records were written by a standalone RedisCheckpointer",
     )
     migrate.add_argument(
-        "--force", action="store_true", help="go on although old workers seem to be running"
+        "--force", action="store_true", help="continue even if old workers seem to be running"
     )
     options = parser.parse_args(arguments)
     logging.basicConfig(level=logging.INFO, format="%(message)s")

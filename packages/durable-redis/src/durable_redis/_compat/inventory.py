@@ -1,7 +1,7 @@
 """Which keys of format 1 a namespace has.
 
 A `RedisDurable` and a scheduler had the tags of today, without escapes: `{namespace}`, or
-`{namespace:0}` and so on. A checkpointer by itself had `{namespace:workflow}:r`, `:c` and `:a`. So
+`{namespace:0}` and so on. A standalone checkpointer had `{namespace:workflow}:r`, `:c` and `:a`. So
 `{a:1}` may be a namespace, a partition or a workflow.
 """
 
@@ -107,7 +107,7 @@ class Inventory:
         ]
 
     def split_workflows(self, *, with_shared: bool) -> list[OldWorkflow]:
-        """Returns the workflows of a checkpointer by itself."""
+        """Returns the workflows of a standalone checkpointer."""
         return [
             OldWorkflow(
                 workflow,
@@ -128,7 +128,7 @@ class Inventory:
         ]
 
     def split_application_keys(self, *, with_shared: bool) -> list[ApplicationKey]:
-        """Returns the application's keys beside the workflows of a checkpointer by itself."""
+        """Returns the application's keys beside the workflows of a standalone checkpointer."""
         found = list[ApplicationKey]()
         for tag, name in self._application_keys:
             workflow = self._workflow_of(tag)
@@ -149,7 +149,7 @@ class Inventory:
 
 
 def _is_ambiguous(tag: str) -> bool:
-    """Says whether there are several ways to divide a tag into namespace and workflow."""
+    """Returns whether there are several ways to divide a tag into namespace and workflow."""
     return tag.count(":") > 1
 
 

@@ -47,8 +47,8 @@ class Migration:
 
     Args:
         check: The store's check, which says what the store is.
-        is_asked_for: Go through all keys even if a quick look finds none of format 1.
-        force: Go on even if there are signs of old workers, or of another number of partitions.
+        is_asked_for: Go through all keys even if a quick check finds none of format 1.
+        force: Continue even if there are signs of old workers, or of another number of partitions.
     """
 
     def __init__(
@@ -80,7 +80,7 @@ class Migration:
         except ResponseError as refused:
             raise self._refusal(
                 f"the server refused its migration ({refused})",
-                "As a user with all rights, and with memory to spare, run",
+                "As a user with all privileges, and with enough free memory, run",
             ) from refused
 
     async def _migrate(self, session: Session) -> None:
@@ -124,7 +124,7 @@ class Migration:
         await self._finish(session, plan)
         self._report(plan)
 
-    # What there is
+    # Planning
 
     async def _own_old_tags(self) -> dict[str, Found]:
         """Returns what is under the namespace's format 1 tags, except other namespaces' keys."""
@@ -180,7 +180,7 @@ class Migration:
         return Plan(workflows, application_keys, wakeups, kinds, is_split)
 
     async def _is_split(self, root: Found, *, was_one_store: bool) -> bool:
-        """Says whether the workflows that have a tag of their own are this store's.
+        """Returns whether the workflows that have a tag of their own are this store's.
 
         A `RedisDurable` never had any.
         """

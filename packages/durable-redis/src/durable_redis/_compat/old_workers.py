@@ -16,14 +16,14 @@ from durable_redis._connection import Reply
 from durable_redis._server import together
 
 _PAUSE = 0.1  # seconds in which an idle worker takes a notification
-# seconds for which passes are watched; one that is silent for longer is fenced by the migration
+# seconds for which passes are watched; one that stalls for longer is fenced by the migration
 _WATCHING = 3.0
 
 
 async def are_old_workers_running(
     session: Session, queues: Collection[OldQueue], workflows: Collection[OldWorkflow]
 ) -> bool:
-    """Says whether a worker waits on a queue, takes or renews a delivery, or renews a claim."""
+    """Returns whether a worker waits on a queue, takes or renews a delivery, or renews a claim."""
     server = session.server
     old_queues = [
         queue for queue in queues if not await server.send("HEXISTS", queue.key("x"), b"\0t")
@@ -56,14 +56,14 @@ async def _held_claims(
         if worker is None and lapses is not None and number(lapses) > now:
             left[old.claim] = (number(lapses) - now) / 1e6
 
-    await session.for_each("claims looked at", workflows, look)
+    await session.for_each("claims checked", workflows, look)
     return list(left), max(left.values(), default=0.0)
 
 
 async def _signs_of_life(
     session: Session, queues: Sequence[OldQueue], claims: Sequence[bytes]
 ) -> list[Reply]:
-    """Returns what changes when a worker takes, answers or renews."""
+    """Returns what changes when a worker takes, acknowledges or renews a delivery."""
     server = session.server
     receipts = [server.send("HKEYS", queue.key("x")) for queue in queues]
     lapses = [server.send("HMGET", claim, "t", "l") for claim in claims]
@@ -71,7 +71,7 @@ async def _signs_of_life(
 
 
 async def _is_notification_taken(session: Session, queues: Sequence[OldQueue]) -> bool:
-    """Notifies each queue, and says whether somebody took a token."""
+    """Notifies each queue, and returns whether a worker took a token."""
     server = session.server
     lists = [queue.key("n") for queue in queues]
     # nobody waits on one that has a token

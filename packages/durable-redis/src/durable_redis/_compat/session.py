@@ -1,4 +1,4 @@
-"""One process's turn at a migration: its lock, its scripts, and its reports of progress."""
+"""One process's attempt at a migration: its lock, its scripts, and its reports of progress."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _RENEWING, _POLLING, _REPORTING = 1.0, 0.05, 2.0  # seconds
 
 
 class Superseded(Exception):
-    """This process was silent for too long, and another one has taken over."""
+    """This process stalled for too long, and another one has taken over."""
 
 
 class Session:
@@ -95,7 +95,7 @@ class Session:
     async def for_each(
         self, what: str, items: Collection[T], migrate: Callable[[T], Awaitable[None]]
     ) -> None:
-        """Migrates some items at a time, and reports how far it is."""
+        """Migrates items in batches, and reports progress."""
         numbered = enumerate(items)
 
         async def work() -> None:

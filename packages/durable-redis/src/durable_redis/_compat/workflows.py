@@ -75,7 +75,7 @@ async def migrate_workflow(session: Session, coding: RedisCoding, old: OldWorkfl
     )
     if records and first != records[0].at:
         logger.warning(
-            "workflow %r has records in format 1, and others in format 2. It goes on with the "
+            "workflow %r has records in format 1, and others in format 2. It resumes with the "
             "latter; the former stay under %r",
             workflow,
             old.records.decode(),
@@ -99,7 +99,7 @@ def _records(old: OldWorkflow, fields: Mapping[bytes, bytes]) -> list[Record]:
         if match is None:
             raise SchemaMismatch(
                 f"workflow {old.workflow!r} cannot be migrated: the field "
-                f"{key.decode(errors='replace')!r} of {old.records.decode()!r} is no record of "
+                f"{key.decode(errors='replace')!r} of {old.records.decode()!r} is not a record of "
                 "format 1. Repair or delete it, and open the store again"
             )
         position, at, mark, encoding = match.groups()
@@ -198,7 +198,7 @@ def _converted_claim(
     if not claim:
         return {}
     converted: dict[bytes, Argument] = {**claim, b"o": ""}
-    converted.pop(b"w", None)  # the wakeups that were put off for this claim become due again
+    converted.pop(b"w", None)  # the wakeups that were postponed for this claim become due again
     if claim[b"l"] != b"0":
         # should its holder be alive, it must not write in format 1
         converted[b"t"] = int(claim[b"t"]) + 1

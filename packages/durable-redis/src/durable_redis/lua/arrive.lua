@@ -5,7 +5,7 @@
 --   workflow that has not finished takes it
 -- returns: 1, or the stored value with its mark if that differs
 -- refuses: -1, the clock and the workflow as include/listed.lua gives it, when nobody waits for the value
--- What is torn wakes nobody. Nor does a message to a finished workflow: its wakeup could outlive the records, and begin a new life. [DUR-ARRIVE]
+-- What is torn wakes nobody. Nor does a message to a finished workflow: its wakeup could outlive the records, and begin a new iteration. [DUR-ARRIVE]
 -- [DUR-ARRIVE-ASKED] [DUR-ARRIVE-ENGINE] [DUR-ARRIVE-QUEUE] [DUR-ARRIVE-AHEAD] [DUR-CO-COMMIT]
 --@include keys
 --@include clock

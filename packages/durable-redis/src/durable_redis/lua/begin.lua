@@ -73,7 +73,7 @@ end
 for _, workflow in ipairs(finished) do
   cancel(workflow)
 end
-for _, met in ipairs(held) do -- it comes back when the claim lapses, or is released
+for _, met in ipairs(held) do -- it is due again when the claim expires, or is released
   redis.call('ZADD', Z, met.lapses, met.workflow)
   redis.call('HSET', C .. met.workflow, 'w', '1', 'w:' .. Z, met.lapses)
   if met.priority then

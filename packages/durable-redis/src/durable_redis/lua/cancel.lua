@@ -1,5 +1,5 @@
 #!lua flags=allow-oom
--- cancel: forgets the wakeup of a workflow, whatever it is doing.
+-- cancel: deletes the wakeup of a workflow, in any state.
 -- KEYS: all
 -- ARGV: workflow
 -- returns: 1

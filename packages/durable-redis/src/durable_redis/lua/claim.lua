@@ -1,7 +1,7 @@
 #!lua
 -- claim: takes a workflow for one pass.
 -- KEYS: those of the workflow and its partition
--- ARGV: workflow, nonce, budget, window, worker
+-- ARGV: workflow, nonce, budget, lease, worker
 -- returns: the token and when it was granted
 -- refuses: nil while another pass holds it, and when a repeat of this call comes after the release
 -- [CKP-CLAIM-ONE] [CKP-CLAIM-REFUSED] [CKP-CLAIM-REPEAT] [CKP-CLAIM-KEPT]

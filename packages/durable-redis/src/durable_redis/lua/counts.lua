@@ -1,5 +1,5 @@
 #!lua flags=no-writes
--- counts: says how many workflows of a partition are in each state. Only those that are set apart, and those that were given out, are looked at.
+-- counts: says how many workflows of a partition are in each state. Only those that are set apart, and those that were delivered, are checked.
 -- KEYS: all, with the names of an empty id, as in begin
 -- returns: how many are finished, failed, due, retrying, sleeping, waiting and running
 -- [CAT-COUNTS]

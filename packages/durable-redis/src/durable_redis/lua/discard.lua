@@ -1,5 +1,5 @@
 #!lua flags=allow-oom
--- discard: forgets every record.
+-- discard: deletes every record.
 -- KEYS: all, or those of the workflow and its partition
 -- ARGV: workflow, nonce
 -- returns: how many records there were

@@ -1,5 +1,5 @@
 #!lua flags=allow-oom
--- done: answers, with nothing further to do.
+-- done: acknowledges, without another wakeup.
 -- KEYS: all
 -- ARGV: workflow, receipt
 -- returns: 1

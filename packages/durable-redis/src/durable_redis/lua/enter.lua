@@ -1,10 +1,10 @@
 #!lua
--- enter: takes one of the places under a name.
--- KEYS: the places, as a sorted set. The score is the time when a place ends or, if it ends with a pass, the negated token of that pass.
--- Then the names in use, by when they may be forgotten [LIM-LIST]
--- ARGV: the place, how many there are, the token or '', for how many microseconds or '', the name, then places that have ended, each followed by its score
--- returns: 1; 0 when a later pass has this place; or, when all are taken, 2
--- The claims of those who have a place may be in another slot: the caller asks for them. A pass that runs a step again removes the place that
+-- enter: takes one of a limit's slots.
+-- KEYS: the slots, as a sorted set. The score is the time when a slot expires or, if it ends with a pass, the negated token of that pass.
+-- Then the names in use, by when they may be deleted [LIM-LIST]
+-- ARGV: the slot, how many there are, the token or '', for how many microseconds or '', the name, then slots that have ended, each followed by its score
+-- returns: 1; 0 when a later pass has this slot; or, when all are taken, 2
+-- The claims of the holders may be in another hash slot: the caller asks for them. A pass that runs a step again removes the slot that
 -- a dead worker had for it. [PLC-MOST] [PLC-END] [PLC-REPEAT] [PLC-FULL]
 --@include clock
 local places, place, token = KEYS[1], ARGV[1], ARGV[3]

@@ -1,7 +1,7 @@
 #!lua flags=allow-oom
 -- extend: grants the holder a budget from now.
 -- KEYS: all, or those of the workflow and its partition
--- ARGV: workflow, token, budget, window
+-- ARGV: workflow, token, budget, lease
 -- returns: 1, or 0 when the claim is lost
 -- [CKP-EXTEND-GRANT] [CKP-EXTEND-LAPSED] [CKP-HOLD-LOST]
 --@include keys

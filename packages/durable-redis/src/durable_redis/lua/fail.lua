@@ -1,5 +1,5 @@
 #!lua flags=allow-oom
--- fail: releases, and answers with the number of the next attempt, or gives up.
+-- fail: releases, and acknowledges with the number of the next attempt, or fails the workflow permanently.
 -- KEYS: all
 -- ARGV: workflow, token, receipt, delay or '', next attempt, reason, traceback
 -- returns: 1

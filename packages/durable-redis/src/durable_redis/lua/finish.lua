@@ -1,5 +1,5 @@
 #!lua flags=allow-oom
--- finish: records the outcome, releases, answers.
+-- finish: records the outcome, releases, and acknowledges.
 -- KEYS: all
 -- ARGV: workflow, token, receipt, marked encoding, number of the last message that the pass knows or '', retention in milliseconds or ''
 -- returns: 1, or the stored outcome with its mark if that differs

@@ -1,5 +1,5 @@
 #!lua flags=allow-oom
--- give_up: answers, and gives the workflow up.
+-- give_up: acknowledges, and marks the workflow as failed permanently.
 -- KEYS: all
 -- ARGV: workflow, receipt, reason
 -- returns: 1

@@ -1,5 +1,5 @@
 #!lua flags=allow-oom
--- hand_back: releases, and answers with the counts unchanged.
+-- hand_back: releases, and requeues with the counts unchanged.
 -- KEYS: all
 -- ARGV: workflow, token, receipt, delay, attempt, lapses
 -- returns: 1

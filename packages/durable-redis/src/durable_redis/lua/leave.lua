@@ -1,7 +1,7 @@
 #!lua flags=allow-oom
--- leave: gives a place back, unless it ends by time.
--- KEYS: the places, as in enter
--- ARGV: the place, the token
+-- leave: releases a slot, unless it expires by time.
+-- KEYS: the slots, as in enter
+-- ARGV: the slot, the token
 -- returns: 1
 -- [PLC-END]
 if tonumber(redis.call('ZSCORE', KEYS[1], ARGV[1]) or nil) == -tonumber(ARGV[2]) then

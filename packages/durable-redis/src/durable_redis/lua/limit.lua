@@ -1,8 +1,8 @@
 #!lua flags=no-writes
--- limit: shows the places and the waiters under one name.
--- KEYS: see include/waiters.lua, and then the places, as in enter
+-- limit: returns the slots and the waiters of one limit.
+-- KEYS: see include/waiters.lua, and then the slots, as in enter
 -- ARGV: how many to show
--- returns: the places that end with a pass, each followed by its score; how many end by time, and the first of them; how many wait, and the first
+-- returns: the slots that end with a pass, each followed by its score; how many end by time, and the first of them; how many wait, and the first
 -- of them, each followed by since when
 -- [LIM-LIST]
 --@include clock

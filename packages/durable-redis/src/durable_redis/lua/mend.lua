@@ -1,5 +1,5 @@
 #!lua
--- mend: replaces what is torn, or cannot be read, by what was found to be true. Its place and its time stay.
+-- mend: replaces a torn or unreadable record with its correct value. Its position and its time stay.
 -- KEYS: those of the workflow and its partition
 -- ARGV: workflow, key, marked encoding, the marked encoding that its caller could not read or ''
 -- returns: 1, also when it is there already; else what is stored; nil when nothing is

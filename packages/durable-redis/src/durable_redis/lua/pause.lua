@@ -1,5 +1,5 @@
 #!lua flags=allow-oom
--- pause: releases and answers, with the next wakeup when there is a due time.
+-- pause: releases and acknowledges, with the next wakeup when there is a due time.
 -- KEYS: all
 -- ARGV: workflow, token, receipt, due time or '', what the pass leaves, traceback
 -- returns: 1

@@ -1,5 +1,5 @@
 #!lua flags=allow-oom
--- pause_queue: stops giving out the workflows of a queue in one partition, or gives them out again.
+-- pause_queue: pauses or resumes a queue in one partition.
 -- KEYS: all
 -- ARGV: name of the queue, '1' to pause it or '' to resume it
 -- returns: 1

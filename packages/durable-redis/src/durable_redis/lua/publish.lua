@@ -1,10 +1,10 @@
 #!lua
--- publish: adds entries to what a workflow tells.
--- KEYS: the claim, the stream, and the recent calls with the number that each returned. Calls are forgotten after a minute
+-- publish: adds entries to a workflow's stream.
+-- KEYS: the claim, the stream, and the recent calls with the number that each returned. Calls expire after a minute
 -- ARGV: token, nonce, step, how many entries to keep, then the marked encodings
 -- returns: the number of the last entry
 -- refuses: -1 when the token is not the last one, or there is no claim
--- Numbers begin at the clock or the token, whichever is higher, and so they are above those of an earlier life. An entry is: step NUL time SPACE token
+-- Numbers begin at the clock or the token, whichever is higher, and so they are above those of an earlier iteration. An entry is: step NUL time SPACE token
 -- NUL marked encoding.
 -- [STR-PUBLISH-FENCED] [STR-PUBLISH-RISING] [STR-PUBLISH-KEEP] [ANY-REPEAT]
 --@include clock

@@ -1,7 +1,7 @@
 #!lua
 -- record: writes a value as the holder of the claim.
 -- KEYS: those of the workflow and its partition
--- ARGV: workflow, key, marked encoding, number of an inbox key or '', token, how long the effect took or ''
+-- ARGV: workflow, key, marked encoding, number of an inbox key or '', token, how long the step took or ''
 -- returns: 1, or the stored value with its mark if that differs
 -- refuses: -1 when the token is not the last one, or there is no claim
 -- [CKP-RECORD-ONCE] [CKP-RECORD-FIRST] [CKP-RECORD-FENCED] [CKP-RECORD-LAPSED] [CKP-RECORD-LIVE] [CKP-RECORD-STILL] [CKP-HISTORY-MAKER]

@@ -1,7 +1,7 @@
 #!lua flags=allow-oom
--- renew: takes a sign of life.
+-- renew: records a heartbeat.
 -- KEYS: all, or those of the workflow and its partition
--- ARGV: workflow, token, window
+-- ARGV: workflow, token, lease
 -- returns: 1, or 0 when the claim is lost or its budget spent
 -- [CKP-RENEW-LIVE] [CKP-RENEW-BUDGET] [CKP-HOLD-LOST]
 --@include keys

@@ -1,6 +1,6 @@
 #!lua flags=allow-oom
 -- restart: begins the workflow again with another input. Unread messages, its parent, the options of its start and a cancellation that it was not
---   told of stay, every other record goes. Releases, and answers.
+--   told of stay, every other record goes. Releases, and acknowledges.
 -- KEYS: all, or those of the workflow and its partition
 -- ARGV: workflow, token, marked encoding of the input, and of the token, number of the last message that was read, receipt or ''
 -- returns: 1, also when this pass has done so already

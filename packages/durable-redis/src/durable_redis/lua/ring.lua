@@ -1,5 +1,5 @@
 #!lua flags=allow-oom
--- ring: gives a token back that was taken by nobody.
+-- ring: returns an unused notification token to the list.
 -- KEYS: all
 -- returns: 1
 -- [SCH-NEXT-WAIT]

@@ -1,6 +1,6 @@
 #!lua flags=allow-oom
--- sweep: discards those workflows that finished before an instant, and that nobody holds or wakes.
--- KEYS: all, with the names of an empty id, as in begin; then where this call's answer is kept
+-- sweep: purges the workflows that finished before an instant, and that nobody holds or wakes.
+-- KEYS: all, with the names of an empty id, as in begin; then where this call's reply is kept
 -- ARGV: the instant, '1' for those only whose records have expired, how many to pass over
 -- returns: how many were looked at, how many were discarded, how many were left
 -- [CAT-SWEEP] [DUR-RETENTION] [TAG-KEPT] [ANY-REPEAT]

@@ -1,5 +1,5 @@
 #!lua
--- transact: applies an effect and records what it gives.
+-- transact: runs a LuaEffect and records its result.
 -- KEYS: those of the workflow and its partition, then the effect's
 -- ARGV: workflow, key, encoding of None with its mark, number of an inbox key or '', token, '1' when the encoding is JSON, the effect's source, then
 --   the effect's arguments

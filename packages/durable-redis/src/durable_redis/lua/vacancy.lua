@@ -1,8 +1,8 @@
 #!lua flags=no-writes
--- vacancy: says how the places under a name are taken.
--- KEYS: the places, as in enter
--- ARGV: how many there are, and the caller's place
--- returns: the clock, how many are taken, the score of the caller's, the first end of those that end by time, and, when all are taken, each place
+-- vacancy: returns the usage of a limit's slots.
+-- KEYS: the slots, as in enter
+-- ARGV: how many there are, and the caller's slot
+-- returns: the clock, how many are taken, the score of the caller's, the first end of those that end by time, and, when all are taken, each slot
 -- that ends with a pass, followed by its score
 -- [LIM-NEXT] [LIM-LIST]
 --@include clock

@@ -1,5 +1,5 @@
 #!lua flags=allow-oom
--- wake_at: answers, and sets the next wakeup.
+-- wake_at: acknowledges, and sets the next wakeup.
 -- KEYS: all
 -- ARGV: workflow, receipt, due time, attempt, lapses
 -- returns: 1

@@ -2,7 +2,7 @@
 -- workers: says which workers were heard of, and whose claims there are.
 -- KEYS: all, with the names of an empty id, as in begin
 -- ARGV: for how long a worker may have been silent
--- returns: the clock, each worker followed by when it last asked for work, and of each claim the worker, when it lapses, its window and when it was
+-- returns: the clock, each worker followed by when it last polled, and of each claim the worker, when it expires, its lease and when it was
 --   granted
 -- [CAT-WORKERS]
 --@include keys

@@ -1,13 +1,13 @@
--- The claim C of a workflow is a hash: t the last token, l when the claim lapses ('0' after its release), u the end of its budget, a its window,
+-- The claim C of a workflow is a hash: t the last token, l when the claim expires ('0' after its release), u the end of its budget, a its lease,
 -- n the nonce of the call that was granted, g when that was, o the worker. [CKP-CLAIM-LAPSE]
 -- p is what the last pass left: the time, 'f' and its failure or '-', and what it waits for, with NUL between them; b is the traceback.
 -- After a pass of format 1 it is the time and '?'. [DUR-PAUSE-SAID]
 -- z is the set Z of the queue where it paused last or, before it ever did, where it was started or first ran. [DUR-ARRIVE-QUEUE]
 -- e is set if the workflow had no records when the claim was granted. w is set if somebody wanted it meanwhile: then the field 'w:' plus the key of a
--- queue's set holds the time until which the wakeup in that queue was put off.
+-- queue's set holds the time until which the wakeup in that queue was postponed.
 
 -- Returns the token and these fields of the claim, or nil when a pass may not write any more: this is where a stale worker is found out. Only the
--- last token counts: with that a pass may write even when its claim has lapsed or was released. [CKP-RECORD-FENCED] [CKP-RECORD-LAPSED]
+-- last token counts: with that a pass may write even when its claim has expired or was released. [CKP-RECORD-FENCED] [CKP-RECORD-LAPSED]
 local function unless_fenced(c, token, ...)
   local claim = redis.call('HMGET', c, 't', ...)
   return claim[1] == token and claim or nil
@@ -19,8 +19,8 @@ local function while_held(c, token, ...)
   return claim and claim[2] ~= '0' and claim or nil
 end
 
--- Says until when the claim is held, or nil. A claim that would last longer than its window was made before the server's clock was set back: it
--- lasts for one window from now. [CKP-CLAIM-BACK]
+-- Says until when the claim is held, or nil. A claim that would last longer than its lease was made before the server's clock was set back: it
+-- lasts for one lease from now. [CKP-CLAIM-BACK]
 local function held_until(c, lapses, window)
   if not lapses or now >= tonumber(lapses) then
     return nil
@@ -99,7 +99,7 @@ local function release(c, workflow, token, left, trace)
   end
 end
 
--- Counts an accepted write as a sign of life, unless the last one is younger than a third of the window. [CKP-RECORD-LIVE] [CKP-RELEASE-FINAL]
+-- Counts an accepted write as a heartbeat, unless the last one is younger than a third of the lease. [CKP-RECORD-LIVE] [CKP-RELEASE-FINAL]
 local function count_as_sign_of_life(c, lapses, budget, window)
   window = tonumber(window)
   if lapses ~= '0' and tonumber(lapses) - now < window * 2 / 3 then
@@ -107,7 +107,7 @@ local function count_as_sign_of_life(c, lapses, budget, window)
   end
 end
 
--- Notes a sign of life, with the budget and the window that hold from now on.
+-- Records a heartbeat, with the budget and the lease that hold from now on.
 local function keep(c, workflow, claim, budget, window)
   local lapses = math.min(budget, now + tonumber(window))
   redis.call('HSET', c, 'l', int(lapses), 'u', int(budget), 'a', window)
@@ -116,7 +116,7 @@ local function keep(c, workflow, claim, budget, window)
   end
 end
 
--- Notes a sign of life. Returns false when the claim is lost, or its budget spent. [CKP-RENEW-LIVE] [CKP-RENEW-BUDGET] [CKP-HOLD-LOST]
+-- Records a heartbeat. Returns false when the claim is lost, or its budget spent. [CKP-RENEW-LIVE] [CKP-RENEW-BUDGET] [CKP-HOLD-LOST]
 local function renew(c, workflow, token, window)
   local claim = while_held(c, token, 'u', 'w')
   if not claim or now >= tonumber(claim[3]) then

@@ -1,5 +1,5 @@
 -- Removes every record, the tags and the stream, and raises the token, so that a pass that is still running cannot write. The new token is at least as high as
--- every number of the stream. It is kept for an hour; after that the clock is higher anyway. The answer is kept just as long, for a repeat of this
+-- every number of the stream. It is kept for an hour; after that the clock is higher anyway. The reply is kept just as long, for a repeat of this
 -- call. Returns how many records there were, and whether this call is a repeat. [STR-PUBLISH-RISING] [CKP-DISCARD-ALL] [CKP-DISCARD-FENCE]
 -- [CKP-DISCARD-UNKNOWN]
 local KEPT = 3600000

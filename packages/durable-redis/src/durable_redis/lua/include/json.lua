@@ -23,7 +23,7 @@ local function is_utf8(text)
 end
 
 local function is_json(text)
-  -- What most effects give. The rest would look at a long plain string for seconds.
+  -- What most steps return. The rest would look at a long plain string for seconds.
   if is_number(text) or string.find(text, '^"[^"\\%c\128-\255]*"$') then
     return true
   end

@@ -1,7 +1,7 @@
 -- KEYS come in this order; a script that needs only the first ones is given only those. Of the workflow: R where each record is in the list,
 -- L the list of records, C the claim, T its stream. Of its partition: I all workflows, U the unfinished, F those that have finished, by time, M
--- when the last pass of each began or ended. Of the queue: Z when to look at each workflow, D the state of each, X what was given out, N the bell, B those
--- that were given up, by time, Y those that are tried again, by the time of their next try, W when each worker was last heard of, and S, if there is one,
+-- when the last pass of each began or ended. Of the queue: Z when each workflow is due, D the state of each, X what was delivered, N the notification list,
+-- B those that failed permanently, by time, Y those that are retrying, by their next attempt, W the last heartbeat of each worker, and S, if there is one,
 -- the stream. Keys that few calls need are not passed: their names are made from these, so they are in the same slot.
 local R, L, C, T, I, U, F, M, Z, D, X, N, B, Y, W, S = unpack(KEYS)
 

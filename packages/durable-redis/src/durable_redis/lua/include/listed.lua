@@ -1,5 +1,5 @@
 -- Gives what there is to see of one workflow: its id, how many records, whether it has finished, the times of the first and the last record; when its
--- claim lapses, its worker, and what the last pass left; its state and its time in the queue; the time of its next try, and when it last moved.
+-- claim expires, its worker, and what the last pass left; its state and its time in the queue; the time of its next attempt, and when it last moved.
 -- Missing values are nil. Last comes the name of its queue, or '' when that is the caller's. [CAT-LIST] [CAT-QUEUE]
 local function listed(workflow, r, l, c)
   local records, claim = redis.call('HMGET', r, OUTCOME, FIRST, LAST), redis.call('HMGET', c, 'l', 'o', 'p', 'z')

@@ -1,4 +1,4 @@
--- Notes that the messages up to a number go with the life that ends. Senders' ids are kept for at least a day: once a day, it removes the ids of
+-- Notes that the messages up to a number go with the iteration that ends. Senders' ids are kept for at least a day: once a day, it removes the ids of
 -- messages that were already gone at the previous check. [DUR-RESTART-ONCE]
 local function note_messages_gone(read)
   local DAY, CHECKED = 86400000000, '\0d'

@@ -1,6 +1,6 @@
 -- A record in the list L is: key NUL mark time SPACE took SPACE token SPACE worker NUL encoding. Took, token and worker are empty where no pass wrote it.
 -- The mark says what the encoding is: a space for text, 'b' for bytes, 't' for torn, and then it is a reason. [CKP-HISTORY-MAKER]
--- R is a hash that gives the place of each key in the list. A key cannot begin with NUL, so these fields are not keys: the number of the last
+-- R is a hash that gives the position of each key in the list. A key cannot begin with NUL, so these fields are not keys: the number of the last
 -- message, up to which number messages went with a restart, the time of the first record, the time of the last one, the size of all encodings, and
 -- the number of each message by its sender's id, and how far ahead of others each of its wakeups goes.
 local MESSAGES, GONE, FIRST, LAST, SIZE, SENT, AHEAD = '\0n', '\0g', '\0f', '\0l', '\0z', '\0s', '\0a'

@@ -1,9 +1,9 @@
 -- Z: when to look at each workflow: since when it is due, until when it sleeps, or when the lease of its delivery ends.
 -- D: the state of each, as receipt|attempt|lapses|newer|since|reason. The receipt is '' while nobody has it, and '!' while it has failed; `newer` is 1
--- when it was made due while somebody had it; `since` is when it became due, or when it was given up. Without a state nobody has it, at attempt one.
+-- when it was made due while somebody had it; `since` is when it became due, or when it failed permanently. Without a state nobody has it, at attempt one.
 -- While somebody has it, the place of `reason` holds its priority, if it has one: how far ahead of others each of its wakeups goes.
 -- X: the workflow of each receipt, the server's clock at the last look, whether the queue is paused, and whether P may have members.
--- N, the bell: a list that idle workers wait on, with one token at most.
+-- N: the notification list that idle workers wait on, with one token at most.
 -- P: the workflows with a priority whose time in Z is not moved ahead yet, because it has not come; by that time or an earlier one.
 local LOOKED, PAUSED, HAS_PRIORITIES = '\0t', '\0p', '\0a'
 local looked, is_paused, has_priorities
@@ -129,7 +129,7 @@ local function make_due(workflow, revive, ahead, priority, delay)
   end
 end
 
--- Returns what was already taken under this receipt, or nil, so that a repeated call gets the same answer. [SCH-NEXT-REPEAT]
+-- Returns what was already taken under this receipt, or nil, so that a repeated call gets the same reply. [SCH-NEXT-REPEAT]
 local function taken(receipt)
   local found = redis.call('HMGET', X, receipt, LOOKED, PAUSED, HAS_PRIORITIES)
   local workflow = found[1]
@@ -240,7 +240,7 @@ local function forget(workflow, receipt, may_have_priority)
   hide(workflow)
 end
 
--- Answers, and sets the next wakeup; `failed` says that it is another try. [SCH-WAKE-ANSWERS] [SCH-WAKE-NEWER] [SCH-WAKE-STALE] [SCH-WAKE-CANCELLED]
+-- Acknowledges, and sets the next wakeup; `failed` marks a retry. [SCH-WAKE-ANSWERS] [SCH-WAKE-NEWER] [SCH-WAKE-STALE] [SCH-WAKE-CANCELLED]
 local function wake_at(workflow, receipt, when, attempt, lapses, failed)
   local current, _, _, newer, _, priority = state_of(workflow)
   if current ~= receipt then
@@ -261,7 +261,7 @@ local function wake_at(workflow, receipt, when, attempt, lapses, failed)
   end
 end
 
--- Answers. [SCH-DONE-ANSWERS] [SCH-DONE-NEWER] [SCH-DONE-STALE] [SCH-DONE-CANCELLED]
+-- Acknowledges. [SCH-DONE-ANSWERS] [SCH-DONE-NEWER] [SCH-DONE-STALE] [SCH-DONE-CANCELLED]
 local function done(workflow, receipt)
   local current, _, _, newer, _, priority = state_of(workflow)
   if current == receipt and newer == '1' then
@@ -271,7 +271,7 @@ local function done(workflow, receipt)
   end
 end
 
--- Answers, and gives the workflow up. [SCH-BURY-KEEPS] [SCH-BURY-CANCELLED] [SCH-BURY-STALE]
+-- Acknowledges, and marks the workflow as failed permanently. [SCH-BURY-KEEPS] [SCH-BURY-CANCELLED] [SCH-BURY-STALE]
 local function give_up(workflow, receipt, reason)
   local current, attempt, lapses, newer, _, priority = state_of(workflow)
   if current == receipt then
@@ -282,7 +282,7 @@ local function give_up(workflow, receipt, reason)
   end
 end
 
--- Forgets the wakeup, whatever it is doing. [SCH-CANCEL-ALL]
+-- Deletes the wakeup, in any state. [SCH-CANCEL-ALL]
 local function cancel(workflow)
   local receipt = state_of(workflow)
   forget(workflow, receipt, true)
@@ -292,7 +292,7 @@ local function cancel(workflow)
   end
 end
 
--- Forgets the name of a workflow of which nothing else is left: its records may be in another store.
+-- Deletes the name of a workflow of which nothing else is left: its records may be in another store.
 local function forget_name(workflow)
   if redis.call('EXISTS', L, C) == 0 and not redis.call('ZSCORE', Z, workflow) then
     redis.call('ZREM', I, workflow)
