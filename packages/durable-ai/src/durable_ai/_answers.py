@@ -1,4 +1,4 @@
-"""Asks a model again when its recorded answer has made the workflow fail."""
+"""Calls a model again when its recorded response has made the workflow fail."""
 
 from __future__ import annotations
 
@@ -11,34 +11,35 @@ from durable_core.run import Run
 
 
 class CutOff(ConnectionError):
-    """A Chat Completions stream ended without saying that the answer is complete."""
+    """A Chat Completions stream ended without a finish reason."""
 
     def __init__(self) -> None:
         super().__init__(
-            "the model's stream ended without a finish reason, so its answer may be cut off, and "
-            "is not recorded. For a provider that never sends one, write "
+            "the model's stream ended without a finish reason, so its response may be truncated, "
+            "and is not recorded. For a provider that never sends one, pass "
             "Durability(requires_finish_reason=False)"
         )
 
 
 class Answers:
-    """The answers of the model in one run of an agent.
+    """The model's responses in one run of an agent.
 
-    A malformed answer is recorded like any other, because the body may catch the error and go on.
-    If it makes the pass fail, it is rejected, and the next pass asks under another key: `…/model`,
-    then `…/model, attempt 2`.
+    A malformed response is recorded like any other, because the workflow may catch the error and
+    continue. If it makes the pass fail, it is rejected, and the next pass calls the model under
+    another key: `…/model`, then `…/model, attempt 2`.
     """
 
     def __init__(self, run: Run[Never]) -> None:
         self._run = run
         self._attempt = 1
-        self._last: str | None = None  # the key of the last answer
-        self._calls: set[str] = set()  # those of its calls that may have done something
+        self._last: str | None = None  # the key of the last response
+        self._calls: set[str] = set()  # those of its calls that may have had side effects
 
     @property
     def suffix(self) -> str:
-        """Ends the keys of what follows from the last answer: the new answer may reuse the ids of
-        the rejected one's calls.
+        """The suffix of the keys that follow from the last response.
+
+        A new response may reuse the call ids of a rejected one.
         """
         return "" if self._attempt == 1 else f", attempt {self._attempt}"
 
@@ -53,19 +54,19 @@ class Answers:
         return key
 
     def received(self, key: str) -> None:
-        """Notes that the framework has the answer that is recorded under this key."""
+        """Notes that the framework has the response that is recorded under this key."""
         self._last = key
         self._calls.clear()
 
     def acts_on(self, call: str) -> None:
-        """Notes that a call of the last answer begins.
+        """Notes that a call of the last response begins.
 
-        Then the answer stays: after another, the tool would act twice.
+        The response is then never rejected: after a new one, the tool would run twice.
         """
         self._calls.add(call)
 
     def refused(self, call: str) -> None:
-        """Notes that a call has done nothing, because the tool refused its arguments."""
+        """Notes that a call had no side effect, because the tool refused its arguments."""
         self._calls.discard(call)
 
     @contextmanager
@@ -80,7 +81,7 @@ class Answers:
 
     @contextmanager
     def rejected_on(self, *malformed: type[Exception]) -> Generator[None]:
-        """Rejects the last answer if the block raises one of these errors."""
+        """Rejects the last response if the block raises one of these errors."""
         try:
             yield
         except malformed:
@@ -90,4 +91,4 @@ class Answers:
 
 
 async def _is_recorded() -> Never:
-    raise DurableError("the record of a rejected answer is missing")
+    raise DurableError("the record of a rejected response is missing")

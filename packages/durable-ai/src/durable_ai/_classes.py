@@ -30,15 +30,16 @@ class UnknownClass(DurableError):
 
     def __init__(self, name: str) -> None:
         super().__init__(
-            f"a record holds an instance of {name}, and no such class of data is loaded: define "
-            "it at the top of a module that the worker imports, and keep its name while "
-            "workflows are under way"
+            f"a record holds an instance of {name}, and no such data class is loaded: define it "
+            "at the top of a module that the worker imports, and keep its name while workflows "
+            "are in flight"
         )
 
 
 def is_data(kind: type[Any]) -> bool:
-    """Says whether instances are their attributes and nothing more: dataclasses, models and the
-    application's plain classes.
+    """Returns whether instances consist only of their attributes.
+
+    That holds for dataclasses, models and the application's plain classes.
     """
     if (
         dataclasses.is_dataclass(kind)
@@ -51,8 +52,9 @@ def is_data(kind: type[Any]) -> bool:
 
 
 def is_plain_class(kind: type[Any]) -> bool:
-    """Says whether it is an ordinary class outside the standard library, and no connection, file or
-    function.
+    """Returns whether it is a class outside the standard library, and an ordinary one.
+
+    Connections, files and functions are not.
     """
     if package_of(kind) in sys.stdlib_module_names or package_of(kind) == "durable_core":
         return False
@@ -83,7 +85,7 @@ def name_of(kind: type[Any]) -> str:
 
 
 def find_class(name: str) -> type[Any]:
-    """Returns the loaded class of this name, if it is an enum, a named tuple or a class of data.
+    """Returns the loaded class of this name, if it is an enum, a named tuple or a data class.
 
     Raises: `UnknownClass`.
     """

@@ -31,7 +31,7 @@ from durable_core.run import Run
 
 T = TypeVar("T")
 
-# turns of the event loop in which the other calls of a model's answer reach their steps
+# turns of the event loop in which the other calls of a model's response reach their steps
 _TURNS_TO_BEGIN = 3
 _SECONDS_TO_BEGIN = 1.0  # how long those steps get to be replayed, or to begin
 _MAX_HELD = 1_024
@@ -62,9 +62,9 @@ async def watched_step(
     Args:
         run: The run of the workflow.
         key: The name of the step.
-        effect: What the step does.
+        effect: The step function.
         watches: The objects, each under a name that is recorded.
-        write: Makes the record from the effect's result and the changes.
+        write: Makes the record from the step's result and the changes.
         read: Finds the changes in a record.
         options: Those of `Run.step`.
     """
@@ -116,7 +116,7 @@ class Watch:
 
     @contextmanager
     def reached(self, key: str) -> Generator[None]:
-        """Notes that the body is in a step."""
+        """Notes that the workflow has reached a step."""
         self._undecided.add(key)
         self._all_decided.clear()
         try:
@@ -143,7 +143,7 @@ class Watch:
 
     @contextmanager
     def running(self, key: str) -> Generator[None]:
-        """Watches the object while the effect of a step runs."""
+        """Watches the object while a step function runs."""
         self._has_overlapped = bool(self._running)
         if not self._running:
             self._first = key
@@ -185,7 +185,7 @@ class Watch:
 
     def _warn(self, key: str, reason: str) -> None:
         said = (
-            "%s: what step %r changes in its context or state is not recorded, and is gone after "
+            "%s: what step %r changes in its context or state is not recorded, and is lost after "
             "a wait or a crash: %s"
         )
         log.warning(said, self._run.workflow, key, reason)
@@ -259,9 +259,9 @@ def watch_of(run: Run[Never], context: object) -> Watch | None:
 class _Changed:
     """The objects that passes have changed in this process.
 
-    One that a second pass meets was not made by the body: it is the application's, such as a cache.
-    It has the changes already, and perhaps later ones of other workflows, which a replay must not
-    undo.
+    One that a second pass meets was not made by the workflow function: it is the application's,
+    such as a cache. It has the changes already, and perhaps later ones of other workflows, which a
+    replay must not undo.
     """
 
     def __init__(self) -> None:

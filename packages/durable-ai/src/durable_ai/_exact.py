@@ -1,4 +1,4 @@
-"""The exact form of a value: JSON from which the value comes back type for type, without any
+"""The exact form of a value: JSON from which the value is restored with the same types, without any
 annotation.
 
 A value that JSON has stands for itself. Any other is a list that begins with a tag, such as
@@ -134,7 +134,7 @@ class Forms:
     def _member_of(self, name: str, value: Any) -> Enum:
         kind = self._find_class(name)
         if not issubclass(kind, Enum):
-            raise TypeError(f"a record holds a member of {name}, which is no enum")
+            raise TypeError(f"a record holds a member of {name}, which is not an enum")
         return kind(self.value_of(value))
 
 
@@ -176,7 +176,7 @@ def is_scalar(value: object) -> bool:
 
 
 def is_plain(value: Any, depth: int = 20) -> bool:
-    """Says whether the value comes back from JSON just as it is, type for type."""
+    """Returns whether the value survives a JSON round trip with the same types."""
     kind: object = type(value)  # pyright: ignore[reportUnknownVariableType]
     if kind is list:
         return depth > 0 and all(is_plain(part, depth - 1) for part in value)

@@ -1,8 +1,8 @@
-"""How the steps of an agent are called.
+"""How the steps of an agent are named.
 
 A name must be the same on every pass, whatever ended first. So it says what a step does, in which
 run of which agent, at which turn; the calls of a tool have the id that the model gave them, which
-is recorded with its answer.
+is recorded with its response.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ Task: TypeAlias = "asyncio.Task[object]"
 
 
 class StepOptions(TypedDict, total=False):
-    """What `run.step` is told about the steps of a tool."""
+    """The `run.step` options for the steps of a tool."""
 
     within: timedelta
     timeout: timedelta
@@ -43,19 +43,18 @@ class Names:
         self._given: dict[str, ref[Task]] = {}
 
     def of_run(self, agent: str, asked: bytes, to_name_it: str) -> str:
-        """Returns a name for a run of an agent that depends on what it is asked, and not on when it
-        begins.
+        """Returns a name for an agent's run that depends on its input, not on when it starts.
 
-        The same question again gets a number. Only one branch of the body can count them: two would
+        A repeated input gets a number. Only one branch of the workflow can count them: two would
         race.
         """
         name = f"{agent}-{hashlib.sha256(asked).hexdigest()[:8]}"
-        task = cast(Task, asyncio.current_task())  # a body runs in one
+        task = cast(Task, asyncio.current_task())  # a workflow function runs in one
         first, count = self._runs.get(name, (ref(task), 0))
         if first() is not task:
             raise Misconfigured(
-                f"two branches of a workflow ask agent {agent!r} the same, and nobody could say "
-                f"on the next pass which is which: give each run a name of its own, {to_name_it}"
+                f"two branches of a workflow run agent {agent!r} with the same input, so a replay "
+                f"cannot tell them apart: give each run a name of its own, {to_name_it}"
             )
         self._runs[name] = first, count + 1
         return name if count == 0 else f"{name}.{count + 1}"
@@ -63,7 +62,7 @@ class Names:
     def of_branch(self, name: str) -> str:
         """Returns a name that the application gave to a run.
 
-        Two branches that had it would take each other's answers.
+        Two branches that had it would take each other's responses.
         """
         task = cast(Task, asyncio.current_task())
         if self._given.setdefault(name, ref(task))() is not task:
@@ -75,12 +74,10 @@ class Names:
 
     @contextmanager
     def step(self, name: str) -> Generator[str]:
-        """Gives the key of a step.
+        """Yields the key of a step.
 
-        What is done again after it was done gets a number; what failed keeps its key.
-
-        So the answer of a second model that stood in for the first is what the first one gives on
-        the next pass.
+        A repeat of a completed step gets a number; a failed step keeps its key. So a fallback
+        model's response is replayed as the first model's on the next pass.
         """
         count = self._done[name]
         yield name if count == 0 else f"{name}.{count + 1}"
@@ -94,9 +91,9 @@ _tool: ContextVar[tuple[object, str]] = ContextVar("durable_tool", default=(None
 
 
 def calls_tool(call: object, key: str) -> None:
-    """Notes which call of a tool an effect is, and its idempotency key.
+    """Notes which tool call a step function runs, and its idempotency key.
 
-    The effect is a task, and what it notes ends with it.
+    The step function is a task, so the note ends with it.
     """
     _tool.set((call, key))
 
@@ -109,11 +106,11 @@ def key_of_call(call: object) -> str:
     if running.get() is None:
         return token_hex(32)  # outside a workflow nothing runs again
     missing = Misconfigured(
-        "this tool has no idempotency key, because it is no step of its own: it runs in the body "
-        "of the workflow, or an agent calls it that runs inside another step. Make a key with "
-        "`run.idempotency_key(...)` in the body, and hand it to the tool"
+        "this tool has no idempotency key, because it is no step of its own: it runs in the "
+        "workflow function, or its agent runs inside another step. Create a key with "
+        "`run.idempotency_key(...)` in the workflow function, and pass it to the tool"
     )
-    log.warning("%s", missing)  # a framework may tell the model alone
+    log.warning("%s", missing)  # a framework may report the error only to the model
     raise missing
 
 

@@ -1,4 +1,4 @@
-"""Tells the worker what an error of a model's provider means: whether to retry, and when.
+"""Classifies the errors of model providers for the worker: whether to retry, and when.
 
 The exception keeps its type, so that fallbacks, retry policies and `except` clauses work as they do
 outside a workflow.
@@ -22,7 +22,7 @@ _WORTH_A_RETRY = frozenset(
 )
 
 # The packages whose errors come from a provider wherever they are raised. Others, such as httpx,
-# also reach the application's own services, where a 404 may well pass.
+# also reach the application's own services, where a 404 may be transient.
 _PROVIDERS = (
     *(
         "openai",
@@ -42,8 +42,9 @@ _CALLS_A_MODEL = "langchain_core.language_models"
 
 @contextmanager
 def classified(*, from_model: bool = False) -> Generator[None]:
-    """Marks a provider's error on its way out: 4xx is final except 408, 409 and 429, and
-    `Retry-After` delays the retry.
+    """Marks a provider's error as retryable or not, as it propagates.
+
+    A 4xx status is not retried, except 408, 409 and 429. `Retry-After` delays the retry.
 
     Args:
         from_model: Whether the block only calls a model, so that every HTTP error in it is the

@@ -1,4 +1,4 @@
-"""What an agent asks people: each question is recorded, and the workflow waits for its answer."""
+"""Human in the loop: each question of an agent is recorded, and the workflow awaits its answer."""
 
 from __future__ import annotations
 
@@ -22,16 +22,16 @@ ANSWER = "/answer"  # behind the name of a graph's step, its answer
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """What a workflow waits to be told: answer it with
-    `await answer(store, workflow, question.key, True)`.
+    """A pending approval, external tool result or interrupt of an agent.
 
-    `kind` says what is asked, and so what an answer is:
+    Answer it with `await answer(store, workflow, question.key, True)`. `kind` determines the
+    answer:
 
-    - "approval": whether a tool may be called, with these `arguments`. `True` allows it; `False`
-      refuses it, and so does a text, which the model is told.
-    - "result": what a tool gave that is run elsewhere.
-    - "interrupt": whatever a graph of LangGraph asks. `tool` is its step, and `arguments` what it
-      gave to `interrupt`.
+    - "approval": whether a tool may be called with these `arguments`. `True` approves it. `False`
+      denies it, and so does a string, which the model receives as the reason.
+    - "result": the result of a tool that runs elsewhere.
+    - "interrupt": whatever a LangGraph graph asks. `tool` is its step, and `arguments` is what it
+      passed to `interrupt`.
     """
 
     key: str
@@ -50,7 +50,7 @@ async def ask(
     tells: bool,
     waits: bool | timedelta,
 ) -> object:
-    """Returns what somebody answers, or that nobody did, where there is a time limit.
+    """Returns the answer, or that the wait timed out.
 
     The workflow is suspended meanwhile.
     """
@@ -78,7 +78,7 @@ async def ask(
 
 
 async def together(answers: Iterable[Coroutine[Any, Any, object]]) -> list[object]:
-    """Returns the answers to several questions that are asked at once."""
+    """Returns the answers to several questions that are asked concurrently."""
     try:
         async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(answer) for answer in answers]
@@ -90,10 +90,9 @@ async def together(answers: Iterable[Coroutine[Any, Any, object]]) -> list[objec
 async def questions(
     store: Store, workflow: str, *, wait: timedelta = timedelta(0)
 ) -> list[Question]:
-    """Returns what the agents and graphs of a workflow ask people, once all else that it does has
-    ended.
+    """Returns the pending questions of a workflow's agents and graphs, once it has suspended.
 
-    With `wait` it waits so long for a question. There is none once the workflow has ended.
+    `wait` is how long to wait for a question. A workflow that has ended has none.
     """
     until = time.monotonic() + wait.total_seconds()
     while True:
@@ -113,7 +112,7 @@ async def questions(
 
 
 def _question(key: str, records: Mapping[str, Any]) -> Question | None:
-    """Returns what is asked under a key, or `None` for a wait of the body itself."""
+    """Returns what is asked under a key, or `None` for a wait of the workflow function itself."""
     if (asked := records.get(key + _ASKED)) is not None:
         return Question(key, **asked)
     step = key.removesuffix(ANSWER)

@@ -120,7 +120,7 @@ def _parts_of(value: Any, shape: Shape) -> dict[Any, object]:
         return {}
     attributes = attributes_of(value)
     kind: type = value.__class__
-    # it may be a library's, whose private state is its own business
+    # it may be a library's, whose private state must not be recorded
     if is_installed(kind) and not is_data(kind):
         return {name: part for name, part in attributes.items() if not name.startswith("_")}
     return attributes

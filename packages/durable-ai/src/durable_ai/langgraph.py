@@ -1,6 +1,4 @@
-"""LangGraph: `run_graph` runs a graph in the body of a workflow, and makes each of its nodes a
-step.
-"""
+"""LangGraph: `run_graph` runs a graph in a workflow function, with each node as a step."""
 
 # What LangGraph exports is typed in part.
 # pyright: reportMissingTypeStubs=false, reportTypedDictNotRequiredAccess=false, reportUnknownMemberType=false
@@ -67,21 +65,21 @@ async def run_graph(
     context: object = None,
     answers: Parser[object] = object,
 ) -> Any:
-    """Runs a graph in the body of a workflow, and returns what `graph.ainvoke` returns.
+    """Runs a graph in a workflow function, and returns what `graph.ainvoke` returns.
 
-    Each node is a step: what it wrote, and where the graph goes on from it, is recorded under
+    Each node is a step: what it wrote, and where the graph continues, is recorded under
     `name`, the number of LangGraph's own step, and the name of the node, as in `refund/2/look_up`.
-    Of an `@entrypoint` each `@task` is a step. Without a `name` the graph's own is taken; two runs
-    of one graph in a workflow need two. `metadata={"durable": {…}}` of a node are options of
-    `run.step`.
+    Of an `@entrypoint` each `@task` is a step. Without a `name` the graph's own is used; two runs
+    of one graph in a workflow need different names. `metadata={"durable": {…}}` of a node are
+    options of `run.step`.
 
-    `interrupt` suspends the workflow until somebody answers, see `questions`. With `answers=bool`
-    only yes and no are taken, and anything else is refused where it is given. What a node gives to
-    LangGraph's stream writer is told.
+    `interrupt` suspends the workflow until it is answered: see `questions`. With `answers=bool`
+    only yes and no are accepted, and the sender of anything else gets an error. What a node passes
+    to LangGraph's stream writer is published.
     """
     if (run := current_run()) is None:
         raise Misconfigured(
-            "`run_graph` is for the body of a workflow: elsewhere call `graph.ainvoke`"
+            "`run_graph` is for a workflow function: elsewhere call `graph.ainvoke`"
         )
     steps = _Steps(run, answers)
     durable = steps.of(
@@ -113,8 +111,8 @@ class _Steps:
         """Returns a copy of the graph whose nodes are steps."""
         if isinstance(graph.checkpointer, BaseCheckpointSaver):
             raise Misconfigured(
-                f"{name!r} has a checkpointer: compile it without one, the workflow's records "
-                "take its place"
+                f"{name!r} has a checkpointer: compile it without one, because the workflow's "
+                "records replace it"
             )
         if graph.interrupt_before_nodes or graph.interrupt_after_nodes:
             raise Misconfigured(
@@ -146,12 +144,11 @@ class _Steps:
         given: object = None,
         **options: Any,
     ) -> list[Any]:
-        """Returns what the work gave, or raises the question that it asked or the command that it
-        gave to the graph above.
+        """Runs `work` as a step, and returns its result.
 
-        What was done and is done again, because it was answered, gets a number; what failed keeps
-        its key. What the work changes inside the context, or inside the values that it is `given`,
-        is recorded with its result.
+        It raises the step's interrupt, or its command to the parent graph. A step that runs again
+        after an answer gets a number; a failed step keeps its key. What the work changes inside the
+        context, or inside the values that it is `given`, is recorded with its result.
         """
         count = self._done[key]
         numbered = key if count == 0 else f"{key}.{count + 1}"
@@ -166,7 +163,7 @@ class _Steps:
                 questions = asked.args[0]
                 if [one.id for one in questions] != [_question(None, config).args[0][0].id]:
                     raise Misconfigured(
-                        f"{numbered!r} calls a graph that asks something: add that graph as a "
+                        f"{numbered!r} calls a graph that calls `interrupt`: add that graph as a "
                         "node, or its answers would be lost"
                     ) from asked
                 question = questions[0].value
@@ -196,7 +193,7 @@ class _Steps:
     def _with_message_ids(self, command: Command[Any]) -> Command[Any]:
         """Gives the messages of a hand-off their ids.
 
-        The graph above would give them other ones on each pass.
+        The parent graph would give them other ones on each pass.
         """
         writes = list(command._update_as_tuples())  # pyright: ignore[reportPrivateUsage]
         ensure_message_ids(self._channels, writes)
@@ -205,7 +202,7 @@ class _Steps:
         )
 
     async def answers(self, questions: Sequence[Interrupt]) -> dict[str, object]:
-        """Waits until somebody has answered all questions."""
+        """Waits until all questions are answered."""
         given = await together(
             self._run.awaiting(self.asked[one.id], self._answers) for one in questions
         )
@@ -291,7 +288,7 @@ class _Function(_Node):
             )
         except GraphInterrupt as asked:
             if any(one.id in self._steps.asked for one in asked.args[0]):
-                raise  # a task asked
+                raise  # a task called `interrupt`
             await self._steps.record(f"{self._name}/question", partial(_raise, asked), config)
 
     def _step(self, function: Callable[..., Any], key: str) -> Callable[..., Any]:
@@ -346,9 +343,7 @@ def _changes_in(record: object) -> AllChanges:
 
 
 async def _from_branch(given: asyncio.Future[Any]) -> Any:
-    """Waits for a future in a way that the run knows as waiting for another branch: it has to tell
-    that from the network.
-    """
+    """Awaits a future so that the run sees a wait for another branch, and not for I/O."""
     done = asyncio.Event()
     given.add_done_callback(lambda _: done.set())
     try:

@@ -1,6 +1,4 @@
-"""LangGraph: `DurableSaver` keeps the threads of a graph in a store, also where no workflow runs
-it.
-"""
+"""LangGraph: `DurableSaver` keeps the threads of a graph in a store, with or without a workflow."""
 
 # LangGraph's configs have these keys, whatever the type says.
 # pyright: reportTypedDictNotRequiredAccess=false
@@ -36,36 +34,38 @@ E = TypeVar("E")
 
 # in a config: a checkpoint, and how many others had it as their parent when it was read
 _SEEN = "__durable_seen"
-# writes by who calls the graph: each time all that there are
+# the caller's writes, which are complete each time
 _NO_TASK = "00000000-0000-0000-0000-000000000000"
 
 
 class Overtaken(DurableError):
-    """Another run has gone on from the same checkpoint, and was first.
+    """Another run continued from the same checkpoint first.
 
     Nothing of this run's next checkpoint was saved.
     """
 
 
 class DurableSaver(BaseCheckpointSaver[str], Generic[E]):
-    """A checkpointer of LangGraph over a store:
-    `builder.compile(checkpointer=DurableSaver(store))`.
+    """A LangGraph checkpointer that saves threads in a store.
 
-    It is for `ainvoke` and `astream`. Nobody starts a run again that a crash has ended: for that
-    call `run_graph` in a workflow, which needs no checkpointer.
+    It supports `ainvoke` and `astream`. A crashed run does not resume automatically: for that, call
+    `run_graph` in a workflow, which needs no checkpointer.
 
-    Of two runs that go on from one checkpoint the first to save the next one has the thread, and
-    the other ends with `Overtaken`: so a run that everybody took for dead cannot undo what came
-    after it. Who names an old checkpoint in the config may leave it in another direction, as
-    always.
+    If two runs continue from one checkpoint, the first to save wins, and the other raises
+    `Overtaken`. So a stalled run cannot overwrite later checkpoints. A config that names an old
+    checkpoint forks the thread from there, as usual.
 
-    A thread is the workflow `langgraph/` and its id. It is read as a whole when a run begins.
+    A thread is stored as the workflow `langgraph/` followed by its id, and is read whole when a run
+    starts.
 
     Args:
         store: Where the threads are kept.
-        serde: A serializer of LangGraph, such as `EncryptedSerializer`. It gets all values and
+        serde: A LangGraph serializer, such as `EncryptedSerializer`. It gets all values and
             metadata; the names of threads, channels and tasks are stored as they are. The default
             reads only instances of loaded classes that hold data.
+
+    Example:
+        graph = builder.compile(checkpointer=DurableSaver(store))
     """
 
     def __init__(self, store: Durable[E], *, serde: SerializerProtocol | None = None) -> None:
@@ -78,7 +78,7 @@ class DurableSaver(BaseCheckpointSaver[str], Generic[E]):
         return _versions.get_next_version(current, channel)
 
     def get_tuple(self, config: RunnableConfig) -> NoReturn:
-        """Refuses what is not asynchronous."""
+        """Raises an error: only the asynchronous methods are supported."""
         raise Misconfigured(
             "DurableSaver is asynchronous: call `ainvoke` or `astream` of the graph"
         )
@@ -114,7 +114,7 @@ class DurableSaver(BaseCheckpointSaver[str], Generic[E]):
         key = f"after {place['checkpoint_ns']} {turn}"
         if not (await self._store.supply(_workflow(config), key, record)).first:
             raise Overtaken(
-                f"thread {place['thread_id']!r} has gone on in another run: begin again from its "
+                f"thread {place['thread_id']!r} was advanced by another run: resume from its "
                 "latest checkpoint"
             )
         return _config(config, checkpoint["id"])
@@ -149,10 +149,10 @@ class DurableSaver(BaseCheckpointSaver[str], Generic[E]):
         before: RunnableConfig | None = None,
         limit: int | None = None,
     ) -> AsyncIterator[CheckpointTuple]:
-        """Gives the checkpoints of a thread, the newest first."""
+        """Yields the checkpoints of a thread, the newest first."""
         if config is None:
             raise Misconfigured(
-                "DurableSaver lists one thread at a time: give a config with its `thread_id`"
+                "DurableSaver lists one thread at a time: pass a config with its `thread_id`"
             )
         thread = await self._thread(config)
         for one in thread.saver.list(config, filter=filter, before=before, limit=limit):
@@ -167,7 +167,7 @@ class DurableSaver(BaseCheckpointSaver[str], Generic[E]):
         )
 
     async def adelete_thread(self, thread_id: str) -> None:
-        """Forgets a thread. A run that is under way cannot bring it back."""
+        """Deletes a thread. A run in flight cannot recreate it."""
         await self._store.discard(_workflow({"configurable": {"thread_id": thread_id}}))
 
     def _packed(self, value: object) -> list[object]:
@@ -187,9 +187,7 @@ class DurableSaver(BaseCheckpointSaver[str], Generic[E]):
 
 
 class _Thread:
-    """A thread that was loaded, as LangGraph's own saver in memory has it: that one knows how to
-    find and to list.
-    """
+    """A loaded thread, held in LangGraph's in-memory saver, which implements lookup and listing."""
 
     def __init__(self, serde: SerializerProtocol) -> None:
         self.saver, self._serde = InMemorySaver(serde=_Lazy(serde)), serde
@@ -216,7 +214,7 @@ class _Thread:
             return
         parent, checkpoint = record["parent"], unpacked(record["checkpoint"], self._serde)
         if parent is not None and parent not in self.saver.storage[place["thread_id"]][space]:
-            return  # by a run that went on after the thread was deleted
+            return  # by a run that continued after the thread was deleted
         checkpoint["channel_values"] = {
             channel: _typed(parts) for channel, parts in record["values"].items()
         }
@@ -231,8 +229,9 @@ class _Thread:
         self._latest[space] = checkpoint["id"]
 
     def tuple(self, config: RunnableConfig) -> CheckpointTuple | None:
-        """Returns the checkpoint that the config names, or the last one, whatever the clocks said
-        that gave them their ids.
+        """Returns the checkpoint that the config names, or else the one that was saved last.
+
+        Their ids depend on clocks, and do not decide the order.
         """
         place = config["configurable"]
         checkpoint = place.get("checkpoint_id") or self._latest.get(place.get("checkpoint_ns", ""))
@@ -240,8 +239,9 @@ class _Thread:
         return None if found is None else self.seen(found)
 
     def seen(self, found: CheckpointTuple) -> CheckpointTuple:
-        """Notes in the config how many have gone on from here: who does so now is the next one, and
-        not in their way.
+        """Notes in the config how many runs have continued from this checkpoint.
+
+        A run that continues now is the next one, and does not conflict with them.
         """
         place = found.config["configurable"]
         count = self._children[place["checkpoint_ns"], place["checkpoint_id"]]
@@ -260,7 +260,7 @@ class _Typed(NamedTuple):
 
 
 class _Lazy:
-    """Reads a value when it is asked for: of a long thread few are."""
+    """Decodes a value on demand, because few values of a long thread are needed."""
 
     def __init__(self, serde: SerializerProtocol) -> None:
         self._serde = serde

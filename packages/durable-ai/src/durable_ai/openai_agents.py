@@ -1,6 +1,4 @@
-"""OpenAI Agents SDK: `Runner.run` runs agents that survive a crash when the body of a workflow
-calls it.
-"""
+"""OpenAI Agents SDK: in a workflow function, `Runner.run` runs agents that survive a crash."""
 
 from __future__ import annotations
 
@@ -52,15 +50,13 @@ NON_RETRYABLE_ERRORS = (
 )
 """The SDK's own errors, for `Worker(..., give_up_on=NON_RETRYABLE_ERRORS)`.
 
-With it a malformed answer is asked for again only by `revive`. A request that the provider refuses
-is final without it.
+With it a malformed response is retried only by `revive`. A request that the provider refuses
+is never retried, even without it.
 """
 
 
 class _Runner(AgentRunner):
-    """Runs agents in the body of a workflow so that they survive a crash, and elsewhere as the SDK
-    does.
-    """
+    """Runs agents durably in a workflow function, and elsewhere as the SDK does."""
 
     def __init__(self, sdk: AgentRunner) -> None:
         self._sdk = sdk
@@ -115,19 +111,20 @@ async def _stream_events(begun: AgentRun, result: RunResultStreaming) -> AsyncIt
     restore_agents(result)
 
 
-# What a run that goes on after an approval is told again. The rest is in its state.
+# The arguments that are passed again when a run resumes after an approval. The rest is in its
+# state.
 _OF_EACH_PART = {"context", "hooks", "run_config", "error_handlers", "session"}
 
 
 def idempotency_key(context: ToolContext[Any]) -> str:
-    """Returns 64 characters for the call of a tool: the same when it runs again after a crash, and
-    others for each other call.
+    """Returns the idempotency key of a tool call: 64 characters that are stable across retries.
 
-    Give it to a service that takes such a key, and the service does once what it is asked twice.
-    What the model calls again is another call: make the tool with `failure_error_function=None`, or
-    the model is told of an error, and not the worker.
+    Pass it to a service that deduplicates requests by such a key. If the model calls the tool
+    again, that is another call with another key. So create the tool with
+    `failure_error_function=None`: otherwise an error goes to the model, and the worker does not
+    retry the call.
 
-    Raises: `Misconfigured` where the tool is no step of its own.
+    Raises: `Misconfigured` if the tool does not run as a step.
     """
     return key_of_call(call_of(context))
 

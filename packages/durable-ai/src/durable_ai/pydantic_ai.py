@@ -1,6 +1,4 @@
-"""Pydantic AI: an agent with the capability `Durability` survives a crash when the body of a
-workflow runs it.
-"""
+"""Pydantic AI: in a workflow function, an agent with `Durability` survives a crash."""
 
 from __future__ import annotations
 
@@ -74,23 +72,22 @@ __all__ = [
 
 
 class Durability(BaseDurabilityCapability[AgentDepsT]):
-    """Makes each model call and each tool call of an agent a step of the workflow whose body runs
-    it.
+    """Makes each model call and each tool call of an agent a step of the workflow that runs it.
 
-    `Agent(..., name="support", capabilities=[Durability()])`, and in the body `await
-    agent.run(...)`. Outside a workflow, and inside a step, the agent runs as it does without this.
+    Create the agent with `Agent(..., name="support", capabilities=[Durability()])`, and call `await
+    agent.run(...)` in the workflow function. Outside a workflow, and inside a step, the capability
+    has no effect.
 
-    A tool that requires approval suspends the workflow until somebody answers, see `questions`.
-    With `waits=timedelta(days=2)` it is refused when nobody answered by then, and the model is
-    told. With `waits=False` the run ends with `DeferredToolRequests`, as it does outside a
-    workflow.
+    A tool that requires approval suspends the workflow until it is answered: see `questions`. With
+    `waits=timedelta(days=2)` the call is denied after that timeout, and the model is notified. With
+    `waits=False` the run ends with `DeferredToolRequests`, as it does outside a workflow.
 
-    With `tells=True` the agent's text is told while the model writes it, `{"text": "…"}`, and so is
-    each tool call, `{"tool": "look_up", "arguments": {…}}`, and each call that waits,
-    `{"question": {"key": …}}`. `durable_core.told` reads them. An answer that broke off is told
-    again from its beginning, under the same step and with a higher token.
+    `tells=True` publishes progress, which `durable_core.told` reads: the text while the model
+    generates it, `{"text": "…"}`; each tool call, `{"tool": "look_up", "arguments": {…}}`; and each
+    call that waits, `{"question": {"key": …}}`. An interrupted response is published again from its
+    start, under the same step and with a higher token.
 
-    A Chat Completions stream that ends without a finish reason counts as cut off, and is retried.
+    A Chat Completions stream that ends without a finish reason counts as truncated, and is retried.
     For a provider that never sends one, pass `requires_finish_reason=False`.
     """
 
@@ -99,7 +96,9 @@ class Durability(BaseDurabilityCapability[AgentDepsT]):
         durable_unit_noun="step",
         durable_container_noun="workflow",
         codec=JSON_CODEC,
-        serialization_failure=lambda error: GiveUp(f"a step gave what cannot be recorded: {error}"),
+        serialization_failure=lambda error: GiveUp(
+            f"a step returned a value that cannot be recorded: {error}"
+        ),
         toolset_lifecycles={
             "function": "enter-always",
             "mcp": "enter-in-durable-unit",
@@ -122,8 +121,8 @@ class Durability(BaseDurabilityCapability[AgentDepsT]):
     ) -> None:
         if tells and event_stream_handler is not None:
             raise Misconfigured(
-                "an agent has one handler of its events: leave out `tells`, and call "
-                "`durable_core.tell` in yours"
+                "an agent has only one event handler: omit `tells`, and call `durable_core.tell` "
+                "in yours"
             )
         super().__init__(
             name=name,
@@ -135,16 +134,16 @@ class Durability(BaseDurabilityCapability[AgentDepsT]):
 
     @property
     def in_durable_context(self) -> bool:
-        """Whether the body of a workflow runs the agent."""
+        """Whether a workflow function runs the agent."""
         return current_run() is not None
 
     def get_ordering(self) -> CapabilityOrdering:
-        """Returns its place: a handler of the application is asked before the workflow waits."""
+        """Orders it so that the application's handlers run before the workflow waits."""
         ordering = super().get_ordering()
         return replace(ordering, wrapped_by=(*ordering.wrapped_by, HandleDeferredToolCalls))
 
     def get_durable_operation_backend(self) -> Steps:
-        """Returns what makes steps of operations."""
+        """Returns the backend that runs operations as steps."""
         return Steps(
             self.name, tells=self._tells, requires_finish_reason=self._requires_finish_reason
         )
@@ -159,7 +158,7 @@ class Durability(BaseDurabilityCapability[AgentDepsT]):
         if current_run() is None:
             return None
         raise Misconfigured(
-            "this release of pydantic-ai does not say what a run is asked: give each run a name, "
+            "this release of pydantic-ai does not expose a run's prompt: give each run a name, "
             "agent.run(..., run_id=...)"
         )
 
@@ -190,9 +189,7 @@ class Durability(BaseDurabilityCapability[AgentDepsT]):
     async def wrap_run(
         self, ctx: RunContext[AgentDepsT], *, handler: WrapRunHandler
     ) -> AgentRunResult[Any]:
-        """Runs the agent so that its waits are the workflow's, and replayed steps leave no trace in
-        the telemetry.
-        """
+        """Runs the agent so that its waits suspend the workflow, and replays emit no telemetry."""
         if (run := current_run()) is None:
             with classified():  # it may be inside a step
                 return await handler()
@@ -211,8 +208,9 @@ class Durability(BaseDurabilityCapability[AgentDepsT]):
     async def wrap_node_run(
         self, ctx: RunContext[AgentDepsT], *, node: Any, handler: WrapNodeRunHandler[AgentDepsT]
     ) -> Any:
-        """Notes which part of the run goes on: an agent that summarises its history, or checks its
-        output, is named after it.
+        """Notes the current node, which names any agent that runs inside it.
+
+        Such an agent may summarize the history, or check the output.
         """
         run = current_run()
         place = (
@@ -246,7 +244,7 @@ class Durability(BaseDurabilityCapability[AgentDepsT]):
             _place.reset(within)
 
     async def durable_sleep(self, seconds: float) -> None:
-        """Sleeps as a workflow does: it holds no process, and goes on where it was."""
+        """Sleeps durably, without holding a worker."""
         run = required_run()
         with names_of(run).step(f"{_agent_run.get()}/sleep") as key:
             await run.sleep(key, timedelta(seconds=max(seconds, 0)))
@@ -254,7 +252,7 @@ class Durability(BaseDurabilityCapability[AgentDepsT]):
     async def handle_deferred_tool_calls(
         self, ctx: RunContext[AgentDepsT], *, requests: DeferredToolRequests
     ) -> DeferredToolResults | None:
-        """Waits until somebody has answered all calls that need it."""
+        """Waits until all deferred tool calls are answered."""
         if self._waits is False or (run := current_run()) is None:
             return None
         answers = await together(
@@ -302,13 +300,12 @@ _place: ContextVar[tuple[Run[Never] | None, str | None]] = ContextVar(
 
 
 def idempotency_key(ctx: RunContext[Any]) -> str:
-    """Returns 64 characters for the call of a tool: the same when it runs again after a crash, and
-    others for each other call.
+    """Returns the idempotency key of a tool call: 64 characters that are stable across retries.
 
-    Give it to a service that takes such a key, and the service does once what it is asked twice.
-    What the model calls again, after a `ModelRetry` or a `timeout`, is another call.
+    Pass it to a service that deduplicates requests by such a key. If the model calls the tool
+    again, after a `ModelRetry` or a `timeout`, that is another call with another key.
 
-    Raises: `Misconfigured` where the tool is no step of its own.
+    Raises: `Misconfigured` if the tool does not run as a step.
     """
     return key_of_call(call_of(ctx))
 
@@ -363,14 +360,12 @@ async def _asked(ask: Callable[[str], Awaitable[JsonValue]], token: str) -> obje
 
 
 async def resolve(client: Client, token: str, payload: object) -> bool:
-    """Answers a wait of an agent whose handler was given this token; returns whether it was the
-    first answer.
-    """
+    """Answers the wait with this token, and returns whether that was the first answer."""
     return await _resolve(client, token, {"payload": to_jsonable_python(payload, by_alias=True)})
 
 
 async def fail(client: Client, token: str, reason: str) -> bool:
-    """Ends such a wait without an answer: the model is told the reason."""
+    """Ends such a wait without an answer: the model receives the reason."""
     return await _resolve(client, token, {"error": reason})
 
 
@@ -383,11 +378,10 @@ async def _resolve(client: Client, token: str, event: dict[str, object]) -> bool
 
 
 class _Allowed:
-    """Says whether a model may be asked: never in the body of a workflow, where nobody would record
-    its answer.
+    """Forbids model calls in a workflow function, where their responses would not be recorded.
 
-    Each model that costs something looks at this setting of Pydantic AI before it is asked. Nothing
-    else tells of an agent that lacks `Durability`.
+    Each paid model checks this setting of Pydantic AI before a request. Nothing else reveals an
+    agent that lacks `Durability`.
     """
 
     def __init__(self, elsewhere: object) -> None:
@@ -396,8 +390,8 @@ class _Allowed:
     def __bool__(self) -> bool:
         if current_run() is not None:
             raise Misconfigured(
-                "a model is asked in the body of a workflow, and its answer would not be saved: "
-                "make the agent with `Agent(..., capabilities=[Durability()])`, or ask the model "
+                "a model is called in a workflow function, and its answer would not be saved: "
+                "make the agent with `Agent(..., capabilities=[Durability()])`, or call the model "
                 "in a step"
             )
         return bool(self._elsewhere)

@@ -15,23 +15,25 @@ from durable_ai._names import StepOptions
 
 @dataclass
 class Durability(RunConfig):
-    """A `RunConfig` that says how a run is durable, too: `Runner.run(agent, "…",
-    run_config=Durability(tells=True))`.
+    """A `RunConfig` with the options of a durable run.
 
-    With `tells=True` the agent's text is told while the model writes it, `{"text": "…"}`, and so is
-    each tool call, `{"tool": "look_up", "arguments": {…}}`, and each call that waits,
-    `{"question": {"key": …}}`. `durable_core.told` reads them. An answer that broke off is told
-    again from its beginning, under the same step and with a higher token.
+    A Chat Completions stream that ends without a finish reason counts as truncated, and is retried.
 
-    A tool that needs approval suspends the workflow until somebody answers, see `questions`. With
-    `waits=timedelta(days=2)` it is refused when nobody answered by then, and the model is told.
-    With `waits=False` the run ends with `interruptions`, as it does outside a workflow.
+    Attributes:
+        tells: Whether to publish progress, which `durable_core.told` reads: the text while the
+            model generates it, `{"text": "…"}`; each tool call, `{"tool": "look_up", "arguments":
+            {…}}`; and each call that waits, `{"question": {"key": …}}`. An interrupted response is
+            published again from its start, under the same step and with a higher token.
+        waits: Whether a tool that needs approval suspends the workflow until it is answered: see
+            `questions`. With a `timedelta`, the call is denied after that timeout, and the model is
+            notified. With `False`, the run ends with `interruptions`, as it does outside a
+            workflow.
+        name: Distinguishes concurrent runs of one agent with the same input.
+        steps: Step options by tool name: `{"refund": StepOptions(at_most_once=True)}`.
+        requires_finish_reason: Pass `False` for a provider that never sends a finish reason.
 
-    `name` tells two runs apart that ask the same agent the same at once. `steps` are options for
-    the steps of tools, by their names: `{"refund": StepOptions(at_most_once=True)}`.
-
-    A Chat Completions stream that ends without a finish reason counts as cut off, and is retried.
-    For a provider that never sends one, pass `requires_finish_reason=False`.
+    Example:
+        await Runner.run(agent, "…", run_config=Durability(tells=True))
     """
 
     tells: bool = False

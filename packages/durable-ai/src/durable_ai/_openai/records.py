@@ -1,6 +1,6 @@
 """How the results of tools and guardrails are recorded.
 
-A record is the plain form that every release reads. Where that is not the whole truth, it carries a
+A record is the plain form that every release reads. Where that loses information, it carries a
 note under `NOTE`, in a place where the SDK ignores it: with the exact form of the result, and with
 what the step has changed in the context.
 """
@@ -29,7 +29,7 @@ from durable_core.events import log
 
 @dataclass(frozen=True, slots=True)
 class ToolResult:
-    """What a tool gave.
+    """The result of a tool.
 
     `is_error` says that it is the SDK's text for a failure, to which no output schema applies.
     """
@@ -57,7 +57,7 @@ def write_tool_result(result: ToolResult, changes: AllChanges) -> object:
 
 
 def read_tool_result(record: Any) -> ToolResult:
-    """Returns what the tool gave."""
+    """Returns the tool's result."""
     note = _note_in(record)
     if not note:
         return ToolResult(record)
@@ -65,7 +65,7 @@ def read_tool_result(record: Any) -> ToolResult:
         return ToolResult(note["plain"])
     try:
         return ToolResult(value_of(note["value"]), note["is_error"])
-    except UnknownClass as unknown:  # the model is told the same either way
+    except UnknownClass as unknown:  # the model receives the same either way
         log.warning("the result of a tool is replayed as text: %s", unknown)
         return ToolResult(_text_in(record))
 
@@ -83,7 +83,7 @@ def write_verdict(verdict: GuardrailFunctionOutput, changes: AllChanges) -> obje
 
 
 def read_verdict(record: list[Any]) -> GuardrailFunctionOutput:
-    """Returns what the guardrail gave."""
+    """Returns the guardrail's result."""
     info, is_triggered = record
     if note := _note_in(record):
         try:
@@ -146,7 +146,7 @@ def _is_content(plain: object) -> bool:
 
 
 def _plain(output: Any) -> Any:
-    """Returns what a tool gave if JSON can carry it, and else the text that the model is told."""
+    """Returns a tool's result if it is JSON, or else the text that the model receives."""
     content = (ToolOutputText, ToolOutputImage, ToolOutputFileContent)
     if isinstance(output, content):
         return output.model_dump()

@@ -1,4 +1,4 @@
-"""How the answer of a model is recorded, with the events of its stream."""
+"""How a model's response is recorded, with the events of its stream."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def write_response(response: ModelResponse) -> dict[str, object]:
 
 
 def read_response(record: dict[str, Any]) -> ModelResponse:
-    """Returns the answer of the model."""
+    """Returns the model's response."""
     response = _responses.validate_python(record | {"output": []})
     response.output = _Lenient.construct(output=record["output"]).output
     return response
@@ -77,19 +77,19 @@ def _dump(model: BaseModel) -> dict[str, Any]:
 async def stream(
     model: Model, request: dict[str, Any], *, requires_finish_reason: bool
 ) -> list[TResponseStreamEvent]:
-    """Tells the text of a model that writes word by word, and returns all events of its answer."""
+    """Publishes the text of a streaming model, and returns all events of its response."""
     if requires_finish_reason and isinstance(model, OpenAIChatCompletionsModel):
         model = _requiring_finish_reason(model)
     events: list[TResponseStreamEvent] = []
     async for event in model.stream_response(**request):
         if isinstance(event, ResponseTextDeltaEvent):
             tell({"text": event.delta})
-        # the SDK's adapters go on changing items that they have sent
+        # the SDK's adapters keep changing items that they have sent
         events.append(event.model_copy(deep=True))
     if not any(
         isinstance(event, ResponseCompletedEvent | ResponseIncompleteEvent) for event in events
     ):
-        raise ConnectionError("the model's answer broke off")
+        raise ConnectionError("the model's response was interrupted")
     return events
 
 
@@ -134,7 +134,7 @@ class _CheckedChunks:
 
 
 def response_of(events: list[TResponseStreamEvent]) -> ModelResponse:
-    """Returns the answer that the events add up to."""
+    """Returns the response that the events add up to."""
     done = [event.item for event in events if isinstance(event, ResponseOutputItemDoneEvent)]
     whole = [
         event.response
@@ -150,7 +150,7 @@ def response_of(events: list[TResponseStreamEvent]) -> ModelResponse:
 
 
 def write_events(events: list[TResponseStreamEvent]) -> dict[str, object]:
-    """Returns the record of a streamed answer.
+    """Returns the record of a streamed response.
 
     Of an event that is like the one before, only what differs is recorded.
     """
@@ -179,7 +179,7 @@ def write_events(events: list[TResponseStreamEvent]) -> dict[str, object]:
 
 
 def read_events(record: dict[str, Any]) -> list[TResponseStreamEvent]:
-    """Returns the events of a recorded answer."""
+    """Returns the events of a recorded response."""
     if NOTE not in record:
         return list(_events_for(read_response(record)))
     note = record[NOTE]
@@ -191,7 +191,7 @@ def read_events(record: dict[str, Any]) -> list[TResponseStreamEvent]:
 
 
 def _events_for(response: ModelResponse) -> Iterator[TResponseStreamEvent]:
-    """Yields events for an answer that was recorded without them, with each text in one piece."""
+    """Yields events for a response that was recorded without them, with each text in one piece."""
     for index, item in enumerate(response.output):
         parts = item.content if isinstance(item, ResponseOutputMessage) else []
         for place, part in enumerate(parts):
@@ -209,7 +209,7 @@ def _events_for(response: ModelResponse) -> Iterator[TResponseStreamEvent]:
 
 
 def _completed(response: ModelResponse) -> ResponseCompletedEvent:
-    """Returns the last event of an answer."""
+    """Returns the last event of a response."""
     whole = Response(
         id=response.response_id or "",
         created_at=0,

@@ -86,7 +86,7 @@ def begin(run: Run[Never], agent: Agent[Any], input: Any, options: dict[str, Any
     config = original_of(config)  # an agent that runs as a tool is given that of the outer run
     if config.sandbox is not None:
         raise Misconfigured(
-            "an agent with a sandbox cannot run in the body of a workflow: run it in a step"
+            "an agent with a sandbox cannot run in a workflow function: run it in a step"
         )
 
     outer = _current.get()
@@ -114,8 +114,9 @@ def begin(run: Run[Never], agent: Agent[Any], input: Any, options: dict[str, Any
 
 
 def keep_outer_answer() -> None:
-    """Notes that an agent runs inside a step of another: if its answer is malformed, that of the
-    other agent is not.
+    """Notes that an agent runs inside a step of another.
+
+    A malformed response of the inner agent must not reject that of the outer one.
     """
     if (outer := _current.get()) is not None:
         outer.answers.acts_on("another agent")
@@ -149,7 +150,7 @@ class AgentRun:
         )
 
     def resume(self, state: RunState[Any]) -> None:
-        """Goes on from a state.
+        """Resumes from a state.
 
         It has the copies of an earlier run, or the application's agents if it was read from JSON.
         """
@@ -174,8 +175,8 @@ class AgentRun:
             _current.reset(token)
 
     async def _step(self, name: str, effect: Callable[[], Awaitable[object]]) -> Any:
-        """Does something once."""
-        if current_run() is None:  # in the effect of another step
+        """Runs a function as a step."""
+        if current_run() is None:  # inside another step
             return await effect()
         with names_of(self.run).step(f"{self.name}/{name}") as key:
             return await self.run.step(key, partial(self._traced, key, effect), returns=object)
@@ -188,8 +189,8 @@ class AgentRun:
         write: Callable[[T, AllChanges], object],
         **options: Any,
     ) -> Any:
-        """Does something once that may change the context, and returns its record."""
-        if current_run() is None:  # in the effect of another step
+        """Runs a step that may change the context, and returns its record."""
+        if current_run() is None:  # inside another step
             return write(await effect(), {})
         self._context = watch_of(self.run, context.context)
         call = call_of(context) if isinstance(context, ToolContext) else None
@@ -201,13 +202,13 @@ class AgentRun:
             )
 
     async def _model_step(self, effect: Callable[[], Awaitable[object]]) -> Any:
-        """Asks the model for the answer of the next turn, and returns its record."""
+        """Calls the model for the next turn, and returns the record of its response."""
 
         async def ask_model() -> object:
             with classified(from_model=True):
                 return await effect()
 
-        if current_run() is None:  # in the effect of another step
+        if current_run() is None:  # inside another step
             record = await ask_model()
         else:
             with names_of(self.run).step(f"{self.name}/{self._turn + 1}/model") as name:
@@ -221,9 +222,9 @@ class AgentRun:
         return record
 
     async def _traced(self, key: str, effect: Callable[[], Awaitable[T]], call: object = None) -> T:
-        """Runs the effect of a step.
+        """Runs a step function.
 
-        Only that leaves spans: the SDK would make its own again on each pass.
+        Only that emits spans: the SDK would make its own again on each pass.
         """
         calls_tool(call, self.run.idempotency_key(key))
         self.trace.start()
@@ -236,7 +237,7 @@ class AgentRun:
 
     @contextmanager
     def failing(self) -> Generator[None]:
-        """Tells the worker what an error of the run means for a retry."""
+        """Classifies an error of the run for the worker's retry policy."""
         with classified(), self.answers.rejected_on(ModelBehaviorError, ModelRefusalError):
             yield
 
@@ -321,7 +322,7 @@ class AgentRun:
             async def effect() -> object:
                 return responses.write_events(await stream(request_of(args, named)))
 
-            # The body may act on an event, so it gets none before the answer is recorded.
+            # The workflow may act on an event, so it gets none before the response is recorded.
             for event in responses.read_events(await self._model_step(effect)):
                 yield event
 
@@ -331,12 +332,12 @@ class AgentRun:
         if isinstance(tool, _LOCAL):
             raise Misconfigured(
                 f"{type(tool).__name__} acts on this machine, and would do so again after a "
-                "crash: make a function tool of it"
+                "crash: wrap it in a function tool"
             )
         if not isinstance(tool, FunctionTool):
             return tool  # the provider runs it
         made = copy.copy(tool)
-        made.timeout_seconds = None  # it is for the effect, not for the record
+        made.timeout_seconds = None  # it is for the step function, not for the record
         made.on_invoke_tool = partial(self._call, tool)
         if callable(tool.needs_approval):
             made.needs_approval = partial(self._needs_approval, tool)
@@ -466,7 +467,7 @@ class AgentRun:
         """
         if is_openai_responses_compaction_aware_session(session):
             raise Misconfigured(
-                "a session that compacts itself cannot be used in the body of a workflow"
+                "a session that compacts itself cannot be used in a workflow function"
             )
         known: list[Any] = []
 
@@ -494,9 +495,7 @@ class AgentRun:
     # Approvals
 
     async def answered(self, result: RunResult) -> RunState[Any]:
-        """Returns the state with which the run goes on, once somebody has answered for each tool
-        that needs approval.
-        """
+        """Returns the state to resume from, once every pending approval is answered."""
         state, items = result.to_state(), result.interruptions
         waits = [
             ask(
@@ -519,7 +518,7 @@ class AgentRun:
 
 
 def call_of(context: ToolContext[Any]) -> object:
-    """Returns what tells the call of a tool from all others."""
+    """Returns what identifies a tool call."""
     return context.tool_name, context.tool_call_id, context.tool_arguments
 
 

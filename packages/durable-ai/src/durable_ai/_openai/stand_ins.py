@@ -1,4 +1,4 @@
-"""Objects that pass for those of the application, and the way back to the originals."""
+"""Proxies for the application's objects, and access to the originals."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ T = TypeVar("T")
 
 
 class _Like:
-    """Stands in for an object, and does some things differently.
+    """A proxy that overrides some methods of an object.
 
-    It passes for one of the same class.
+    It passes for an instance of the same class.
     """
 
     def __init__(self, original: object, methods: Mapping[str, object]) -> None:
@@ -34,7 +34,7 @@ class _Like:
 
 
 def like(original: T, **methods: object) -> T:
-    """Returns a stand-in that has these methods in place of the original's."""
+    """Returns a proxy that has these methods in place of the original's."""
     return cast(T, _Like(original, methods))
 
 
@@ -56,14 +56,14 @@ def restore_agents(result: RunResult | RunResultStreaming) -> None:
     """Puts the application's own agents into a result, so that `result.last_agent is billing`
     holds.
 
-    A result that has not ended keeps the copies, with which its state goes on.
+    A result that has not ended keeps the copies, with which its state resumes.
     """
     if result.final_output is not None and not result.interruptions:
         _replace_agents([result, *result.new_items], original_of)
 
 
 def replace_agents_in(state: RunState[Any], by: Callable[[Agent[Any]], Agent[Any]]) -> None:
-    """Replaces the agents with which a state goes on. The SDK has no public way to them."""
+    """Replaces the agents with which a state resumes. The SDK has no public API for that."""
     held = vars(state)
     items = [*held["_generated_items"], *held["_session_items"], *state.get_interruptions()]
     items += getattr(held["_current_step"], "interruptions", [])

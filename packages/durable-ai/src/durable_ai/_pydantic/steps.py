@@ -70,9 +70,9 @@ def agent_run_of(run: Run[Never], ctx: RunContext[Any]) -> AgentRun:
 
 
 def required_run() -> Run[Never]:
-    """Returns the run of the body that calls this."""
+    """Returns the `Run` of the calling workflow."""
     run = current_run()
-    assert run is not None, "only called in the body of a workflow"
+    assert run is not None, "only called in a workflow function"
     return run
 
 
@@ -82,7 +82,7 @@ def name_of_run(run: Run[Never], ctx: RunContext[Any]) -> str:
 
 
 def call_of(ctx: RunContext[Any]) -> object:
-    """Returns what tells the call of a tool from all others."""
+    """Returns what identifies a tool call."""
     return ctx.run_id, ctx.tool_call_id
 
 
@@ -134,7 +134,7 @@ class Steps(JournalCallableOperationBackend[StepOptions]):
     ) -> object:
         """Returns the record of the operation's step."""
         if self._tells and isinstance(operation_id, EventStreamHandlerId):
-            return None  # only text is told, and a step would be recorded for each other event
+            return None  # only text is published, and a step would be recorded for each other event
         run, params = required_run(), cast(Any, cache_key[0])
         ctx: RunContext[Any] = params.ctx if hasattr(params, "ctx") else params.run_context
         agent_run = agent_run_of(run, ctx)
@@ -238,7 +238,7 @@ class _ExactCodec(Generic[ResultT]):
         for name, form in note.get("fields", {}).items():
             try:
                 value = replace(value, **{name: value_of(form)})
-            except UnknownClass as unknown:  # the model is told the same either way
+            except UnknownClass as unknown:  # the model receives the same either way
                 log.warning(
                     "the %s of an agent's step is replayed as plain JSON: %s", name, unknown
                 )
@@ -265,9 +265,9 @@ def _changes_in(record: object) -> AllChanges:
 def _what(
     operation: DurableOperationId, name: str, params: Any, ctx: RunContext[Any], suffix: str
 ) -> str:
-    """Returns what a step does, in the words of whoever reads the workflow's records."""
+    """Returns what a step does, as it appears in the workflow's history."""
     match operation:
-        case ModelRequestId():  # whichever model answers, in one piece or word by word
+        case ModelRequestId():  # for any model, streaming or not
             return "model"
         case ToolsetCallToolId():
             return f"{params.name}/{ctx.tool_call_id}{suffix}"

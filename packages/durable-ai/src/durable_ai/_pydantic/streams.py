@@ -1,6 +1,6 @@
 """Pydantic AI: records the events of a model's stream.
 
-By itself the framework replays each part of an answer in one piece.
+By itself the framework replays each part of a response in one piece.
 """
 
 from __future__ import annotations
@@ -48,9 +48,9 @@ def collecting(handler: EventStreamHandler[Any] | None) -> EventStreamHandler[An
 async def with_events(
     request: Callable[[Any], Awaitable[Any]], codec: Any, requires_finish_reason: bool, params: Any
 ) -> object:
-    """Streams an answer, and returns it with its events if they add up to it. Raises: `CutOff`."""
+    """Streams a response, and returns it with its events if they add up to it. Raises: `CutOff`."""
     events: list[Any] = []
-    _events.set(events)  # a step's effect is a task of its own
+    _events.set(events)  # a step function is a task of its own
     result = await request(params)
     response: ModelResponse = getattr(result, "response", result)
     if (
