@@ -1,5 +1,4 @@
-"""An approval with a deadline: the first answer counts, silence is an answer, and who comes too
-late is told.
+"""An approval with a timeout. The first decision wins, and a late sender is notified.
 
 python examples/approval.py [URL]
 """
@@ -19,9 +18,9 @@ async def expense(run: Run) -> str:
     return f"{what} is paid for" if approved else f"{what} is not paid for"
 
 
-async def outcome(durable: Durable, workflow: str) -> str:
-    """Wait for the end of a workflow, in whatever process it runs."""
-    match await result(durable, workflow, str, wait=timedelta(seconds=30)):
+async def outcome(store: Durable, workflow: str) -> str:
+    """Wait for the result of a workflow, which may run in any process."""
+    match await result(store, workflow, str, wait=timedelta(seconds=30)):
         case Finished(value):
             return value
         case other:
@@ -29,21 +28,21 @@ async def outcome(durable: Durable, workflow: str) -> str:
 
 
 async def main(url: str = "sqlite:///examples.db") -> None:
-    async with durable_core.open(url) as durable, asyncio.TaskGroup() as group:
-        worker = Worker(durable)
+    async with durable_core.open(url) as store, asyncio.TaskGroup() as group:
+        worker = Worker(store)
         group.create_task(worker.run({"expense": expense}))
 
         train, dinner = f"expense/{uuid4().hex[:8]}", f"expense/{uuid4().hex[:8]}"
-        await start(durable, train, "the train")
-        await start(durable, dinner, "the dinner")
+        await start(store, train, "the train")
+        await start(store, dinner, "the dinner")
 
-        # from any process; before the workflow asks is early enough
-        await signal(durable, train, "approved", True)
-        print(await outcome(durable, train))
-        print(await outcome(durable, dinner))
+        # Any process can signal, even before the workflow waits.
+        await signal(store, train, "approved", True)
+        print(await outcome(store, train))
+        print(await outcome(store, dinner))
 
-        late = await signal(durable, dinner, "approved", True)
-        print(f"an answer after the deadline: counted {late.first}, what counts is {late.value}")
+        late = await signal(store, dinner, "approved", True)
+        print(f"a signal after the timeout: first={late.first}, stored value={late.value}")
         worker.drain()
 
 

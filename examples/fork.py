@@ -1,5 +1,4 @@
-"""A fork: a new workflow begins with what another one had before one of its steps, and goes its own
-way from there.
+"""A fork: rerun a workflow from one of its steps, under a new id.
 
 python examples/fork.py [URL]
 """
@@ -29,24 +28,24 @@ async def article(run: Run) -> str:
     return await run.step("written", write, notes, tone)
 
 
-async def answer(durable: Durable, workflow: str, tone: str) -> None:
-    """Let the workflow run up to its question, answer it, and print how it ends."""
-    worker = Worker(durable)
+async def answer(store: Durable, workflow: str, tone: str) -> None:
+    """Run the workflow until it waits, signal it, and print its result."""
+    worker = Worker(store)
     await worker.settle({"article": article})
-    await signal(durable, workflow, "tone", tone)
+    await signal(store, workflow, "tone", tone)
     await worker.settle({"article": article})
-    print(await result(durable, workflow, str))
+    print(await result(store, workflow, str))
 
 
 async def main(url: str = "sqlite:///examples.db") -> None:
-    async with durable_core.open(url) as durable:
+    async with durable_core.open(url) as store:
         first, second = f"article/{uuid4().hex[:8]}", f"article/{uuid4().hex[:8]}"
-        await start(durable, first, "tides")
-        await answer(durable, first, "dry")
+        await start(store, first, "tides")
+        await answer(store, first, "dry")
 
-        # what is recorded before the answer comes along: the notes
-        await fork(durable, first, second, before="tone")
-        await answer(durable, second, "cheerful")
+        # The fork keeps the records before the wait, so the research does not run again.
+        await fork(store, first, second, before="tone")
+        await answer(store, second, "cheerful")
 
 
 if __name__ == "__main__":

@@ -1,5 +1,4 @@
-"""Functions that depend on each other, as steps of one workflow: the flight and the hotel are
-looked for at once.
+"""A DAG of steps: the flight and the hotel are searched for concurrently.
 
 python examples/graph.py [URL]
 """
@@ -37,11 +36,11 @@ async def trip(run: Run) -> int:
 
 
 async def main(url: str = "sqlite:///examples.db") -> None:
-    async with durable_core.open(url) as durable:
+    async with durable_core.open(url) as store:
         workflow = f"trip/{uuid4().hex[:8]}"
-        await start(durable, workflow, "Turin")
-        async with Worker(durable).running({"trip": trip}):
-            print(await result(durable, workflow, int, wait=timedelta(seconds=20)))
+        await start(store, workflow, "Turin")
+        async with Worker(store).running({"trip": trip}):
+            print(await result(store, workflow, int, wait=timedelta(seconds=20)))
 
 
 if __name__ == "__main__":

@@ -1,5 +1,4 @@
-"""An inbox: messages are records, so none is lost while nobody reads, and a sender may repeat
-itself.
+"""An inbox: messages are stored until the workflow reads them, and `once` deduplicates them.
 
 python examples/inbox.py [URL]
 """
@@ -17,35 +16,35 @@ async def write_down(text: str) -> None:
 
 
 async def room(run: Run) -> int:
-    """Write down what is said until somebody says goodbye."""
+    """Print each message until "goodbye" arrives, and return their number."""
     last: str | None = None
-    heard = 0
+    received = 0
     while True:
-        # waits for one at least
+        # Waits for at least one message.
         for entry in await run.receive(f"read after {last}", str, after=last):
             await run.step(f"written {entry.key}", write_down, entry.value)
-            last, heard = entry.key, heard + 1
+            last, received = entry.key, received + 1
             if entry.value == "goodbye":
-                return heard
+                return received
 
 
 async def main(url: str = "sqlite:///examples.db") -> None:
-    async with durable_core.open(url) as durable:
+    async with durable_core.open(url) as store:
         workflow = f"room/{uuid4().hex[:8]}"
-        worker = Worker(durable)
+        worker = Worker(store)
 
-        await durable.deliver(workflow, "hello")  # before anybody runs: it will be there
-        await durable.deliver(workflow, "is anybody here?", once="message 2")
-        # sent again, and the same entry
-        await durable.deliver(workflow, "is anybody here?", once="message 2")
+        await store.deliver(workflow, "hello")  # no worker is running yet
+        await store.deliver(workflow, "is anybody here?", once="message 2")
+        # A duplicate, which is dropped.
+        await store.deliver(workflow, "is anybody here?", once="message 2")
         await worker.settle({"room": room})
 
-        await durable.deliver(workflow, "goodbye")
+        await store.deliver(workflow, "goodbye")
         await worker.settle({"room": room})
 
-        match await result(durable, workflow, int):
-            case Finished(heard):
-                print(f"{heard} messages were heard")
+        match await result(store, workflow, int):
+            case Finished(received):
+                print(f"{received} messages were received")
             case other:
                 raise RuntimeError(f"the room did not close: {other}")
 

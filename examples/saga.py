@@ -1,4 +1,4 @@
-"""A saga: what was done is undone when a later part fails, or when somebody cancels the trip.
+"""A saga: bookings are compensated when a later one fails, or the trip is cancelled.
 
 python examples/saga.py [URL]
 """
@@ -33,13 +33,13 @@ async def trip(run: Run) -> str:
     begun: list[str] = []
     try:
         for what in ("flight", "hotel", "car"):
-            # before the step: a process may book, and die before the result is saved
+            # Register it first: a worker may book, and crash before the result is recorded.
             begun.append(what)
-            key = run.idempotency_key(what)  # for the other side: the same key is the same booking
+            key = run.idempotency_key(what)  # the service deduplicates by this key
             try:
                 await run.step(what, book, what, key, failures=(SoldOut,))
             except StepFailed as failed:
-                # A SoldOut that was only caught here would be forgotten by a crash: the next pass
+                # `failures=` has recorded the SoldOut. Otherwise the pass after a crash
                 # might find a car, and keep a trip whose flight is already cancelled.
                 begun.pop()
                 await undo(run, begun)
@@ -51,9 +51,9 @@ async def trip(run: Run) -> str:
 
 
 async def undo(run: Run, begun: list[str]) -> None:
-    """Cancel the last booking first.
+    """Compensate the bookings in reverse order.
 
-    What is cancelled leaves the list, so that this can be called again for the rest.
+    Each one leaves the list when it is done, so a second call handles only the rest.
     """
     while begun:
         await run.step(f"cancel {begun[-1]}", cancel, begun[-1], run.idempotency_key(begun[-1]))
@@ -61,11 +61,11 @@ async def undo(run: Run, begun: list[str]) -> None:
 
 
 async def main(url: str = "sqlite:///examples.db") -> None:
-    async with durable_core.open(url) as durable:
+    async with durable_core.open(url) as store:
         workflow = f"trip/{uuid4().hex[:8]}"
-        await start(durable, workflow)
-        await Worker(durable).settle({"trip": trip})
-        match await result(durable, workflow, str):
+        await start(store, workflow)
+        await Worker(store).settle({"trip": trip})
+        match await result(store, workflow, str):
             case Finished(outcome):
                 print(outcome)
             case other:

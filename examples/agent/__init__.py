@@ -1,1 +1,1 @@
-"""A support agent that gives money back, and survives whatever happens to its process."""
+"""A support agent that issues refunds, and resumes after a crash."""

@@ -1,4 +1,4 @@
-"""Serves the page and runs the workflows, in one process or in as many as you start.
+"""Serves the page and runs the workflows, in any number of processes.
 
 python -m examples.agent [PORT] [URL] [BANK]
 """
@@ -18,11 +18,11 @@ from examples.agent.web import site
 
 async def main(port: str = "8000", url: str = "sqlite:///agent.db", bank: str = "bank.db") -> None:
     async with (
-        durable_core.open(url) as durable,
-        Worker(durable).running({"support": support(Bank(Path(bank)))}),
+        durable_core.open(url) as store,
+        Worker(store).running({"support": support(Bank(Path(bank)))}),
     ):
         await uvicorn.Server(
-            uvicorn.Config(site(durable), port=int(port), log_level="warning")
+            uvicorn.Config(site(store), port=int(port), log_level="warning")
         ).serve()
 
 

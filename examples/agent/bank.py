@@ -1,4 +1,4 @@
-"""Where the money is: a file of its own, which knows nothing of workflows."""
+"""A stand-in for a bank, with its own database."""
 
 import sqlite3
 from contextlib import closing
@@ -8,14 +8,12 @@ from pathlib import Path
 
 @dataclass(frozen=True)
 class Bank:
-    """Pays each refund once, however often it is asked with the same key, and counts how often it
-    was asked.
-    """
+    """Deduplicates refunds by idempotency key, and counts the requests for each."""
 
     path: Path
 
     def refund(self, key: str, order: int, cents: int) -> None:
-        """Pay the money back, unless that has been done."""
+        """Pay a refund, unless its key is known."""
         with closing(sqlite3.connect(self.path)) as file, file:
             file.execute(
                 "create table if not exists refund (key text primary key, order_id, cents, asked)"
@@ -27,6 +25,6 @@ class Bank:
             )
 
     def refunds(self) -> list[tuple[int, int, int]]:
-        """Give the order, the cents and how often it was asked for each refund."""
+        """Return the order, the cents and the number of requests for each refund."""
         with closing(sqlite3.connect(self.path)) as file:
             return file.execute("select order_id, cents, asked from refund").fetchall()

@@ -16,9 +16,7 @@ from examples.agent.bank import Bank
 async def actor(
     messages: list[ModelMessage], info: AgentInfo
 ) -> AsyncIterator[str | DeltaToolCalls]:
-    """Plays the model, so that the example needs no network: it looks around, pays back, and then
-    says so.
-    """
+    """A scripted model: it looks up the order, requests a refund, and reports the result."""
     match len(messages):
         case 1:
             yield "Let me see. "
@@ -40,7 +38,7 @@ async def actor(
 
 
 agent = Agent(
-    # MODEL=openai:gpt-6.1-sol, and the key that it needs
+    # MODEL=openai:gpt-6.1-sol, with its API key, selects a real model
     os.environ.get("MODEL") or FunctionModel(stream_function=actor),
     name="support",
     deps_type=Bank,
@@ -57,21 +55,20 @@ async def find_order(customer: str) -> str:
 
 @agent.tool_plain
 async def track(order: int) -> str:
-    """Say where an order is."""
+    """Return the delivery status of an order."""
     return f"order {order} was lost on the way"
 
 
 @agent.tool(requires_approval=True)
 async def refund(ctx: RunContext[Bank], order: int, cents: int) -> str:
-    """Pay an order back."""
-    # The process may die before this is recorded, and then it runs again: by this key, the bank
-    # knows.
+    """Refund an order."""
+    # A crash can make this tool run again, so the bank deduplicates by key.
     ctx.deps.refund(idempotency_key(ctx), order, cents)
     return f"{cents} cents are paid back"
 
 
 def support(bank: Bank) -> Callable[[Run], Awaitable[str]]:
-    """Return the workflow: one question of a customer, and the agent's answer."""
+    """Return the workflow that answers one customer question."""
 
     async def answered(run: Run) -> str:
         return (await agent.run(await run.input(str), deps=bank)).output

@@ -1,4 +1,4 @@
-"""The page: ask, watch the answer come, and say whether money may go back."""
+"""The web application: ask a question, stream the reply, and approve a refund."""
 
 import json
 from collections.abc import AsyncGenerator
@@ -12,15 +12,15 @@ from fastapi.responses import FileResponse, PlainTextResponse, StreamingResponse
 from durable_core import Durable, answer, start, told
 
 
-async def events(durable: Durable, chat: str, after: int) -> AsyncGenerator[str]:
-    """Give what the agent tells, as server-sent events, from what the browser saw last."""
-    async for entry in told(durable, f"support/{chat}", after=after):
+async def events(store: Durable, chat: str, after: int) -> AsyncGenerator[str]:
+    """Yield the agent's stream as server-sent events, after the last one received."""
+    async for entry in told(store, f"support/{chat}", after=after):
         yield f"id: {entry.number}\ndata: {json.dumps([entry.step, entry.token, entry.value])}\n\n"
     yield "event: ended\ndata:\n\n"
 
 
-def site(durable: Durable) -> FastAPI:
-    """Return the application. In a real one only the shop's own people may answer."""
+def site(store: Durable) -> FastAPI:
+    """Return the application. In production, restrict approvals to staff."""
     app = FastAPI()
 
     @app.get("/")
@@ -30,19 +30,17 @@ def site(durable: Durable) -> FastAPI:
     @app.post("/chats", response_class=PlainTextResponse)
     async def ask(question: Annotated[str, Form()]) -> str:
         chat = uuid4().hex
-        await start(durable, f"support/{chat}", question)
+        await start(store, f"support/{chat}", question)
         return chat
 
     @app.get("/events/{chat}")
     async def watch(chat: str, last_event_id: Annotated[int, Header()] = 0) -> StreamingResponse:
-        return StreamingResponse(
-            events(durable, chat, last_event_id), media_type="text/event-stream"
-        )
+        return StreamingResponse(events(store, chat, last_event_id), media_type="text/event-stream")
 
     @app.post("/answers/{chat}", status_code=204)
     async def approve(
         chat: str, key: Annotated[str, Form()], yes: Annotated[bool, Form(alias="answer")]
     ) -> None:
-        await answer(durable, f"support/{chat}", key, yes)
+        await answer(store, f"support/{chat}", key, yes)
 
     return app

@@ -1,1 +1,1 @@
-"""A web service that works on documents: run it with `uvicorn examples.documents.service:app`."""
+"""A FastAPI service that processes documents: `uvicorn examples.documents.service:app`."""

@@ -58,7 +58,7 @@ async def show(number: str, store: Opened) -> Summary | dict[str, str | int]:
             records = await store.checkpointer.load(f"document/{number}")
     if not records:
         raise HTTPException(404)
-    return {"state": "at work", "pages": sum(key.startswith("page ") for key in records)}
+    return {"state": "in progress", "pages": sum(key.startswith("page ") for key in records)}
 
 
 @app.post("/documents/{number}/approval")
@@ -68,7 +68,7 @@ async def approve(number: str, approved: bool, store: Opened) -> bool:
 
 @app.post("/documents/{number}/cancellation")
 async def stop(number: str, store: Opened) -> None:
-    await cancel(store, f"document/{number}", "somebody pressed the button")
+    await cancel(store, f"document/{number}", "cancelled by the user")
 
 
 @app.exception_handler(NotAsked)

@@ -1,7 +1,4 @@
-"""What happens to a document: its pages are read, a person approves it, and it is published.
-
-And a report each night.
-"""
+"""A document is read, approved and published. A second workflow sends a nightly report."""
 
 from datetime import datetime, timedelta
 
@@ -35,7 +32,7 @@ async def document(run: Run) -> Summary:
             "published", publish, doc.title, run.idempotency_key("published"), retry=PATIENTLY
         )
         return Summary(state="published", words=words, receipt=receipt)
-    except Cancelled:  # it may be published, by a process that died before it could save that
+    except Cancelled:  # a crashed worker may have published it without recording that
         await run.step("cleaned up", throw_away, doc.title)
         raise
 

@@ -1,3 +1,1 @@
-"""A shop on durable workflows: orders that are paid, approved, shipped or undone, while its workers
-are killed.
-"""
+"""A demo shop whose orders are paid, approved, and shipped or refunded while workers crash."""

@@ -15,26 +15,22 @@ from examples.payments.stock import SCHEMES
 
 
 def main(arguments: list[str]) -> int:
-    """Run a batch, and give the exit code: zero when the books balance."""
+    """Run a batch, and return the exit code: zero if the books balance."""
     parser = argparse.ArgumentParser(
-        prog="python -m examples.payments", description="Orders, and workers that are killed."
+        prog="python -m examples.payments", description="Process orders while workers are killed."
     )
-    parser.add_argument(
-        "--store", metavar="URL", help="where the workflows live; otherwise a new SQLite file"
-    )
-    parser.add_argument("--orders", type=int, default=60, help="how many orders (60)")
+    parser.add_argument("--store", metavar="URL", help="the store (default: a new SQLite file)")
+    parser.add_argument("--orders", type=int, default=60, help="the number of orders (default: 60)")
     parser.add_argument(
         "--seed",
         type=int,
         default=secrets.randbelow(2**32),
-        help="decides the orders and the gateway's moods",
+        help="the random seed for the orders and the gateway's faults",
     )
     options = parser.parse_args(arguments)
     if options.store and options.store.partition(":")[0] not in SCHEMES:
-        parser.error(
-            f"there is a stock for {', '.join(SCHEMES)} so far, and none for {options.store}"
-        )
-    # The log and a store of ours stay, so that one can look at them afterwards.
+        parser.error(f"--store must have one of these schemes: {', '.join(SCHEMES)}")
+    # The log and the default store are kept for inspection.
     kept = Path(tempfile.mkdtemp(prefix="shop-"))
     store = options.store or f"sqlite:///{kept / 'shop.db'}"
     with (

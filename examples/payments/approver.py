@@ -1,4 +1,4 @@
-"""The approver: a process that says yes or no to orders, and to some of them nothing.
+"""The approver: a process that approves or rejects orders, and lets some time out.
 
 python -m examples.payments.approver URL BATCH ORDERS SEED
 """
@@ -14,17 +14,15 @@ from examples.payments.orders import Plan, planned
 from examples.payments.stores import insisted, options
 
 
-async def main(store: str, batch: str, orders: int, seed: int) -> None:
-    """Answer for each order when its time has come."""
-    async with durable_core.open(store, **options(store)) as durable, asyncio.TaskGroup() as group:
+async def main(url: str, batch: str, orders: int, seed: int) -> None:
+    """Decide each order at its planned time."""
+    async with durable_core.open(url, **options(url)) as store, asyncio.TaskGroup() as group:
         for plan in planned(batch, orders, seed):
-            group.create_task(answer(durable, plan))
+            group.create_task(answer(store, plan))
 
 
 async def answer(client: Client, plan: Plan) -> None:
-    """Say what the plan has for the order; the first answer counts, and silence is one once the
-    time is over.
-    """
+    """Send the planned decision. It has no effect after the approval has timed out."""
     if plan.answer is not None:
         await asyncio.sleep(plan.after)
         await insisted(lambda: client.arrive(plan.order.id, "decision", plan.answer))

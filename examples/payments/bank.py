@@ -1,4 +1,4 @@
-"""How the shop talks to the payment gateway: a line of JSON there and a line of JSON back."""
+"""The client of the payment gateway. Each request and reply is one line of JSON."""
 
 from __future__ import annotations
 
@@ -8,35 +8,32 @@ from dataclasses import dataclass
 
 
 class Declined(Exception):
-    """The gateway refuses the card.
+    """The gateway declined the card.
 
-    Asking again later may end differently, so a workflow has to record it.
+    A later attempt may succeed, so the workflow must record this failure.
     """
 
 
 class Unavailable(Exception):
-    """Nobody knows whether the gateway did it: ask again with the same key."""
+    """The outcome of a request is unknown. Retry it with the same idempotency key."""
 
 
 @dataclass(frozen=True, slots=True)
 class Bank:
-    """The gateway at a port of this machine. Each request carries an idempotency key."""
+    """The gateway on a local port. Each request carries an idempotency key."""
 
     port: int
 
     async def charge(self, key: str, reference: str, card: str, cents: int) -> str:
-        """Take money from a card, and give the receipt. Raises: `Declined`, `Unavailable`."""
+        """Charge a card, and return the receipt. Raises: `Declined`, `Unavailable`."""
         return await self._ask(do="charge", key=key, reference=reference, card=card, cents=cents)
 
     async def refund(self, key: str, receipt: str) -> str:
-        """Give the money of a receipt back, and give the refund's own receipt.
-
-        Raises: `Unavailable`.
-        """
+        """Refund a charge, and return the refund's receipt. Raises: `Unavailable`."""
         return await self._ask(do="refund", key=key, receipt=receipt)
 
     async def top_up(self, card: str, cents: int) -> str:
-        """Put money on a card."""
+        """Add funds to a card."""
         return await self._ask(do="top up", card=card, cents=cents)
 
     async def _ask(self, **request: str | int) -> str:

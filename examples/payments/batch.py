@@ -1,4 +1,4 @@
-"""One batch of orders from submission to the books, with the workers dying all the while."""
+"""Runs one batch of orders, from submission to audit, while workers are killed."""
 
 from __future__ import annotations
 
@@ -27,17 +27,14 @@ from examples.payments.stores import insisted, options
 WORKERS: Final = 3
 KILLS: Final = 20
 STALLED: Final = 35.0
-"""Seconds without one more end after which a batch is given up.
-
-How fast it goes is the machine's.
-"""
+"""The batch is abandoned when no order has ended for this many seconds."""
 
 CLOSED: Final = timedelta(seconds=10)
 
 
 @dataclass(frozen=True, slots=True)
 class Batch:
-    """What to do: so many orders on the store at a URL, with the gateway's ledger in a file.
+    """The settings of a run: the store's URL, the gateway's ledger and the number of orders.
 
     The seed names the batch. The standard error of all its processes goes to `log`.
     """
@@ -56,7 +53,7 @@ class Batch:
 
 @dataclass(frozen=True, slots=True)
 class Done:
-    """The books, and what happened on the way."""
+    """The books, and the statistics of the run."""
 
     books: Books
     kills: int
@@ -65,9 +62,9 @@ class Done:
 
 
 async def ran(batch: Batch, progress: Callable[[dict[str, str], Fleet], object]) -> Done:
-    """Run a batch, showing progress, and give the books.
+    """Run a batch, report its progress, and return the books.
 
-    Raises: `SystemExit` when the store has seen the batch.
+    Raises: `SystemExit` if the store already has this batch.
     """
     began = time.monotonic()
     plans = planned(batch.name, batch.orders, batch.seed)
@@ -75,39 +72,40 @@ async def ran(batch: Batch, progress: Callable[[dict[str, str], Fleet], object])
         program(
             "examples.payments.gateway", str(batch.ledger), str(batch.seed), log=batch.log
         ) as gateway,
-        durable_core.open(batch.store, **options(batch.store)) as durable,
+        durable_core.open(batch.store, **options(batch.store)) as store,
     ):
         port = await line_of(gateway)
         async with fleet(
             WORKERS, "--store", batch.store, "--gateway", port, log=batch.log
         ) as workers:
-            await opened(durable, Bank(int(port)), batch.name, plans)
-            outcomes = await settled(durable, batch, plans, workers, progress)
-            books = await closed(durable, batch, plans, outcomes)
+            await opened(store, Bank(int(port)), batch.name, plans)
+            outcomes = await settled(store, batch, plans, workers, progress)
+            books = await closed(store, batch, plans, outcomes)
     return Done(books, workers.kills, workers.events["PassBegan"], time.monotonic() - began)
 
 
-async def opened(durable: Durable, bank: Bank, name: str, plans: list[Plan]) -> None:
-    """Fill the warehouse and the cards."""
+async def opened(store: Durable, bank: Bank, name: str, plans: list[Plan]) -> None:
+    """Stock the warehouse and fund the cards."""
     workflow = f"opening/{name}"
-    if await durable.result(workflow) is not None:
-        raise SystemExit(f"the store has seen batch {name}: take another seed")
-    await start(durable, workflow, levels(plans))
+    if await store.result(workflow) is not None:
+        raise SystemExit(f"the store already has batch {name}: use another seed")
+    await start(store, workflow, levels(plans))
     for plan in plans:
         await bank.top_up(plan.order.card, plan.funds)
-    if not isinstance(await result(durable, workflow, object, wait=CLOSED), Finished):
+    if not isinstance(await result(store, workflow, object, wait=CLOSED), Finished):
         raise SystemExit("the warehouse did not open")
 
 
 async def settled(
-    durable: Durable,
+    store: Durable,
     batch: Batch,
     plans: list[Plan],
     workers: Fleet,
     progress: Callable[[dict[str, str], Fleet], object],
 ) -> dict[str, str]:
-    """Submit the orders and wait until all have an outcome, or no more get one; meanwhile approve
-    some and kill workers.
+    """Submit the orders, and wait until all have ended or progress stalls.
+
+    Meanwhile, run the approver and kill workers.
     """
     arguments = (batch.store, batch.name, str(batch.orders), str(batch.seed))
     async with (
@@ -116,14 +114,13 @@ async def settled(
     ):
         killing = group.create_task(workers.kill(Random(batch.seed), KILLS))
         for plan in plans:
-            await insisted(partial(start, durable, plan.order.id, plan.order.stored()))
+            await insisted(partial(start, store, plan.order.id, plan.order.stored()))
         outcomes: dict[str, str] = {}
         until, most = time.monotonic() + STALLED, 0
         while len(outcomes) < len(plans) and time.monotonic() < until:
             await asyncio.sleep(0.5)
-            # All of them each time: a failover may take back an end that was seen, and the workflow
-            # then ends once more.
-            outcomes = await insisted(lambda: ended(durable, [plan.order.id for plan in plans]))
+            # Reread all of them: a failover may lose a result, and that workflow then resumes.
+            outcomes = await insisted(lambda: ended(store, [plan.order.id for plan in plans]))
             if len(outcomes) > most:
                 until, most = time.monotonic() + STALLED, len(outcomes)
             progress(outcomes, workers)
@@ -131,11 +128,11 @@ async def settled(
     return outcomes
 
 
-async def ended(durable: Durable, workflows: Iterable[str]) -> dict[str, str]:
-    """Give the outcomes that are there by now."""
+async def ended(store: Durable, workflows: Iterable[str]) -> dict[str, str]:
+    """Return the outcomes of the workflows that have ended."""
     outcomes: dict[str, str] = {}
     for workflow in workflows:
-        match await result(durable, workflow, str):
+        match await result(store, workflow, str):
             case Finished(outcome):
                 outcomes[workflow] = outcome
             case Failed(reason):
@@ -146,20 +143,18 @@ async def ended(durable: Durable, workflows: Iterable[str]) -> dict[str, str]:
 
 
 async def closed(
-    durable: Durable, batch: Batch, plans: list[Plan], outcomes: dict[str, str]
+    store: Durable, batch: Batch, plans: list[Plan], outcomes: dict[str, str]
 ) -> Books:
-    """Have the customers read their last letter, count the warehouse, and put the books
-    together.
-    """
+    """Close the customers' inboxes, count the stock, and assemble the books."""
     inboxes = sorted({plan.order.inbox for plan in plans})
     for inbox in inboxes:
-        await durable.deliver(inbox, CLOSING, once=CLOSING)
-    await start(durable, f"stocktake/{batch.name}")
+        await store.deliver(inbox, CLOSING, once=CLOSING)
+    await start(store, f"stocktake/{batch.name}")
     async with asyncio.TaskGroup() as group:
         reading = [
-            group.create_task(result(durable, inbox, list[str], wait=CLOSED)) for inbox in inboxes
+            group.create_task(result(store, inbox, list[str], wait=CLOSED)) for inbox in inboxes
         ]
-    count = await result(durable, f"stocktake/{batch.name}", Count, wait=CLOSED)
+    count = await result(store, f"stocktake/{batch.name}", Count, wait=CLOSED)
     if not isinstance(count, Finished):
         raise SystemExit(f"the stocktake did not end: {count}")
     letters = [

@@ -1,6 +1,4 @@
-"""Whether the books balance: what the workflows say, against the warehouse, the gateway's ledger
-and the customers' letters.
-"""
+"""The audit: compares the workflows' results with the stock, the ledger and the notifications."""
 
 from __future__ import annotations
 
@@ -19,12 +17,12 @@ MOVES: Mapping[str, list[str]] = {
     "expired": ["free to reserved", "reserved to free"],
 }
 TAKEN: Mapping[str, list[int]] = {"shipped": [0], "declined": [], "rejected": [1], "expired": [1]}
-"""The charges that an outcome leaves in the ledger, each as how often it was given back."""
+"""For each outcome, the expected number of refunds of each charge in the ledger."""
 
 
 @dataclass(frozen=True, slots=True)
 class Books:
-    """Everything that was written down about a batch."""
+    """Everything that was recorded about a batch."""
 
     plans: Sequence[Plan]
     outcomes: Mapping[str, str]
@@ -93,15 +91,15 @@ def told(books: Books) -> Iterator[str]:
 
 CHECKS: Mapping[str, Callable[[Books], Iterator[str]]] = {
     "every order finished, once": finished,
-    "every reservation moved on, once": moved,
+    "every reservation was shipped or released, once": moved,
     "no card was charged twice, by the gateway's own ledger": charged,
-    "every charge is kept for what shipped, and given back once for what did not": settled,
-    "every card holds what it should": paid,
-    "every shelf holds what it should": shelved,
-    "every customer read of each order, once": told,
+    "every charge was kept if the order shipped, and refunded once if not": settled,
+    "every card has the expected balance": paid,
+    "every article has the expected stock": shelved,
+    "every customer was notified of each order, once": told,
 }
 
 
 def faults(books: Books) -> dict[str, list[str]]:
-    """Give what is wrong, by the promise that is broken; an empty list for one that is kept."""
+    """Return the violations of each invariant."""
     return {promise: list(check(books)) for promise, check in CHECKS.items()}

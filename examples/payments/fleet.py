@@ -1,4 +1,4 @@
-"""Processes: one that is needed, and a fleet of workers that are killed and replaced."""
+"""Subprocesses: single programs, and a fleet of workers that are killed and replaced."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ dozen.
 async def program(
     module: str, *arguments: str, log: BinaryIO | None = None
 ) -> AsyncGenerator[Process, None]:
-    """Run a module as a process, and end it. Its standard error goes to `log`, if there is one."""
+    """Run a module as a subprocess during the block. Its standard error goes to `log`."""
     process = await asyncio.create_subprocess_exec(
         sys.executable, "-m", module, *arguments, stdout=PIPE, stderr=log
     )
@@ -46,7 +46,7 @@ async def program(
 
 
 def end_with_parent() -> None:
-    """Have this process asked to end when the one that started it is gone."""
+    """Shut this process down when its parent exits."""
     parent = os.getppid()
 
     def watch() -> None:
@@ -58,13 +58,13 @@ def end_with_parent() -> None:
 
 
 async def line_of(process: Process) -> str:
-    """Give the next line that the process prints, empty when it has ended."""
+    """Return the next line that the process prints, or an empty one if it has exited."""
     assert process.stdout is not None
     return (await process.stdout.readline()).decode().strip()
 
 
 class Fleet:
-    """Workers. `events` counts what they say: a word a line."""
+    """Worker processes. `events` counts the event names that they print."""
 
     def __init__(self, arguments: Sequence[str], log: BinaryIO) -> None:
         self.kills = 0
@@ -75,7 +75,7 @@ class Fleet:
         self._heard = asyncio.Event()
 
     async def keep(self) -> None:
-        """Keep one worker running, until cancelled: start the next one when it is killed."""
+        """Keep one worker running until cancelled, and replace it when it is killed."""
         while True:
             async with program(
                 "examples.payments.worker", *self._arguments, log=self._log
@@ -93,10 +93,9 @@ class Fleet:
                     )
 
     async def kill(self, chance: Random, limit: int) -> None:
-        """Kill workers with SIGKILL: nothing that they could notice or clean up after.
+        """Kill workers with SIGKILL.
 
-        What they have done decides when, and not the clock alone: however slow the machine is, work
-        goes on between two kills.
+        Each kill waits for events as well as time, so that a slow machine makes progress too.
         """
         while self.kills < limit:
             await self._said(chance.randint(1, WORDS))
@@ -106,7 +105,7 @@ class Fleet:
                 self.kills += 1
 
     async def _said(self, more: int) -> None:
-        """Return when so many more words were said."""
+        """Wait until the workers have printed this many more events."""
         until = self.events.total() + more
         while self.events.total() < until:
             self._heard.clear()
@@ -115,7 +114,7 @@ class Fleet:
 
 @asynccontextmanager
 async def fleet(size: int, *arguments: str, log: BinaryIO) -> AsyncGenerator[Fleet, None]:
-    """Keep so many workers running, and let them finish what they are doing at the end."""
+    """Keep the workers running during the block, and then shut them down gracefully."""
     async with asyncio.TaskGroup() as group:
         workers = Fleet(arguments, log)
         keepers = [group.create_task(workers.keep()) for _ in range(size)]

@@ -1,10 +1,9 @@
-"""The payment gateway: a process of its own that honours idempotency keys and is otherwise not to
-be relied on.
+"""An unreliable payment gateway that honours idempotency keys.
 
     python -m examples.payments.gateway LEDGER SEED
 
-prints its port, and answers requests that are one line of JSON each. It is busy, is slow, or does
-what it was asked and hangs up.
+It prints its port, and serves requests of one JSON line each. At random it is busy or slow, or
+executes a request and disconnects without a reply.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ from examples.payments.ledger import Ledger
 
 
 class Mood(Enum):
-    """What the gateway makes of a request; the value is how likely it is, in percent."""
+    """How the gateway treats a request. The value is the probability, in percent."""
 
     GOOD = 50
     SLOW = 14
@@ -31,14 +30,14 @@ class Mood(Enum):
 
 
 class Gateway:
-    """Answers one request per connection."""
+    """Serves one request per connection."""
 
     def __init__(self, ledger: Ledger, seed: int) -> None:
         self._ledger, self._seed = ledger, seed
         self._asked: Counter[str] = Counter()
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Read a request and answer it, or not."""
+        """Read a request, and possibly reply."""
         try:
             request = json.loads(await reader.readline() or b"null")
             answer = await self._answer(request, self._mood(request))
@@ -46,7 +45,7 @@ class Gateway:
                 writer.write(json.dumps(answer).encode() + b"\n")
                 await writer.drain()
         except ConnectionError:
-            pass  # the client was killed; whatever it asked for is done
+            pass  # the client was killed; its request has been executed
         finally:
             writer.close()
 
@@ -93,7 +92,7 @@ class Gateway:
 
 
 async def main(ledger: Path, seed: int) -> None:
-    """Serve until the process is ended."""
+    """Serve until the process is terminated."""
     server = await asyncio.start_server(Gateway(Ledger(ledger), seed).serve, "127.0.0.1", 0)
     print(server.sockets[0].getsockname()[1], flush=True)
     await server.serve_forever()

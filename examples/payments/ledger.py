@@ -1,4 +1,4 @@
-"""The payment gateway's own books, in a file of its own that no workflow writes to."""
+"""The payment gateway's ledger, in a file that no workflow writes to."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ CREATE TABLE repeat (key TEXT);
 
 @dataclass(frozen=True, slots=True)
 class Charge:
-    """Money that was taken for a reference, and how often it was given back."""
+    """A charge for a reference, and the number of its refunds."""
 
     reference: str
     cents: int
@@ -28,9 +28,7 @@ class Charge:
 
 @dataclass(frozen=True, slots=True)
 class Statement:
-    """Every charge, what is on each card, and how many requests repeated a key that had been
-    honoured.
-    """
+    """All charges, the balance of each card, and the number of duplicate requests."""
 
     charges: Sequence[Charge]
     cards: Mapping[str, int]
@@ -38,7 +36,7 @@ class Statement:
 
 
 class Ledger:
-    """Charges, refunds, and the requests that repeated a key and changed nothing."""
+    """Records charges, refunds and duplicate requests."""
 
     def __init__(self, path: Path) -> None:
         new = not path.exists()
@@ -47,7 +45,7 @@ class Ledger:
             self._connection.executescript(_SCHEMA)
 
     def top_up(self, card: str, cents: int) -> str:
-        """Put money on a card, new or known."""
+        """Add funds to a new or known card."""
         added = (
             "INSERT INTO card VALUES (?1, ?2) ON CONFLICT (name) DO UPDATE SET cents = cents + ?2"
         )
@@ -56,8 +54,9 @@ class Ledger:
         return card
 
     def charge(self, key: str, reference: str, card: str, cents: int) -> str | None:
-        """Take money once for a key, and give the receipt; `None` when there is not enough, which
-        no key remembers.
+        """Charge once per key, and return the receipt.
+
+        Return `None` if the funds are insufficient. That is not remembered under the key.
         """
         with self._connection as connection:
             if receipt := self._repeated("charge", key):
@@ -75,7 +74,7 @@ class Ledger:
             )
 
     def refund(self, key: str, receipt: str) -> str:
-        """Give the money of a receipt back once for a key."""
+        """Refund a charge once per key."""
         with self._connection as connection:
             if repeated := self._repeated("refund", key):
                 return repeated
@@ -91,7 +90,7 @@ class Ledger:
             )
 
     def statement(self) -> Statement:
-        """Give all that is written here."""
+        """Return the contents of the ledger."""
         counted = "(SELECT count(*) FROM refund WHERE refund.charge = charge.receipt)"
         charges = [
             Charge(*row)

@@ -1,4 +1,4 @@
-"""The orders of a batch, and what the world outside will make of each."""
+"""The orders of a batch, with their planned funds and approvals."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ CUSTOMERS = ("ada", "blaise", "carl", "david", "emmy")
 
 @dataclass(frozen=True, slots=True)
 class Order:
-    """One order; `id` is its workflow's."""
+    """One order. `id` is the id of its workflow."""
 
     id: str
     batch: str
@@ -27,16 +27,16 @@ class Order:
 
     @property
     def inbox(self) -> str:
-        """The workflow that hears what becomes of the customer's orders."""
+        """The id of the workflow that receives the customer's notifications."""
         return f"customer/{self.batch}/{self.customer}"
 
     def stored(self) -> dict[str, object]:
-        """Give what goes into the store."""
+        """Return the stored form of the order."""
         return asdict(self)
 
 
 def as_order(value: object) -> Order:
-    """Read an order back from the store."""
+    """Parse a stored order."""
     match value:
         case {
             "id": str(id_),
@@ -54,9 +54,7 @@ def as_order(value: object) -> Order:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """An order, what is on its card, and what the approver will say to it (or nothing) after so
-    many seconds.
-    """
+    """An order, the funds on its card, and the approver's decision, if any, with its delay."""
 
     order: Order
     funds: int
@@ -65,7 +63,7 @@ class Plan:
 
 
 def planned(batch: str, count: int, seed: int) -> list[Plan]:
-    """Make a batch: the same one in every process."""
+    """Generate a batch, identically in every process."""
     return [_plan(batch, number, Random(f"{seed}/{number}")) for number in range(count)]
 
 
@@ -89,7 +87,7 @@ def _plan(batch: str, number: int, chance: Random) -> Plan:
 
 
 def levels(plans: list[Plan]) -> dict[str, int]:
-    """Give the goods that the batch needs, and a few to spare."""
+    """Return the stock that the batch needs, with some to spare."""
     return {
         sku: 10 + sum(plan.order.quantity for plan in plans if plan.order.sku == sku)
         for sku in PRICES

@@ -1,4 +1,4 @@
-"""What the example prints."""
+"""The demo's output."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ from examples.payments.fleet import Fleet
 
 AFTERMATH = {
     "shipped": "paid, approved, settled, shipped",
-    "declined": "card refused; stock released",
-    "rejected": "approver said no; refunded, stock released",
-    "expired": "nobody answered in time; refunded, stock released",
+    "declined": "card declined; stock released",
+    "rejected": "approval denied; refunded, stock released",
+    "expired": "approval timed out; refunded, stock released",
 }
 
 
 def console_command(store: str) -> str:
-    """Give a command that opens the console on a store, without relying on the PATH."""
+    """Return a command that opens the console on a store, without relying on the PATH."""
     if installed := shutil.which("durable", path=sysconfig.get_path("scripts")):
         return shlex.join([installed, "console", store])
     uv = os.environ.get("UV", "uv")  # `uv run` sets it to its own path
@@ -40,7 +40,7 @@ def announce(batch: Batch) -> None:
 
 
 def shown(batch: Batch) -> Callable[[dict[str, str], Fleet], None]:
-    """Give what prints the progress when it changes: on a terminal, over the line before."""
+    """Return a callback that prints the progress, in place on a terminal."""
     end = "\r" if sys.stdout.isatty() else "\n"
     last = ""
 
@@ -58,7 +58,7 @@ def shown(batch: Batch) -> Callable[[dict[str, str], Fleet], None]:
 
 
 def reported(done: Done) -> bool:
-    """Print the table and the checks, and say whether the books balance."""
+    """Print the outcomes and the audit, and return whether the books balance."""
     outcomes = Counter(done.books.outcomes.values())
     if sys.stdout.isatty():
         print()  # keeps the last line of progress
@@ -67,16 +67,13 @@ def reported(done: Done) -> bool:
         print(f"{outcome:<10.10} {count:>6}   {AFTERMATH.get(outcome, outcome)}")
     orders = len(done.books.plans)
     print(
-        f"\n{done.kills} workers were killed; {done.passes} passes ended {orders} orders in "
+        f"\n{done.kills} workers were killed; {done.passes} passes completed {orders} orders in "
         f"{done.seconds:.0f} seconds."
     )
-    print(
-        f"The gateway was asked {done.books.ledger.repeats} times for what it had done already, "
-        "and did it once.\n"
-    )
+    print(f"Idempotency keys deduplicated {done.books.ledger.repeats} requests to the gateway.\n")
     found = faults(done.books)
     for promise, wrong in found.items():
-        print(f"  {'NOT TRUE' if wrong else 'ok':<8} {promise}")
+        print(f"  {'FAILED' if wrong else 'ok':<8} {promise}")
         for what in wrong[:10]:
             print(f"{'':11}{what}")
     balanced = not any(found.values())

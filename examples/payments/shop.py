@@ -24,7 +24,7 @@ CLOSING: Final = "closing"
 
 
 class Payments(Protocol):
-    """What takes and returns money. Both honour an idempotency key."""
+    """Charges and refunds. Both honour an idempotency key."""
 
     async def charge(self, key: str, reference: str, card: str, cents: int) -> str: ...
 
@@ -33,16 +33,14 @@ class Payments(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Shop(Generic[E]):
-    """What the workflows need: stock in their own database, a bank elsewhere, and a way to write to
-    customers' inboxes.
-    """
+    """The workflows' dependencies: the stock, the payment gateway, and a client for messages."""
 
     stock: Stock[E]
     bank: Payments
     client: Client
 
     def bodies(self) -> Mapping[str, Callable[[Run[E]], Awaitable[object]]]:
-        """Give the bodies by the first part of their workflows' ids."""
+        """Return the workflow functions by id prefix."""
         return {
             "payment": self.payment,
             "customer": customer,
@@ -51,20 +49,18 @@ class Shop(Generic[E]):
         }
 
     async def payment(self, run: Run[E]) -> Outcome:
-        """Take an order to its end: shipped, or everything undone.
+        """Ship an order, or compensate its steps.
 
-        It is not made to be cancelled: that would leave the goods reserved and the card charged.
-        `examples/saga.py` is.
+        It does not handle cancellation, which would leave the stock reserved and the card charged.
+        `examples/saga.py` shows how to.
         """
         order = await run.input(as_order)
-        # The warehouse is in the workflows' own database: the goods move in the commit that records
-        # the step.
+        # Exactly once: the stock is in the store's database, and commits with the step's record.
         await run.transact("reserved", self.stock.moved(order, "free", "reserved"), object)
         try:
             receipt = await self._charged(run, order)
         except StepFailed:
-            # A record says so: whoever goes on after a crash comes here again, whatever is on the
-            # card by then.
+            # The failure is recorded, so a replay comes here even if the card has funds by then.
             return await self._undone(run, order, "declined")
         decision = await run.awaiting("decision", as_decision, timeout=APPROVAL, default="expired")
         if decision != "approved":
@@ -82,7 +78,7 @@ class Shop(Generic[E]):
         return await self._told(run, order, "shipped")
 
     async def _charged(self, run: Run[E], order: Order) -> str:
-        # the same one on every pass, so that the gateway knows a repetition
+        # The key is the same on every pass, so the gateway can deduplicate.
         key = run.idempotency_key("charged")
         arguments = (key, order.id, order.card, order.cents)
         return await run.step(
@@ -108,18 +104,18 @@ class Shop(Generic[E]):
         await self.client.deliver(inbox, text, once=once)
 
     async def opening(self, run: Run[E]) -> None:
-        """Fill the warehouse."""
+        """Stock the warehouse."""
         levels = await run.input(dict[str, int])
         await run.transact("opened", self.stock.opened(_batch(run), levels), object)
 
     async def stocktake(self, run: Run[E]) -> object:
-        """Count the warehouse."""
+        """Count the stock."""
         await run.input(object)
         return await run.transact("counted", self.stock.counted(_batch(run)), lambda count: count)
 
 
 async def customer(run: Run) -> list[str]:
-    """Read the inbox, message by message, until the shop closes; give what was read."""
+    """Collect the customer's notifications until the shop closes."""
     letters: list[str] = []
     after: str | None = None
     while True:
@@ -131,7 +127,7 @@ async def customer(run: Run) -> list[str]:
 
 
 def as_decision(value: object) -> Decision:
-    """Read what the approver said, or the default that stands for silence."""
+    """Parse the approver's decision, or the default after a timeout."""
     for decision in DECISIONS:
         if value == decision:
             return decision

@@ -1,9 +1,7 @@
 """The warehouse.
 
-It lives in the workflows' own database, so that goods move and the move is recorded in one commit.
-
-An effect is what a store can commit beside a record, and each kind of store has its own: to add a
-store, add a class.
+It is in the store's database, so a stock movement and its step's record are one commit. Each store
+has its own form of transactional step, and therefore its own class here.
 """
 
 from __future__ import annotations
@@ -15,7 +13,7 @@ from typing import TYPE_CHECKING, Final, Literal, Protocol, TypeAlias, TypeVar
 
 from examples.payments.orders import Order
 
-if TYPE_CHECKING:  # so that each store is there only where it is used
+if TYPE_CHECKING:  # so that only the store in use has to be installed
     from psycopg import AsyncCursor
     from psycopg.rows import TupleRow
 
@@ -24,40 +22,40 @@ if TYPE_CHECKING:  # so that each store is there only where it is used
 
 E_co = TypeVar("E_co", covariant=True)
 SCHEMES: Final = ("sqlite", "postgresql", "redis", "rediss", "redis+cluster", "redis+sentinel")
-"""The stores for which there is a stock."""
+"""The URL schemes that have a stock class."""
 
 Place: TypeAlias = Literal["free", "reserved", "shipped"]
 
 
 class Stock(Protocol[E_co]):
-    """Effects on the warehouse.
+    """Transactional steps on the warehouse.
 
-    None is written to bear repetition: a move that ran twice shows in the count.
+    None is idempotent, so a movement that ran twice would show in the audit.
     """
 
     def opened(self, batch: str, levels: Mapping[str, int], /) -> E_co:
-        """Put goods on the shelves."""
+        """Add the initial stock."""
         ...
 
     def moved(self, order: Order, source: Place, target: Place, /) -> E_co:
-        """Move what was ordered from one place to another."""
+        """Move an order's articles from one place to another."""
         ...
 
     def counted(self, batch: str, /) -> E_co:
-        """Count the shelves and list the moves."""
+        """Return the stock and the movements."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Count:
-    """How much of each article is where, and every move of each order, in order."""
+    """The stock of each article, and the movements of each order."""
 
     shelves: Mapping[str, Mapping[str, int]]
     moves: Mapping[str, list[str]]
 
 
 class SqliteStock:
-    """Two tables beside the workflows'."""
+    """Two tables in the store's database."""
 
     def opened(
         self, batch: str, levels: Mapping[str, int], /
@@ -119,9 +117,7 @@ class SqliteStock:
 
 
 class PostgresStock:
-    """Two tables beside the workflows'. Orders move at once: the rows of a shelf are locked in one
-    order, that of their names.
-    """
+    """Two tables in the store's database. Rows are locked in name order, to avoid deadlocks."""
 
     def opened(self, batch: str, levels: Mapping[str, int], /) -> SqlEffect:
         rows = [
@@ -182,12 +178,10 @@ class PostgresStock:
 
 
 class RedisStock:
-    """A hash and a list beside the workflows'. Nothing is undone on Redis, so what can refuse comes
-    before the first write.
-    """
+    """A hash and a list. Redis cannot roll back, so each script checks before it writes."""
 
     def __init__(self, hash_key: Callable[[str], str]) -> None:
-        self._hash_key = hash_key  # gives a key in the slot of the workflows
+        self._hash_key = hash_key  # returns a key in the slot of the workflows
 
     def opened(self, batch: str, levels: Mapping[str, int], /) -> LuaEffect:
         from durable_redis import LuaEffect
@@ -223,8 +217,7 @@ redis.call('HINCRBY', KEYS[1], ARGV[2], ARGV[3])
 redis.call('RPUSH', KEYS[2], ARGV[4])
 """
 
-# cjson keeps fourteen digits and knows no empty list: there are fewer goods than that, and no list
-# here is empty.
+# cjson keeps only 14 digits and cannot encode an empty list. Neither matters for this data.
 _COUNTED: Final = """
 local shelves, moves = {}, {}
 local fields = redis.call('HGETALL', KEYS[1])

@@ -1,6 +1,4 @@
-"""What there is to know about a store before its URL can be opened, and how to put up with one that
-is away for a while.
-"""
+"""The options for opening a store, and retries while it is unavailable."""
 
 from __future__ import annotations
 
@@ -14,20 +12,17 @@ from durable_core.errors import DurableError
 T = TypeVar("T")
 
 PATIENCE: Final = 20.0
-"""Seconds for which a store may be away."""
+"""How many seconds a store may be unavailable."""
 
 
 def options(url: str) -> dict[str, object]:
-    """Give what `open` needs beside the URL."""
-    # One warehouse for all orders: the store's keys and those of the stock are in one slot, also on
-    # a cluster.
+    """Return the options for `open`."""
+    # All orders share one warehouse, so on a cluster their keys must be in its slot.
     return {"partitions": 1} if url.startswith("redis") else {}
 
 
 async def insisted(call: Callable[[], Awaitable[T]], patience: float = PATIENCE) -> T:
-    """Ask again while the store is away, and only what is safe to repeat: each store raises its
-    driver's own errors.
-    """
+    """Retry an idempotent call while the store is unavailable, whatever its driver raises."""
     until, pause = time.monotonic() + patience, 0.05
     while True:
         try:

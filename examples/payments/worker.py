@@ -1,4 +1,4 @@
-"""A worker: a process that advances whatever workflow may run.
+"""A worker process.
 
 python -m examples.payments.worker --store URL --gateway PORT
 """
@@ -24,52 +24,45 @@ from examples.payments.stores import insisted
 E = TypeVar("E")
 
 LEASE: Final = timedelta(seconds=1.5)
-"""How soon a killed worker's workflows are taken up by another one. In earnest it is a minute."""
+"""How soon another worker takes over from a killed one. The default is a minute."""
 
 RETRY: Final = Retry(first=timedelta(seconds=0.2), most=timedelta(seconds=1))
-"""How soon a workflow comes back when the gateway has let it down."""
+"""The backoff after a failure of the gateway."""
 
 KILLS: Final = 50
-"""How often a workflow's worker may die under it.
-
-In earnest it is three times: then the workflow is what kills it.
-"""
-
+"""Far above the default of `crashes=`, because the workflows do not cause these crashes."""
 
 AT_ONCE: Final = 4
-"""How many orders a worker has in hand.
-
-All that it has lapse with it, and what lapsed three times running is only run alone.
-"""
+"""The concurrency of a worker. It is low because each kill interrupts all its workflows."""
 
 
 def say(event: Event) -> None:
-    """Tell the fleet what happened, in a word."""
+    """Print the name of an event for the fleet."""
     print(type(event).__name__, flush=True)
 
 
 async def serve(
-    durable: Durable[E], stock: Stock[E], bank: Bank, observer: Callable[[Event], object]
+    store: Durable[E], stock: Stock[E], bank: Bank, observer: Callable[[Event], object]
 ) -> None:
-    """Work until asked to end."""
-    worker = Worker(durable, limit=AT_ONCE, retry=RETRY, observer=observer, crashes=KILLS)
-    await worker.run(Shop(stock, bank, durable).bodies(), signals=(SIGTERM, SIGINT))
+    """Run workflows until SIGTERM or SIGINT."""
+    worker = Worker(store, limit=AT_ONCE, retry=RETRY, observer=observer, crashes=KILLS)
+    await worker.run(Shop(stock, bank, store).bodies(), signals=(SIGTERM, SIGINT))
 
 
-async def serve_at(store: str, bank: Bank, observer: Callable[[Event], object] = say) -> None:
-    """Work on the store at a URL, with the stock that lives in it."""
-    match store.partition(":")[0]:
+async def serve_at(url: str, bank: Bank, observer: Callable[[Event], object] = say) -> None:
+    """Open the store at a URL, and run workflows with its stock class."""
+    match url.partition(":")[0]:
         case "sqlite":
             import durable_sqlite
 
-            async with durable_sqlite.open(store, lease=LEASE) as sqlite:
+            async with durable_sqlite.open(url, lease=LEASE) as sqlite:
                 await serve(sqlite, SqliteStock(), bank, observer)
         case "postgresql":
             import durable_postgres
 
             async with AsyncExitStack() as exits:
                 postgres = await insisted(
-                    lambda: exits.enter_async_context(durable_postgres.open(store, lease=LEASE))
+                    lambda: exits.enter_async_context(durable_postgres.open(url, lease=LEASE))
                 )
                 await serve(postgres, PostgresStock(), bank, observer)
         case "redis" | "rediss" | "redis+cluster" | "redis+sentinel":
@@ -78,7 +71,7 @@ async def serve_at(store: str, bank: Bank, observer: Callable[[Event], object] =
             async with AsyncExitStack() as exits:
                 redis = await insisted(
                     lambda: exits.enter_async_context(
-                        durable_redis.open(store, lease=LEASE, partitions=1)
+                        durable_redis.open(url, lease=LEASE, partitions=1)
                     )
                 )
                 await serve(redis, RedisStock(redis.hash_key), bank, observer)
@@ -87,7 +80,7 @@ async def serve_at(store: str, bank: Bank, observer: Callable[[Event], object] =
 
 
 def main() -> None:
-    """Read the command line."""
+    """Parse the command line, and run the worker."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--store", required=True)
     parser.add_argument("--gateway", required=True, type=int)

@@ -71,22 +71,25 @@ BROKEN: list[tuple[Callable[[Books], Books], str]] = [
     ),
     (
         lambda books: replace(books, count=Count(books.count.shelves, {})),
-        "every reservation moved on",
+        "every reservation was shipped or released",
     ),
     (
         lambda books: replace(books, ledger=replace(books.ledger, charges=[])),
-        "every charge is kept for what shipped",
+        "every charge was kept if the order shipped",
     ),
     (
         lambda books: replace(books, ledger=replace(books.ledger, cards={})),
-        "every card holds what it should",
+        "every card has the expected balance",
     ),
-    (lambda books: replace(books, levels={"banjo": 11}), "every shelf holds what it should"),
+    (lambda books: replace(books, levels={"banjo": 11}), "every article has the expected stock"),
     (
         lambda books: replace(books, letters=[*books.letters, books.letters[0]]),
-        "every customer read of each order",
+        "every customer was notified of each order",
     ),
-    (lambda books: replace(books, letters=books.letters[1:]), "every customer read of each order"),
+    (
+        lambda books: replace(books, letters=books.letters[1:]),
+        "every customer was notified of each order",
+    ),
 ]
 
 

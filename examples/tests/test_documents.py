@@ -68,7 +68,7 @@ def test_a_document_is_approved_and_another_one_cancelled(client: TestClient) ->
         time.sleep(0.01)
     assert '"words":406' in until(client, first, "published")
     assert client.post(f"{second}/cancellation").status_code == 200
-    assert "somebody pressed the button" in until(client, second, "cancelled")
+    assert "cancelled by the user" in until(client, second, "cancelled")
     assert client.post(f"{second}/approval", params={"approved": True}).status_code == 409
     assert "cannot be cancelled: its state is finished" in client.post(f"{first}/cancellation").text
     assert client.get("/documents/unknown").status_code == 404

@@ -27,4 +27,4 @@ def test_the_example_runs_and_its_books_balance(store: str) -> None:
     assert "shop.log" in ran.stdout
     again = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
     assert again.returncode == 1
-    assert "take another seed" in again.stderr
+    assert "use another seed" in again.stderr

@@ -9,7 +9,7 @@ SAID = {
     "approval": """\
 the train is paid for
 the dinner is not paid for
-an answer after the deadline: counted False, what counts is False
+a signal after the timeout: first=False, stored value=False
 """,
     "fork": """\
   researching tides: an hour's work
@@ -27,7 +27,7 @@ Finished(value=550)
   hello
   is anybody here?
   goodbye
-3 messages were heard
+3 messages were received
 """,
     "saga": """\
   booking a flight
