@@ -126,9 +126,20 @@ async def test_work_asks_for_as_many_turns_as_there_are_free_slots() -> None:
         await start(durable, f"job/{number}")
     await Worker(durable, limit=50).settle({"job": quick})
     assert durable.begun[0] == (timedelta(0), 50)
-    assert durable.begun[1] == (timedelta(0), 17)
     assert max(limit for _, limit in durable.begun) == 50
     assert len(durable.begun) < 40
+
+
+async def test_a_busy_worker_takes_its_turns_in_as_many_groups_as_the_store_wants() -> None:
+    class Pipelined(Counted):
+        pipeline_depth = 3
+
+    durable = Pipelined()
+    for number in range(200):
+        await start(durable, f"job/{number}")
+    await Worker(durable, limit=50).settle({"job": quick})
+    assert [limit for _, limit in durable.begun[:4]] == [50, 17, 17, 16]
+    assert await result(durable, "job/199") is not None
 
 
 async def test_an_idle_worker_asks_the_store_once_and_waits_there() -> None:

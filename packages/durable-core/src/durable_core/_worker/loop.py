@@ -161,9 +161,7 @@ class Loop(Generic[E]):
         settings = self._settings
         wait = timedelta(0) if self._settling else settings.lease / 3
         is_starting = not self._settling
-        # Turns that are taken together record and finish together, so the worker and the store
-        # would wait for each other. So a busy worker takes a third of its limit at a time.
-        portion = max(math.ceil(settings.limit / 3), _LEAST_PORTION)
+        portion = _portion_of(settings)
         most = settings.limit
         while self._stage < Stage.DRAINING:
             room = min(settings.limit - len(self._turns), most)
@@ -281,6 +279,17 @@ class Loop(Generic[E]):
                 turn.abandon()
             else:
                 renewals.create_task(turn.renew())
+
+
+def _portion_of(settings: WorkerSettings[E]) -> int:
+    """Returns how many turns a busy worker asks for in one call.
+
+    Turns that are taken together record and finish together, so the worker and the store wait for
+    each other. A store may name a `pipeline_depth`: so many groups of turns keep both at work.
+    """
+    # Of the class: a wrapper may answer every unknown name with a function.
+    depth: int = getattr(type(settings.durable), "pipeline_depth", 1)
+    return max(math.ceil(settings.limit / depth), _LEAST_PORTION)
 
 
 def _log_blocked(seconds: float) -> None:
