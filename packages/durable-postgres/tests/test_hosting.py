@@ -64,7 +64,7 @@ async def test_functions_that_are_open_to_public(url, operator, caplog) -> None:
 async def test_settings_that_stop_or_endanger_workflows(url, operator) -> None:
     database = f"ALTER DATABASE {operator.info.dbname}"
     operator.execute(f"{database} SET default_transaction_read_only = on".encode())
-    with pytest.raises(SchemaMismatch, match="on a server that takes writes"):
+    with pytest.raises(SchemaMismatch, match="on a server that accepts writes"):
         await remarks(url)
     operator.execute(schema.printed().encode())
     operator.execute(f"{database} SET idle_in_transaction_session_timeout = '9s'".encode())

@@ -4,7 +4,7 @@ create it.
 NAME is `public` where it is not given; PARTITIONS is the number of partitions of each large table.
 
 On Citus, `--layout=citus` distributes the tables by workflow, also those of an existing store.
-`--on-coordinator` makes effects atomic for an existing store that stays undistributed.
+`--on-coordinator` makes transactional steps atomic for an existing store that stays undistributed.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _USAGE = (
 
 
 def main(arguments: list[str]) -> int:
-    """Prints the schema, or how to ask for it."""
+    """Prints the schema, or the usage."""
     match arguments:
         case ["schema"]:
             print(printed())

@@ -22,7 +22,7 @@ class Sender(Protocol):
         ...
 
     async def patiently(self, text: str, params: Call, *, own: bool, patience: float) -> Rows:
-        """Runs a statement, and again while somebody holds its workflow."""
+        """Runs a statement, and retries while its workflow is locked."""
         ...
 
     def spawn(self, work: Coroutine[object, object, None]) -> asyncio.Task[None]:
@@ -51,7 +51,7 @@ class Batcher:
     """Sends the waiting calls of a statement of `sql.GROUPED`, one group at a time.
 
     A call never waits for others to join it. If the server refuses a group, each of its calls is
-    made again by itself, so only the one that is at fault fails or waits.
+    retried alone, so only the one that is at fault fails or waits.
     """
 
     def __init__(self, sender: Sender, text: str, *, own: bool) -> None:
@@ -125,7 +125,7 @@ class Batcher:
 
 
 def _is_refusal(error: Exception) -> bool:
-    """Returns whether the server undid a statement, perhaps because of only one of its calls."""
+    """Returns whether the server rolled back a statement, perhaps because of one of its calls."""
     if not isinstance(error, psycopg.Error) or error.sqlstate is None:
         return False
     # After these two classes, a lost connection and a shutdown, it may have been committed.

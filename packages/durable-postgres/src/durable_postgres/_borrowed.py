@@ -46,7 +46,7 @@ class Borrowed(Protocol):
 
 
 def check_kind(connection: object) -> None:
-    """Refuses what is no connection to Postgres, as far as its class tells."""
+    """Refuses anything but a Postgres connection, as far as its class tells."""
     if not is_of_orm(connection):
         _adapt(connection)
 
@@ -66,7 +66,7 @@ async def borrow(connection: object) -> Borrowed:
 
 
 def may_notify(connection: object, borrowed: Borrowed) -> bool:
-    """Says whether the transaction may send a NOTIFY, after which the server cannot prepare it.
+    """Returns whether the transaction may send a NOTIFY, after which the server cannot prepare it.
 
     One on a plain `AsyncConnection` may not: its owner can end it with PREPARE TRANSACTION, and
     calls `nudge`.
@@ -96,8 +96,8 @@ def _adapt(connection: object) -> Borrowed:
     if package_of(connection) == "asyncpg" and hasattr(connection, "is_in_transaction"):
         return _Asyncpg(cast("_AsyncpgConnection", connection))
     raise Misconfigured(
-        f"the store is in Postgres, and takes a connection of {', '.join(_DRIVERS)}, or of Django "
-        f"or SQLAlchemy on one of these, not {name_of_type(connection)}"
+        f"a Postgres store takes a connection of {', '.join(_DRIVERS)}, or of Django or "
+        f"SQLAlchemy on one of these, not {name_of_type(connection)}"
     )
 
 

@@ -1,4 +1,4 @@
-"""Listings for operators, and the sweep, which works in batches so as not to block others."""
+"""Listings for operators, and the purge, which works in batches so as not to block writers."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _Waits: TypeAlias = Iterable[
     tuple[Literal["value", "message", "time", "child"], str, str | None, str]
 ]
 
-_PART = 50  # workflows that are discarded at once: the server keeps a lock in memory for each
+_PART = 50  # workflows that are deleted in one batch: the server keeps a lock in memory for each
 _FIRST = datetime.min.replace(tzinfo=UTC)
 # a prefix plus this is the upper bound of all ids with that prefix
 _LAST = "\U0010ffff" * (MAX_BYTES // 4)
@@ -58,7 +58,7 @@ class PostgresCatalog:
         check_search(tags, contains)
         state = current_state(state)
         if state is not None and state not in get_args(State):
-            raise ValueError(f"state must be one of {', '.join(get_args(State))}, and is {state!r}")
+            raise ValueError(f"state must be one of {', '.join(get_args(State))}, not {state!r}")
         if "\0" in prefix:  # no id has one, and Postgres takes no text that has
             return []
         page = state, (after or "").partition("\0")[0], prefix, prefix + _LAST, limit
@@ -114,7 +114,7 @@ class PostgresCatalog:
         return await self._list(sql.DUE, (check_moment(before, "before"), limit))
 
     async def ended(self, since: datetime, /) -> Sequence[Minute]:
-        """Returns how many workflows finished and failed, minute by minute. [CAT-ENDED]"""
+        """Returns how many workflows finished and failed, per minute. [CAT-ENDED]"""
         rows = await self._connections.call(
             sql.ENDED, {"since": check_moment(since, "since")}, answer=READING
         )
@@ -123,7 +123,7 @@ class PostgresCatalog:
         ]
 
     async def workers(self, /) -> Sequence[WorkerSeen]:
-        """Returns the workers that hold a workflow, or asked for one lately. [CAT-WORKERS]"""
+        """Returns the workers that hold a workflow, or polled recently. [CAT-WORKERS]"""
         rows = await self._connections.call(sql.WORKERS, answer=READING)
         return [WorkerSeen(text(worker), instant(at), number(holds)) for worker, at, holds in rows]
 
@@ -138,7 +138,7 @@ class PostgresCatalog:
         return None
 
     async def sweep(self, finished_before: datetime, /) -> int:
-        """Discards, in batches, workflows that finished before an instant of the store's clock.
+        """Purges, in batches, workflows that finished before an instant of the store's clock.
 
         Clauses: [CAT-SWEEP]
         """

@@ -44,8 +44,8 @@ async def diagnose_citus(fetch: Fetch, layout: Layout) -> list[Finding]:
 
 def _warn_of_coordinator(layout: Layout) -> Finding:
     return "warning", (
-        "the store's tables are on the Citus coordinator, so each effect on a worker node is a "
-        f"two-phase commit. To distribute them, run {layout.command('--layout=citus')}"
+        "the store's tables are on the Citus coordinator, so each transactional step on a worker "
+        f"node is a two-phase commit. To distribute them, run {layout.command('--layout=citus')}"
     )
 
 
@@ -56,9 +56,9 @@ async def _check_colocation(fetch: Fetch, layout: Layout) -> Finding:
         return "good", "every distributed table is co-located with the workflows"
     shown = ", ".join(names[:_SHOWN]) + (", …" if len(names) > _SHOWN else "")
     return "warning", (
-        f"an effect can be a two-phase commit if it writes a table that is not co-located with "
-        f"the workflows ({shown}): distribute such a table by the workflow's id, with "
-        f"colocate_with => '{own}'"
+        "a transactional step can be a two-phase commit if it writes a table that is not "
+        f"co-located with the workflows ({shown}): distribute such a table by the workflow's id, "
+        f"with colocate_with => '{own}'"
     )
 
 
@@ -81,5 +81,5 @@ async def _check_commits(fetch: Fetch) -> Finding:
     return "warning", (
         f"the coordinator has recently prepared {number(count)} transactions for two-phase "
         "commits, of this store or of others (DDL counts too): open the store with "
-        "single_node=True to find the effects that cause them"
+        "single_node=True to find the transactional steps that cause them"
     )

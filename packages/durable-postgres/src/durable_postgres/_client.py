@@ -114,7 +114,7 @@ class PostgresClient:
             life, _ = coding.encode(workflow, LIFE, token)
 
     async def delete(self, workflow: str, /) -> int:
-        """Forgets the workflow, whatever it is doing, and returns how many records it had.
+        """Deletes the workflow in any state, and returns how many records it had.
 
         Clauses: [DUR-DELETE]
         """

@@ -1,4 +1,4 @@
-"""Between Python and the database: the types of columns."""
+"""Converts between Python values and column types."""
 
 from __future__ import annotations
 

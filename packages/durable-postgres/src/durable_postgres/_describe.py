@@ -1,4 +1,4 @@
-"""What the store promises, as the server is configured now. [DUR-DESCRIBE]"""
+"""The store's guarantees under the server's current configuration. [DUR-DESCRIBE]"""
 
 from __future__ import annotations
 

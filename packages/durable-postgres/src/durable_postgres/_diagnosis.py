@@ -11,7 +11,7 @@ from durable_postgres._notifications import POLL_WITHOUT_LISTEN, is_pooled
 
 
 async def diagnose(connections: Connections) -> list[Finding]:
-    """Returns a verdict and a sentence for each check. It writes nothing."""
+    """Returns a verdict and a message for each check. It writes nothing."""
     name = await connections.located()
     async with (
         connections.connection() as connection,
@@ -38,15 +38,15 @@ async def diagnose(connections: Connections) -> list[Finding]:
 def _check_writes(*, is_standby: bool, is_read_only: bool) -> Finding:
     if is_standby:
         return "bad", (
-            "the server is a read-only standby, so no workflow can start or go on: connect to the "
-            "primary, for example with target_session_attrs=read-write"
+            "the server is a read-only standby, so no workflow can start or resume: connect to "
+            "the primary, for example with target_session_attrs=read-write"
         )
     if is_read_only:
         return "bad", (
-            "transactions are read-only, so no workflow can start or go on: set "
+            "transactions are read-only, so no workflow can start or resume: set "
             "default_transaction_read_only to off for this database and role"
         )
-    return "good", "the server takes writes"
+    return "good", "the server accepts writes"
 
 
 def _check_functions(exposure: str | None) -> Finding:
@@ -58,8 +58,8 @@ def _check_functions(exposure: str | None) -> Finding:
 def _check_pooler(*, has_pooler: bool) -> Finding:
     if has_pooler:
         return "warning", (
-            "the connection goes through a pooler, so workers poll every "
-            f"{POLL_WITHOUT_LISTEN} s: connect them to the server itself to have them woken at once"
+            f"the connection goes through a pooler, so workers poll every {POLL_WITHOUT_LISTEN} "
+            "s: connect them directly to the server, so that NOTIFY wakes them immediately"
         )
     return "good", "no pooler is visible between this client and the server"
 
@@ -68,13 +68,13 @@ def _check_vacuum(*, vacuums: bool) -> Finding:
     if vacuums:
         return "good", "autovacuum is on"
     return "warning", (
-        "autovacuum does not run, so taking a workflow gets slower with each one that ends: set "
+        "autovacuum does not run, so claiming a workflow gets slower with each one that ends: set "
         "autovacuum and track_counts to on, or run VACUUM often"
     )
 
 
 def _check_standbys(states: list[object]) -> Finding:
-    """Judges the `sync_state` of each standby, which is `None` where the role may not see it."""
+    """Checks the `sync_state` of each standby, which is `None` where the role may not see it."""
     if "sync" in states or "quorum" in states:
         return "good", "a synchronous standby is connected"
     if None in states:
@@ -83,7 +83,7 @@ def _check_standbys(states: list[object]) -> Finding:
             "pg_read_all_stats"
         )
     return "bad", (
-        "commits wait for a synchronous standby, and none is connected: start one, or empty "
+        "commits wait for a synchronous standby, and none is connected: start one, or clear "
         "synchronous_standby_names"
     )
 

@@ -1,4 +1,4 @@
-"""What is done with one connection of psycopg: to make it, to look at it, to hang up."""
+"""Helpers that open, inspect and abort a psycopg connection."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ async def _given(setting: object) -> object:
 
 
 def answers_of(connection: Connection, seconds: float) -> Answers:
-    """Returns what reads answers without a cursor, and hangs up when one takes too long."""
+    """Returns a reader of replies that needs no cursor, and disconnects on timeout."""
     return Answers(connection.pgconn, seconds, partial(hang_up, connection))
 
 
@@ -64,7 +64,7 @@ def close(connection: Connection) -> None:
 
 
 def hang_up(connection: Connection) -> None:
-    """Cuts a connection, so that whoever waits for an answer on it gets an error."""
+    """Aborts a connection, so that a caller that waits for a reply on it gets an error."""
     if not connection.closed:
         wire = socket.socket(fileno=connection.fileno())
         with suppress(OSError):  # the other side has reset it already
@@ -98,7 +98,7 @@ async def in_read_committed(
             and isinstance(error, PipelineAborted)
             and isinstance(error.__context__, psycopg.Error)
         ):
-            refused = error.__context__  # what came first says why
+            refused = error.__context__  # the first error has the cause
         raise refused or error from None
     except BaseException:
         await undone(connection)
@@ -122,13 +122,13 @@ async def undone(connection: Connection) -> None:
 
 
 def idle(connection: Connection) -> bool:
-    """Says whether a connection is open and outside a transaction."""
+    """Returns whether a connection is open and outside a transaction."""
     # it is unknown once the connection is closed
     return connection.pgconn.transaction_status == TransactionStatus.IDLE
 
 
 def heard_from(connection: Connection) -> bool:
-    """Says whether an idle connection has data to read: mostly, that the server closed it."""
+    """Returns whether an idle connection has data to read: mostly, that the server closed it."""
     if connection.closed or not hasattr(select, "poll"):
         return connection.closed
     wire = select.poll()

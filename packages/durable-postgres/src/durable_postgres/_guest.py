@@ -1,4 +1,4 @@
-"""The store as a guest in the application's transactions: joined calls, and steps of an ORM."""
+"""Writes in the application's transactions: joined calls, and transactional steps of an ORM."""
 
 from __future__ import annotations
 
@@ -206,7 +206,7 @@ class PostgresGuest:
 
 
 def _is_refused_commit(error: BaseException | None) -> bool:
-    """Says whether the guard row made a commit fail. An ORM wraps the driver's error."""
+    """Returns whether the guard row made a commit fail. An ORM wraps the driver's error."""
     while error is not None:
         if sqlstate_of(error) == _FOREIGN_KEY and table_of(error) == "workflow_guard":
             return True
@@ -216,8 +216,8 @@ def _is_refused_commit(error: BaseException | None) -> bool:
 
 def _ended_transaction(step: str) -> Misconfigured:
     return Misconfigured(
-        f"{step} tried to end its transaction, and is undone: remove the commit or rollback, "
-        "because the step commits when the function returns"
+        f"{step} tried to end its transaction, and was rolled back: remove the commit or "
+        "rollback, because the step commits when the function returns"
     )
 
 
@@ -227,17 +227,19 @@ def _explain(error: Exception, step: str) -> DurableError | None:
     if state == ENDED:
         return _ended_transaction(step)
     if state == RECORDED:
-        return DurableError(f"{step} is undone, because somebody else has recorded it meanwhile")
+        return DurableError(
+            f"{step} was rolled back, because another writer has recorded it meanwhile"
+        )
     if state == _ABORTED:
         return Misconfigured(
-            f"{step} went on after an error of the database, and is undone: catch such errors "
-            "around a savepoint"
+            f"{step} went on after an error of the database, and was rolled back: catch such "
+            "errors around a savepoint"
         )
     return None
 
 
 class JoinedClient(PostgresClient):
-    """A `Client` bound to an open transaction: its commit decides about all the calls. [DUR-JOINED]
+    """A `Client` bound to an open transaction: its calls take effect at the commit. [DUR-JOINED]
 
     Raises: `Misconfigured`, from each method, for a connection without an open transaction at READ
     COMMITTED in the store's database.

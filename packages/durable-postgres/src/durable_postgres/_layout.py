@@ -63,7 +63,7 @@ class Layout:
 
     @classmethod
     async def read(cls, fetch: Fetch, schema: str) -> Layout:
-        """Reads it from the catalogs. That needs no rights on the schema."""
+        """Reads it from the catalogs. That needs no privileges on the schema."""
         ((has_citus, is_distributed),) = await fetch(_KIND, (schema,))
         is_exposed: object = False
         if has_citus and not is_distributed:
@@ -93,7 +93,7 @@ class Layout:
             raise Misconfigured(self.exposure)
 
     def can_pin(self) -> bool:
-        """Returns whether an effect could leave its workflow's node, and can be kept there.
+        """Returns whether a step could leave its workflow's node, and can be kept there.
 
         Raises: `Misconfigured` if it could, and cannot be kept there.
         """
@@ -113,7 +113,7 @@ class Layout:
                 "connect to the coordinator of a cluster"
             )
         if wanted == "plain" and self.is_distributed:
-            raise SchemaMismatch(f"{where} has the Citus layout: leave out layout='plain'")
+            raise SchemaMismatch(f"{where} has the Citus layout: omit layout='plain'")
         if wanted == "citus" and exists and not self.is_distributed:
             raise SchemaMismatch(
                 f"{where} has the plain layout. To move it, stop its programs and run "
@@ -159,7 +159,7 @@ class Layout:
         written = [name for name in everything if name not in _READ_ONLY]
         if rows := await fetch(_UNWRITABLE, (self.schema, written)):
             raise SchemaMismatch(
-                f"{where} has the Citus layout, whose functions run with the caller's rights: "
+                f"{where} has the Citus layout, whose functions run with the caller's privileges: "
                 f"grant INSERT, UPDATE and DELETE on {', '.join(text(name) for (name,) in rows)}"
             )
 
@@ -172,7 +172,7 @@ def fetching(connection: Connection) -> Fetch:
 def check_layout(name: str | None) -> None:
     """Raises `Misconfigured` for a name that is no layout's."""
     if name is not None and name not in get_args(LayoutName):
-        raise Misconfigured(f"layout must be 'plain' or 'citus', and is {name!r}")
+        raise Misconfigured(f"layout must be 'plain' or 'citus', not {name!r}")
 
 
 def script(name: str) -> str:

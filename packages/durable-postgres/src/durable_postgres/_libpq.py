@@ -1,4 +1,4 @@
-"""Waits for the answer to what was sent with `psycopg.pq`, the driver's thin layer over libpq.
+"""Waits for the reply to what was sent with `psycopg.pq`, the driver's thin layer over libpq.
 
 Why not a cursor: it costs as much as the server needs for a record. So the statements that every
 workflow waits for go without one.
@@ -17,11 +17,12 @@ from psycopg.pq.abc import PGconn, PGresult
 
 
 class Answers:
-    """Reads the answers of one connection.
+    """Reads the replies of one connection.
 
     It listens between them too: call `stop` before anything else uses it.
 
-    `when_silent` is called when an answer takes longer than `patience` seconds, and has to hang up.
+    `when_silent` is called when a reply takes longer than `patience` seconds, and has to
+    disconnect.
     """
 
     def __init__(self, wire: PGconn, patience: float, when_silent: Callable[[], object]) -> None:
@@ -41,7 +42,7 @@ class Answers:
     async def result(self) -> PGresult:
         """Returns the result of the last statement that was sent.
 
-        After a cancellation the statement goes on.
+        After a cancellation the statement keeps running.
 
         Raises: the driver's errors.
         """
@@ -64,10 +65,10 @@ class Answers:
             raise
 
     def stop(self) -> None:
-        """Listens no more. Whoever still waits gets an error."""
+        """Stops listening. A caller that still waits gets an error."""
         if self._done is not None and not self._done.done():
             self._done.set_exception(
-                OperationalError("the connection was closed before the answer came")
+                OperationalError("the connection was closed before the reply arrived")
             )
             self._done.exception()  # so that asyncio logs nothing when nobody waits
         self._stop_sending()
@@ -84,7 +85,7 @@ class Answers:
 
     def _go_on(self) -> None:
         if self._done is None or self._done.done():
-            # nobody asked: mostly the server has hung up, which the next call finds out
+            # unsolicited data: usually the server has disconnected, which the next call detects
             return self.stop()
         try:
             if self._is_sending and not self._wire.flush():
@@ -96,10 +97,10 @@ class Answers:
                 self._results.append(result)
             self._listen_anew()
         except Exception as error:
-            # why the server hung up
+            # why the server disconnected
             said = [result for result in self._results if result.status == ExecStatus.FATAL_ERROR]
             self._done.set_exception(errors.error_from_result(said[0]) if said else error)
-            # at once: libpq has closed the socket, and the next one that is opened may get its
+            # immediately: libpq has closed the socket, and the next one that is opened may get its
             # number
             self.stop()
 

@@ -23,10 +23,10 @@ from durable_postgres._coding import number
 from durable_postgres._connection import READING, Connections
 from durable_postgres._driver import Connection, close, fetched
 
-# seconds between two looks, where hints arrive and where they do not
+# seconds between two polls, where hints arrive and where they do not
 POLL_WITH_LISTEN, POLL_WITHOUT_LISTEN = 5.0, 0.5
 _PROBE = 2.0  # seconds that the first hint to ourselves may take
-_AGAIN = 5.0  # seconds before listening is tried again
+_AGAIN = 5.0  # seconds before listening is retried
 _GAP = 0.002  # seconds between two hints
 _LAST = 1.0  # seconds that the last hint may take
 _LEAST = 3  # connections that a pool must have for one to listen
@@ -71,7 +71,7 @@ class Topic:
 
 
 class Notifier:
-    """Wakes takers when work may be due, and watchers when their workflow may have ended.
+    """Wakes workers when work may be due, and watchers when their workflow may have ended.
 
     A notification wakes the calls that wait in this process. Other processes get a hint after the
     commit; one hint may cover many notifications. No hint is sent while no other process listens.
@@ -100,11 +100,11 @@ class Notifier:
 
     @property
     def poll(self) -> float:
-        """Seconds between two looks at most."""
+        """The longest interval between two polls, in seconds."""
         return POLL_WITH_LISTEN if self.is_listening else POLL_WITHOUT_LISTEN
 
     def ready(self) -> None:
-        """Wakes takers, after a commit that may have made something due."""
+        """Wakes idle workers, after a commit that may have made something due."""
         self._notify(READY)
 
     def ended(self, workflow: str) -> None:
@@ -127,7 +127,7 @@ class Notifier:
         self._send_later(name)
 
     def topic(self, name: str) -> Topic:
-        """Returns a topic, to be entered at once."""
+        """Returns a topic, to be entered immediately."""
         return self._topics.get(name) or Topic(name, self._topics)
 
     async def wait(
@@ -178,7 +178,7 @@ class Notifier:
         try:
             rows = await self._connections.call(sql.CHANGED, (probes,), answer=READING)
         except Exception:
-            return sleepers  # each looks by itself, and tells its caller what is wrong
+            return sleepers  # each polls by itself, and raises the error to its caller
         return [sleepers[number(place)] for (place,) in rows]
 
     async def aclose(self) -> None:
@@ -186,7 +186,7 @@ class Notifier:
         if self._sending is not None and not self._sending.done():
             await asyncio.wait((self._sending,), timeout=_LAST)
         for task in (self._listening, self._sending, self._polling):
-            # a client that loses a cancellation is asked again
+            # a client that loses a cancellation is cancelled again
             while task is not None and not task.done():
                 task.cancel()
                 await asyncio.wait((task,), timeout=_LAST)
@@ -200,7 +200,7 @@ class Notifier:
                 _rouse(sleeper)
 
     def _wake_all(self) -> None:
-        """Has all look again. For those that sleep with a probe, one poll does it."""
+        """Makes all waiters poll again. For those that sleep with a probe, one poll does it."""
         for topic in self._topics.values():
             topic.notifications += 1
         self._wake(READY)
@@ -227,11 +227,11 @@ class Notifier:
                     await self._take_census()
             except (psycopg.Error, PoolTimeout):
                 self._pending.clear()
-                return  # a hint: whoever waits looks by itself
+                return  # a hint: the waiters also poll
             await asyncio.sleep(_GAP)
 
     async def _take_census(self) -> None:
-        """Finds out whether another process listens. One that begins later says so itself."""
+        """Finds out whether another process listens. One that begins later announces itself."""
         self._is_alone = False
         self._next_census = time.monotonic() + _CENSUS
         before = self._listener, self._newcomers
@@ -241,7 +241,7 @@ class Notifier:
         self._is_alone = is_current and not others
 
     def _greet_newcomer(self) -> None:
-        """Sends hints again, and one for what was kept quiet while the newcomer's word came."""
+        """Resumes sending hints, with one for what was skipped before the listener was known."""
         self._newcomers += 1
         self._is_alone = False
         if self._has_kept_quiet:
@@ -306,7 +306,7 @@ async def _unlisten(connection: Connection) -> None:
 
 
 async def is_pooled(connection: Connection) -> bool:
-    """Says whether the connection goes through a pooler, which shares its server process."""
+    """Returns whether the connection goes through a pooler, which shares its server process."""
     ((server,),) = await fetched(connection, b"SELECT pg_backend_pid()", ())
     return server != connection.info.backend_pid
 

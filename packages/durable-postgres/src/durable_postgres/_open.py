@@ -82,20 +82,20 @@ async def open(
     Use it as `async with durable_postgres.open("postgresql://…") as store: …`.
 
     `connections` is the size of the pool; `create=False` verifies the schema and issues no DDL.
-    `retention` is how long a finished workflow is kept: for ever by default.
+    `retention` is how long a finished workflow is kept: indefinitely by default.
 
     `layout="citus"`, or `?layout=citus` in the URL, creates the schema with its tables distributed
     by workflow. There, `single_node=True` refuses every transactional step that would need a
     two-phase commit.
 
-    An application that has a pool gives it to `PostgresDurable.on(pool)` instead.
+    An application that has a pool passes it to `PostgresDurable.on(pool)` instead.
     """
     url, layout = _without_layout(_normalized(url), layout)
     try:
         conninfo_to_dict(url)
     except ProgrammingError:  # its text repeats the address, and with it the password
         raise Misconfigured(
-            "the address of the database cannot be read: write postgresql://user:password@host/name"
+            "the database URL cannot be parsed: write postgresql://user:password@host/name"
         ) from None
     pool = WarmPool(
         url,

@@ -1,4 +1,4 @@
-"""Borrows connections from a pool, and gives each back as it was, or closed."""
+"""Borrows connections from a pool, and returns each as it was, or closed."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class Borrower:
     def __init__(self, pool: Pool) -> None:
         if not isinstance(pool, AsyncConnectionPool):  # pyright: ignore[reportUnnecessaryIsInstance]
             raise Misconfigured(
-                f"the store takes a psycopg_pool.AsyncConnectionPool, and not {type(pool).__name__}"
+                f"the store takes a psycopg_pool.AsyncConnectionPool, not {type(pool).__name__}"
             )
         check_pool(pool)
         self.pool: Pool = pool
@@ -71,13 +71,13 @@ class Borrower:
         return connection
 
     async def give_back(self, connection: Connection, *, switched: bool = False) -> None:
-        """Gives a connection back; it is closed if it is still in a transaction.
+        """Returns a connection to the pool; it is closed if it is still in a transaction.
 
         `switched` turns autocommit off again.
         """
         if not (isinstance(self.pool, WarmPool) and not switched and self.pool.keep(connection)):
-            # Shielded against a second cancellation, or the pool would lose this connection for
-            # ever.
+            # Shielded against a second cancellation, or the pool would lose this connection
+            # permanently.
             await asyncio.shield(start_now(self._put(connection, switched)))
 
     async def _put(self, connection: Connection, switched: bool) -> None:
@@ -121,7 +121,7 @@ class WarmPool(AsyncConnectionPool[Connection]):
             self._callers -= 1
 
     def keep(self, connection: Connection) -> bool:
-        """Takes a connection back at once, to lend it next.
+        """Takes a connection back immediately, to lend it next.
 
         Returns `False` if it has to go through `putconn`.
         """
@@ -139,9 +139,9 @@ class WarmPool(AsyncConnectionPool[Connection]):
             await super().putconn(conn)
 
     async def reconnect_failed(self) -> None:
-        """Tries again while somebody waits.
+        """Retries while a caller waits.
 
-        The base pool has given up, and would try again only for a new caller.
+        The base pool has stopped retrying, and would retry only for a new caller.
         """
         if self._callers and not self.closed:
             await self.check()

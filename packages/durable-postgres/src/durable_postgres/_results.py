@@ -45,7 +45,7 @@ class Watcher:
     It counts notifications from before its first read, so a wait needs no read of its own.
 
     `outcome` is set by a `finish` of this process that was sent after the watcher began. So it was
-    the stored outcome at some moment of the caller's wait, as the answer to a read is.
+    the stored outcome at some moment of the caller's wait, as the result of a read is.
     """
 
     def __init__(self, results: Results, workflow: str) -> None:

@@ -14,12 +14,12 @@ from durable_core.keys import check_duration
 
 log = logging.getLogger("durable_postgres")
 
-_LONGEST_PAUSE = 30.0  # seconds between two sweeps
-_LAST = 1.0  # seconds that a sweep may still take when the store is closed
+_LONGEST_PAUSE = 30.0  # seconds between two purges
+_LAST = 1.0  # seconds that a purge may still take when the store is closed
 
 
 class Retention:
-    """Sweeps in the background, so that a worker takes workflows meanwhile.
+    """Purges in the background, so that a worker takes workflows meanwhile.
 
     `sweep` deletes what finished longer ago than the period that it is given.
     """
@@ -33,7 +33,7 @@ class Retention:
         self._sweeping: asyncio.Task[None] | None = None
 
     def sweep_if_due(self) -> float:
-        """Begins a sweep if one is due, and returns the seconds until the next one is."""
+        """Begins a purge if one is due, and returns the seconds until the next one is."""
         now = time.monotonic()
         if now >= self._next:
             self._next = now + self._pause
@@ -45,15 +45,15 @@ class Retention:
         try:
             await self._sweep(self._period)
         except psycopg.Error as error:
-            log.warning("expired workflows were not deleted, and the next sweep tries: %s", error)
+            log.warning("expired workflows were not deleted, and the next purge retries: %s", error)
 
     async def settle(self) -> None:
-        """Waits briefly for the sweep that is running."""
+        """Waits briefly for the purge that is running."""
         if self._sweeping is not None and not self._sweeping.done():
             await asyncio.wait((self._sweeping,), timeout=_LAST)
 
     async def aclose(self) -> None:
-        """Ends the sweep that is running, between two of its batches."""
+        """Ends the purge that is running, between two of its batches."""
         await self.settle()
         if self._sweeping is not None and self._sweeping.cancel():
             await asyncio.wait((self._sweeping,), timeout=_LAST)

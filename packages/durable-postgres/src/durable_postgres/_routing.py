@@ -64,7 +64,7 @@ class Sender(Protocol):
 
 
 class _Due(NamedTuple):
-    """The answer of `workflow_due_v1`."""
+    """The result of `workflow_due_v1`."""
 
     workflows: list[str]
     is_cut: bool
@@ -74,7 +74,7 @@ class _Due(NamedTuple):
 
 
 class _Take(NamedTuple):
-    """The answer of `workflow_take_v1`."""
+    """The result of `workflow_take_v1`."""
 
     token: int | None
     at: datetime | None
@@ -93,10 +93,10 @@ class _Take(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Router:
-    """Runs one call of a statement of `sql`, and gives the rows that plain Postgres would.
+    """Runs one call of a statement of `sql`, and returns the rows that plain Postgres would.
 
-    `slots` limits the statements under way to the size of the pool. The others wait here: from the
-    pool they would go on to the store's own connection, and delay signs of life.
+    `slots` limits the statements in flight to the size of the pool. The others wait here: from the
+    pool they would fall back to the store's own connection, and delay heartbeats.
     """
 
     sender: Sender
@@ -218,7 +218,7 @@ class _Taking:
         return [one for one in dict.fromkeys(candidates) if one not in self._tried][:wanted]
 
     def note(self, workflows: Sequence[str], answers: Sequence[Call | Exception]) -> None:
-        """Takes the answers. An error is raised only if no claim would be lost with it."""
+        """Collects the results. An error is raised only if no claim would be lost with it."""
         self._tried.update(workflows)
         errors = [answer for answer in answers if isinstance(answer, Exception)]
         for workflow, answer in zip(workflows, answers, strict=True):
@@ -234,7 +234,7 @@ class _Taking:
         self._has_failed = bool(errors)
 
     def answer(self, due: _Due) -> Rows:
-        """Returns the rows of `sql.BEGIN`. A short answer ends with when to look again."""
+        """Returns the rows of `sql.BEGIN`. A short result ends with when to poll again."""
         if len(self.rows) == self.most:
             return self.rows
         soonest = min(filter(None, (due.next_due, *self._again)), default=None)

@@ -32,7 +32,7 @@ class EncodedStart:
         return cls(workflow, stored, value, (workflow, queue, stored, note, *options))
 
     def recorded(self, coding: Coding[str], held: str) -> Recorded:
-        """Returns the answer to this start, given the input that the store holds. [STA-ONCE]"""
+        """Returns the result of this start, given the input that the store holds. [STA-ONCE]"""
         other = None if held == self.stored else held
         return coding.recorded(self.workflow, INPUT, self.value, other)
 

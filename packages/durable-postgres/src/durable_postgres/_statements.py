@@ -14,9 +14,9 @@ from durable_postgres._driver import Params
 
 Call: TypeAlias = tuple[object, ...]  # the parameters of one call of a statement
 
-# somebody else is using the workflow: nothing was written, so ask again
+# another session has locked the workflow: nothing was written, so retry
 HELD = (LockNotAvailable, DeadlockDetected, UniqueViolation)
-# seconds between two such tries: meanwhile others have the connection
+# seconds between two such attempts: meanwhile others have the connection
 FIRST_PAUSE, LONGEST_PAUSE = 0.01, 1.0
 # Calls in one statement at most: the server keeps a lock in memory for each.
 _GROUP = 100
@@ -47,13 +47,13 @@ def in_groups(calls: Sequence[Call]) -> Iterator[Sequence[Call]]:
 def together(text: str, calls: Sequence[Call]) -> tuple[str, Call]:
     """Returns one statement and its parameters for some calls of a statement of `sql.GROUPED`.
 
-    It gives one row for each.
+    It returns one row for each.
     """
     return (text, calls[0]) if len(calls) == 1 else (sql.GROUPED[text], (_as_json(calls),))
 
 
 def held(text: str, params: Params, patience: float) -> LockNotAvailable:
-    """Returns the error of a call that was made again and again in vain."""
+    """Returns the error of a call whose workflow stayed locked through all retries."""
     return LockNotAvailable(
         f"somebody else held the workflow for {patience:.0f} s, probably an open transaction: "
         f"{named(text, params)}"

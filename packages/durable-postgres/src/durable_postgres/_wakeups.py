@@ -1,4 +1,4 @@
-"""Waiting for something to take, and answering for what was taken."""
+"""Takes due wakeups, and acknowledges their deliveries."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ from durable_postgres._tasks import start_now
 
 T = TypeVar("T")
 
-# seconds before another look at a wakeup that is due but locked
+# seconds before another poll for a wakeup that is due but locked
 _LEAST_PAUSE, _LONGEST_BUSY = 0.002, 0.25
 _LONGEST_PEEK = 0.03  # and the longest such pause of a caller who does not wait
-# seconds for which a take that left nothing behind spares the next one its first look
+# seconds for which a take that left nothing behind spares the next one its first poll
 _FRESH = 0.005
 _ANSWERING = 2.0  # seconds that a take may still need once its caller is cancelled
 
@@ -52,7 +52,7 @@ class _Lull:
 
 
 class Wakeups:
-    """Takes wakeups that are due, and answers for them."""
+    """Takes wakeups that are due, and acknowledges them."""
 
     def __init__(self, connections: Connections, notifier: Notifier) -> None:
         self._connections, self._notifier = connections, notifier
@@ -69,9 +69,9 @@ class Wakeups:
         topic: str = READY,
         probe: Probe | None = None,
     ) -> T | None:
-        """Looks, and looks again after a notification or when something is due.
+        """Polls, and polls again after a notification or when something is due.
 
-        If the caller is cancelled, its take is put back.
+        If the caller is cancelled, its take is requeued.
         """
         self._connections.home.check()
         deadline, busy = time.monotonic() + wait.total_seconds(), _LEAST_PAUSE
@@ -103,7 +103,7 @@ class Wakeups:
                     busy = _LEAST_PAUSE
 
     async def _sit_out_lull(self, watched: Topic, deadline: float) -> None:
-        """Waits before the first look, if the take of a moment ago has shown it to be in vain."""
+        """Waits before the first poll, if the previous take showed that it would find nothing."""
         lull, self._lull = self._lull, None
         now = time.monotonic()
         if lull is not None and now - lull.at < _FRESH and self._notifier.is_listening:
@@ -125,7 +125,7 @@ class Wakeups:
         reason: str | None = None,
         trace: str = "",
     ) -> None:
-        """Answers for a delivery, releases a claim, or both in one commit.
+        """Acknowledges a delivery, releases a claim, or both in one commit.
 
         It also stores `waiting` and `reason`, if given.
         """
@@ -176,7 +176,7 @@ async def _shielded(
                 try:
                     await take_back(taken)
                 except UNREACHABLE:
-                    pass  # then it lapses
+                    pass  # then its lease expires
         raise
 
 

@@ -1,4 +1,4 @@
-"""Records that wait together go in one commit; none waits for the workflow of another.
+"""Group commit: concurrent records share a commit, and none waits for another's workflow.
 
 Clauses: [CKP-RECORD-CONCURRENT]
 """
@@ -157,7 +157,7 @@ class Writer:
         self._waiting[:0] = group
 
     def _answer(self, record: _Record, said: str) -> None:
-        """Takes what the function said of a record: see `workflow_record_v1`."""
+        """Handles the function's result for a record: see `workflow_record_v1`."""
         if said == "?":
             self._apart([record])
             return
@@ -166,7 +166,7 @@ class Writer:
             record.done.set_result(said)
 
     def _again(self, record: _Record) -> None:
-        """Tries again after a pause, in which others have the connection."""
+        """Retries after a pause, in which others have the connection."""
         if record.done.done() or time.monotonic() + record.pause > record.until:
             self._held.discard(record.workflow)
             _fail([record], held(sql.RECORD, record.params, PATIENCE))

@@ -1,4 +1,4 @@
-"""The application's own statements, committed in the same transaction as a record."""
+"""Transactional steps: the application's statements commit together with the step's record."""
 
 from __future__ import annotations
 
@@ -26,43 +26,42 @@ from durable_postgres._driver import Connection, close, idle, undone
 from durable_postgres._routing import PINNED_TRANSACT
 
 SqlEffect: TypeAlias = Callable[[AsyncCursor[TupleRow]], Awaitable[object]]
-"""An async function that is handed a cursor in an open transaction, and gives what is recorded.
+"""A transactional step: an async function that gets a cursor, and returns the result to record.
 
 It must not end the transaction: a COMMIT, a PREPARE TRANSACTION or a ROLLBACK in it fails, and
-undoes what it did. So does SET CONSTRAINTS ALL IMMEDIATE. Where it catches an error of the database
-it needs a savepoint around the statement: `async with cursor.connection.transaction(): …`. Cursor
-and connection can be used no more once it has returned.
+rolls back its writes. So does SET CONSTRAINTS ALL IMMEDIATE. To catch a database error, it needs a
+savepoint around the statement: `async with cursor.connection.transaction(): …`. The cursor and the
+connection are unusable once it has returned.
 """
 
 RV = TypeVar("RV")
 FENCED, ENDED, RECORDED = "DU002", "DU003", "DU004"
-_OVER = "the transaction of this effect is over"
-# seconds that the commit may take, with the locks that it waits for: else the work of the effect is
-# lost
+_OVER = "the transaction of this step is over"
+# seconds that the commit may take, with the locks that it waits for: else the step's work is lost
 _COMMIT = 30.0
 
 
 class _Ended(psycopg.ProgrammingError):
-    """The effect used its connection after it had ended the transaction."""
+    """The step function used its connection after it had ended the transaction."""
 
 
 class _Guest(AsyncConnection[TupleRow]):
-    """A connection as an effect sees it.
+    """A connection as a step function sees it.
 
-    It ends with the effect; the one beneath goes back to the pool. [CKP-TRANSACT-OWN]
+    It ends with the step; the one beneath goes back to the pool. [CKP-TRANSACT-OWN]
     """
 
     def __init__(self, beneath: Connection) -> None:
-        # It shares what the driver knows of the connection, so statements that an earlier effect
-        # prepared stay prepared. But it has its own lists of handlers, and its own lock: an effect
-        # may leave that locked.
+        # It shares what the driver knows of the connection, so statements that an earlier step
+        # prepared stay prepared. But it has its own lists of handlers, and its own lock: a step may
+        # leave that locked.
         shared: dict[str, object] = vars(beneath)
         vars(self).update(
             shared,
             **{name: copy(shared[name]) for name, one in shared.items() if type(one) is list},
         )
         self.row_factory, self.lock = tuple_row, type(beneath.lock)()
-        # one that the store has to see, even if the effect catches it
+        # one that the store has to see, even if the step function catches it
         self._error: psycopg.Error | None = None
         self._beneath = beneath
         self.over: bool = False
@@ -76,7 +75,7 @@ class _Guest(AsyncConnection[TupleRow]):
         return self._beneath.adapters
 
     async def close(self) -> None:
-        """Closes the connection beneath, unless that is somebody else's by now."""
+        """Closes the connection beneath, unless that is back in the pool."""
         if not self.over:
             close(self)
 
@@ -84,7 +83,7 @@ class _Guest(AsyncConnection[TupleRow]):
         """Everything that a connection or a cursor does goes through here."""
         if self.over:
             raise psycopg.OperationalError(
-                "the effect has returned, and its connection is somebody else's now"
+                "the effect has returned, and its connection is back in the pool"
             )
         # the guard has gone with the transaction, so whatever came now could be committed
         if idle(self):
@@ -99,9 +98,9 @@ class _Guest(AsyncConnection[TupleRow]):
             raise
 
     async def apply(self, effect: SqlEffect) -> object:
-        """Applies an effect.
+        """Runs a step function.
 
-        After that nobody can use the connection, not even tasks that the effect left running.
+        After that nobody can use the connection, not even tasks that the function left running.
         """
         threshold = self.prepare_threshold
         try:
@@ -116,22 +115,22 @@ class _Guest(AsyncConnection[TupleRow]):
             try:
                 if self.lock.locked():
                     async with asyncio.timeout(ANSWER), self.lock:
-                        pass  # a statement that is under way ends first
+                        pass  # a statement in flight ends first
             except TimeoutError:
                 close(self)
-        # if it is idle, the effect may have committed: do not repeat it
+        # if it is idle, the step may have committed: do not repeat it
         raise _Ended(_OVER) if idle(self) else self._error
 
 
 async def _applied(effect: SqlEffect, cursor: AsyncCursor[TupleRow]) -> object:
-    """Applies an effect.
+    """Runs a step function.
 
     Raises: `Misconfigured` for a plain function, which could not have waited for the database.
     """
     made = effect(cursor)
     if not inspect.isawaitable(made):
         raise Misconfigured(
-            f"transact on Postgres takes `async def effect(cursor)`, and {effect!r} gave "
+            f"transact on Postgres takes `async def effect(cursor)`, and {effect!r} returned "
             f"{type(made).__name__}"
         )
     return await made
@@ -140,14 +139,13 @@ async def _applied(effect: SqlEffect, cursor: AsyncCursor[TupleRow]) -> object:
 async def transact(
     connections: Connections, coding: Coding[str], holder: Pass, key: str, effect: SqlEffect
 ) -> object:
-    """Applies an effect and records its result atomically, and returns what is stored.
+    """Runs a step function, records its result atomically, and returns what is stored.
 
     Clauses: [CKP-TRANSACT-ATOMIC]
     """
     if not callable(effect):
         raise Misconfigured(
-            "transact on Postgres takes an async function of a cursor, and not "
-            f"{type(effect).__name__}"
+            f"transact on Postgres takes an async function of a cursor, not {type(effect).__name__}"
         )
     workflow, token = holder.workflow, holder.token
     # the first time this needs a connection, and the pool may have only one
@@ -160,23 +158,26 @@ async def transact(
         except psycopg.Error as error:
             if not _is_stale(error):
                 raise
-        # That is no failure of the workflow. The rollback has undone the effect, and made the
-        # driver prepare everything anew.
+        # That is no failure of the workflow. The rollback has undone the step, and made the driver
+        # prepare everything anew.
         return await _in_one_commit(connections, connection, coding, holder, key, effect)
     except psycopg.Error as error:
         if connections.pins_effects and _is_refused_prepare(error):
             raise Misconfigured(
-                f"the effect {key!r} of workflow {workflow!r} wrote outside the workflow's node, "
-                "and is undone because of single_node=True: write only rows that are distributed "
-                "by the workflow's id, and name that id in each statement"
+                f"the transactional step {key!r} of workflow {workflow!r} wrote outside the "
+                "workflow's node, and was rolled back because of single_node=True: write only "
+                "rows that are distributed by the workflow's id, and name that id in each "
+                "statement"
             ) from error
         if (misuse := _misuse(error)) is not None:
-            raise Misconfigured(f"the effect {key!r} of workflow {workflow!r} {misuse}") from error
+            raise Misconfigured(
+                f"the transactional step {key!r} of workflow {workflow!r} {misuse}"
+            ) from error
         if error.sqlstate not in (FENCED, RECORDED):
             raise
     finally:
         await connections.give_back(connection)
-    # The effect is undone: somebody else took the workflow or recorded the key, and may have
+    # The step was rolled back: another pass took the workflow or recorded the key, and may have
     # deleted it since.
     for (other,) in await connections.call(sql.RECORDED, (workflow, key, token)):
         return coding.decode(workflow, key, text(other))
@@ -191,9 +192,9 @@ async def _in_one_commit(
     key: str,
     effect: SqlEffect,
 ) -> object:
-    """Sends one message before the effect, and one after it.
+    """Sends one message before the step function, and one after it.
 
-    See `workflow_transact_v1` for what the first one gives.
+    See `workflow_transact_v1` for what the first one returns.
     """
     workflow, token = holder.workflow, holder.token
     opening = sql.TRANSACT
@@ -205,7 +206,7 @@ async def _in_one_commit(
         if said == "!":
             raise Fenced(workflow, token, key)
         if said.startswith(":"):
-            await connections.ask(connection, sql.COMMIT, (), ANSWER)  # it was a sign of life
+            await connections.ask(connection, sql.COMMIT, (), ANSWER)  # it counted as a heartbeat
             return coding.decode(workflow, key, said[1:])
         role, began = said[1:], time.monotonic()
         value = await _Guest(connection).apply(effect)
@@ -222,22 +223,22 @@ async def _in_one_commit(
 
 
 def _is_stale(error: psycopg.Error) -> bool:
-    """Says whether a prepared statement does not fit its table, or is gone from the server."""
+    """Returns whether a prepared statement does not fit its table, or is gone from the server."""
     if isinstance(error, psycopg.errors.InvalidSqlStatementName):
         return "_pg3_" in str(error)  # the driver's prefix for its own statements
     return error.diag.source_function == "RevalidateCachedQuery"  # it has no SQLSTATE of its own
 
 
 def _is_refused_prepare(error: psycopg.Error) -> bool:
-    """Says whether a Citus node refused the first phase of a commit: see `workflow_pin_v1`."""
+    """Returns whether a Citus node refused the first phase of a commit: see `workflow_pin_v1`."""
     return error.diag.source_function == "ReportResultError" and error.sqlstate == "0A000"
 
 
 def _misuse(error: psycopg.Error) -> str | None:
-    """Says what the effect did wrong with its transaction, if the error comes from that."""
+    """Describes what the step did wrong with its transaction, if the error comes from that."""
     if isinstance(error, psycopg.errors.InFailedSqlTransaction):
         return (
-            "went on after an error of the database, and is undone: catch errors around "
+            "went on after an error of the database, and was rolled back: catch errors around "
             "`cursor.connection.transaction()`"
         )
     is_guard = error.sqlstate == "23503" and error.diag.table_name == "workflow_guard"

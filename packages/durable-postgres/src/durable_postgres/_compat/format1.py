@@ -38,7 +38,7 @@ log = logging.getLogger("durable_postgres")
 # seconds to wait for the leases of stopped workers to expire: a little more than the default lease
 LEASES = 65.0
 PROGRESS = 5.0  # seconds between two lines in the log
-PART = 20_000  # records that are copied between two looks at the clock
+PART = 20_000  # records that are copied between two checks of the clock
 _PAUSE = 0.2
 _WORKER_RUNS, _OBSTACLE = "DU010", "DU011"
 _LOCK = "SELECT pg_advisory_xact_lock(7041988311)"  # of every migration
@@ -92,7 +92,7 @@ class OldSchema(NamedTuple):
 
     @classmethod
     def from_rows(cls, rows: Rows) -> OldSchema:
-        """Parses the answer to `sql.FORMAT1`."""
+        """Parses the result of `sql.FORMAT1`."""
         ((database, name, partitions),) = rows
         return cls(text(database), text(name), number(partitions))
 
@@ -210,11 +210,12 @@ class Migration:
         ):
             detail = error.diag.message_detail or said
             raise self._old.error(
-                f"an object of the application is in the way ({detail}). Rename or drop that first."
+                f"an object of the application conflicts with it ({detail}). Rename or drop that "
+                "first."
             ) from error
         if self._applied is not None and time.monotonic() - self._applied >= schema.MIGRATING:
             raise self._old.error(
-                f"its migration was undone after {schema.MIGRATING:.0f} s. Keep the workers "
+                f"its migration was rolled back after {schema.MIGRATING:.0f} s. Keep the workers "
                 "stopped."
             ) from error
 
