@@ -8,6 +8,7 @@ from contextlib import nullcontext
 from datetime import timedelta
 from functools import partial
 from itertools import repeat
+from types import MethodType
 from typing import Generic, TypeAlias, TypeGuard, TypeVar, TypeVarTuple
 
 from durable_core import history, keys
@@ -103,9 +104,10 @@ class Steps(Generic[E_contra]):
 
         [RUN-STEP] The step function runs until a result is recorded, never after it.
         """
-        if effect is not self._last_effect or returns is not self._last_returns:
+        function = effect.__func__ if type(effect) is MethodType else effect  # bound anew each time
+        if function is not self._last_effect or returns is not self._last_returns:
             self._last_parser = parser_of(self._workflow, key, effect, returns)
-            self._last_effect = effect
+            self._last_effect = function
             self._last_returns = returns
         parse = self._last_parser
         replay = self._replay
