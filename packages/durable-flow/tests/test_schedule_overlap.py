@@ -116,7 +116,7 @@ async def test_bad_arguments_are_refused_by_name():
         await trigger(shop.store, "job")
     with pytest.raises(ValueError, match=r"`since` .* no time zone"):
         await backfill(shop.store, "job", shop.zero.replace(tzinfo=None), shop.zero)
-    with pytest.raises(ValueError, match=r"since .* must be between"):
+    with pytest.raises(ValueError, match=r"`since` .* must be between"):
         await backfill(shop.store, "job", shop.zero, shop.zero + HOUR)
     assert await workflows(shop.store) == []
 
