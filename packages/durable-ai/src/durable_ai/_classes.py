@@ -64,13 +64,13 @@ def is_plain_class(kind: type[Any]) -> bool:
 
 
 def is_installed(kind: type[Any]) -> bool:
-    """Says whether the class comes from an installed package."""
+    """Returns whether the class comes from an installed package."""
     file = getattr(sys.modules.get(kind.__module__), "__file__", None) or ""
     return "site-packages" in file or "dist-packages" in file
 
 
 def is_named_tuple(kind: type[Any]) -> bool:
-    """Says whether it is a named tuple."""
+    """Returns whether it is a named tuple."""
     return tuple in kind.__mro__ and hasattr(kind, "_fields")
 
 

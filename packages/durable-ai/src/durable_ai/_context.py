@@ -289,7 +289,7 @@ class _Changed:
             del self._passes[oldest]
 
     def by_another_pass(self, holder: object, run: Run[Never]) -> bool:
-        """Says whether another pass has changed the object."""
+        """Returns whether another pass has changed the object."""
         first = self._passes.get(id(holder))
         return first is not None and first() is not run
 

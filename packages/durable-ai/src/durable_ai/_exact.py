@@ -164,7 +164,7 @@ _SIMPLE: dict[str, Callable[..., object]] = {
 
 
 def is_scalar(value: object) -> bool:
-    """Says whether it is a text, a number, a bool or `None` that every store can hold."""
+    """Returns whether it is a text, a number, a bool or `None` that every store can hold."""
     if type(value) is str:
         # no lone surrogate
         return value.isascii() or value.encode(errors="replace").decode() == value
@@ -188,7 +188,7 @@ def is_plain(value: Any, depth: int = 20) -> bool:
 
 
 def is_same_form(one: object, other: object) -> bool:
-    """Says whether two forms are the same. For `==`, `True` would be `1`."""
+    """Returns whether two forms are the same. For `==`, `True` would be `1`."""
     return json.dumps(one) == json.dumps(other)
 
 

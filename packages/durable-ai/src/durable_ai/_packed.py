@@ -70,7 +70,7 @@ def _classes_in(held: bytes) -> set[tuple[str, ...]]:
 
 
 def _holds_data(module: str, name: str) -> bool:
-    """Says whether it is one of the kinds of classes that LangGraph's serializer writes.
+    """Returns whether it is one of the kinds of classes that LangGraph's serializer writes.
 
     For any other it returns the fields.
     """

@@ -226,7 +226,7 @@ def holders_of(root: object, change: Change) -> Iterator[Any]:
 
 
 def fits(holder: Any, change: Change) -> bool:
-    """Says whether the object is as it was just before the change."""
+    """Returns whether the object is as it was just before the change."""
     if change["do"] == "extend":
         return len(holder) >= change.get("index", 0)
     if change["do"] == "fill":

@@ -67,7 +67,7 @@ def _root_context(workflow: str, flags: int) -> trace.SpanContext:
 
 
 class _Ids(RandomIdGenerator):
-    """Random ids, except for the span whose place in the trace was fixed before it began."""
+    """Random ids, except for the span whose position in the trace was fixed before it began."""
 
     def __init__(self) -> None:
         self.given: trace.SpanContext | None = None

@@ -59,7 +59,7 @@ class Sender(Protocol):
     async def patiently(
         self, text: str, params: Params, *, own: bool, patience: float, answer: float | None = None
     ) -> Rows:
-        """Runs a statement, and again while somebody holds its workflow."""
+        """Runs a statement, and retries while its workflow is locked."""
         ...
 
 

@@ -72,7 +72,7 @@ def require(tx: Tx, feature: str) -> None:
 def create(connection: sqlite3.Connection, path: str) -> None:
     """Applies what is missing.
 
-    Safe when several processes do it at once. Raises: `SchemaMismatch`.
+    Safe when several processes do it concurrently. Raises: `SchemaMismatch`.
     """
     if _version(connection, path) >= VERSION:
         return
@@ -129,7 +129,7 @@ def has_format1(connection: sqlite3.Connection) -> bool:
 def _version(connection: sqlite3.Connection, path: str) -> int:
     """Returns the last version that was applied.
 
-    A newer one is fine while it says so: then two releases can work at once.
+    A newer one is fine while it says so: then two releases can work side by side.
 
     Raises: `Unmigrated`, and `SchemaMismatch` for a version that this code cannot work with.
     """

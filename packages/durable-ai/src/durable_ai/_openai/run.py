@@ -436,7 +436,7 @@ class AgentRun:
                     span.span_data.triggered = output.tripwire_triggered
                 return cast("GuardrailFunctionOutput", output)
 
-            # Several run at once, and begin in their order.
+            # Several run concurrently, and begin in their order.
             name = f"guardrail {guardrail.get_name()}"
             self._guardrails[name] += 1
             count = self._guardrails[name]

@@ -80,7 +80,7 @@ async def with_events(
 
 
 def _has_ended(response: ModelResponse) -> bool:
-    """Says whether a Chat Completions stream had a finish reason, or the usage that follows it."""
+    """Returns whether a Chat Completions stream had a finish reason, or the usage after it."""
     details = response.provider_details or {}
     return "finish_reason" in details or "refusal" in details or response.usage.output_tokens > 0
 

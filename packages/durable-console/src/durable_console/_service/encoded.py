@@ -138,7 +138,7 @@ async def check_codec(store: Store, workflow: str) -> None:
 
 
 async def _has_readable_records(store: Store, workflow: str, *, is_assumed: bool) -> bool:
-    """Says whether a workflow has records. Raises: `NotParsed` if they have another codec."""
+    """Returns whether a workflow has records. Raises: `NotParsed` if they have another codec."""
     try:
         return bool(await read_history(store, workflow))
     except NotParsed as unreadable:

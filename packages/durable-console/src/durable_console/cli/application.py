@@ -51,7 +51,7 @@ def imported(name: str, option: str, example: str) -> object:
 
 
 def _is_factory(named: object) -> TypeGuard[Callable[[], object]]:
-    """Says whether to call an object.
+    """Returns whether to call an object.
 
     A context manager from `asynccontextmanager` is callable too, as a decorator.
     """
@@ -61,5 +61,5 @@ def _is_factory(named: object) -> TypeGuard[Callable[[], object]]:
 
 
 def is_codec(found: object) -> TypeGuard[CheckpointCodec[object]]:
-    """Says whether an object has the methods of a codec."""
+    """Returns whether an object has the methods of a codec."""
     return hasattr(found, "encode") and hasattr(found, "decode")

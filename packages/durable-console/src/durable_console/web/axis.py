@@ -23,7 +23,7 @@ _TICK_INTERVALS = [
 
 
 class _Span(NamedTuple):
-    """A stretch of time that has no place on the line yet."""
+    """A stretch of time that has no position on the axis yet."""
 
     began: datetime
     ended: datetime
@@ -52,7 +52,7 @@ class Piece:
 
 
 class Axis:
-    """Places moments on a line.
+    """Places moments on the axis.
 
     `now` is the moment marked as the present, or `None` if the workflow has ended.
     """
@@ -74,7 +74,7 @@ class Axis:
         return f"<Axis of {len(self.pieces)} pieces>"
 
     def at(self, moment: datetime) -> float:
-        """Returns the place of a moment, in percent."""
+        """Returns the position of a moment, in percent."""
         for piece in self.pieces:
             if moment <= piece.ended or piece is self.pieces[-1]:
                 if not piece.duration:
@@ -84,7 +84,7 @@ class Axis:
         raise AssertionError("a line has at least one piece")
 
     def ticks(self) -> Iterator[tuple[float, timedelta]]:
-        """Yields places at round distances from the beginning of each piece."""
+        """Yields positions at round distances from the beginning of each piece."""
         for piece in self.pieces:
             if piece.folded or not piece.duration:
                 continue

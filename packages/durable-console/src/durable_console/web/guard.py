@@ -87,7 +87,7 @@ def _without_token(request: Request) -> str:
 
 
 def _is_cross_site(request: Request, host: str) -> bool:
-    """Says whether a page of another site sent the form.
+    """Returns whether a page of another site sent the form.
 
     Browsers report that, and other clients have no user's cookies.
     """

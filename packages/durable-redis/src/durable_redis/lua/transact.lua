@@ -38,10 +38,10 @@ if not ok then
 elseif given == nil then
   found = ARGV[3]
 elseif type(given) ~= 'string' then
-  refused = 'an effect returns a string that is the encoding of its value, or nothing, and this one returned a ' .. type(given)
+  refused = 'a LuaEffect returns a string that is the encoding of its value, or nothing, and this one returned a ' .. type(given)
     .. ": read the value back as a string, as in return redis.call('HGET', key, field), or quote it"
 elseif ARGV[6] == '1' and not is_json(given) then
-  refused = 'an effect returns a string that is JSON, and this one returned ' .. string.sub(given, 1, 100)
+  refused = 'a LuaEffect returns a string that is JSON, and this one returned ' .. string.sub(given, 1, 100)
 else
   found = string.sub(ARGV[3], 1, 1) .. given
 end

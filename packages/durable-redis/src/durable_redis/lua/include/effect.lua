@@ -15,7 +15,7 @@ local function caller(raises)
   return function(command, ...)
     local name = ' ' .. string.upper(tostring(command)) .. ' '
     if string.find(FORBIDDEN, name, 1, true) then
-      error('an effect must not call' .. string.sub(name, 1, -2), 0)
+      error('a LuaEffect must not call' .. string.sub(name, 1, -2), 0)
     end
     local reads, module = string.find(READS, name, 1, true), string.find(name, '.', 1, true)
     wrote = wrote or module ~= nil
