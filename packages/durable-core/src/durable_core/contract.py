@@ -857,7 +857,7 @@ class Durable(Client, Protocol[E_contra]):
         ...
 
     async def restart(self, turn: Turn, value: object, /, *, after: str | None = None) -> None:
-        """Continue-as-new: ends the pass, and restarts the workflow with a new input.
+        """Continue-as-new: ends the pass, and restarts the same workflow id with a new input.
 
         `after` is the key of the last inbox entry that the workflow has read; `None` or empty when
         it has read none.
@@ -866,7 +866,7 @@ class Durable(Client, Protocol[E_contra]):
             only if there is no `cancelled:`), and the inbox entries after `after`, which keep their
             order and times; after them the value is recorded under `input`, and the token of `turn`
             under `life:`, so that iterations can be distinguished; the claim is released, and the
-            delivery is acknowledged: the workflow keeps its id and is due immediately, with attempt
+            delivery is acknowledged: the workflow is due immediately, with attempt
             one. Tokens keep increasing, and what the last iteration published stays. (Split:
             records and claim in one commit, then the acknowledgement.)
         [DUR-RESTART-FENCED] By a superseded pass, after another end of the turn, and when the

@@ -83,7 +83,7 @@ async def it_claims_with_the_lease_and_the_budget(bench: Bench) -> None:
 @shows("DUR-BEGIN", real=True)
 async def it_sleeps_until_something_is_due(bench: Bench) -> None:
     """It ends its wait when something is made due, and by itself when a sleeper is due; with
-    nothing due it gives nothing.
+    nothing due it returns nothing.
     """
     same(
         list(
@@ -231,7 +231,7 @@ async def _given(durable: Durable[object], bench: Bench) -> Turn:
 @shows("DUR-BEGIN-ALL")
 async def late_messages_hide_nothing(bench: Bench) -> None:
     """Hundreds of messages to finished workflows stand in front of one that can run: a begin that
-    does not wait gives it.
+    does not wait returns it.
     """
     count = 2_000 if bench.long else 300
 
@@ -255,7 +255,7 @@ async def late_messages_hide_nothing(bench: Bench) -> None:
 @shows("DUR-BEGIN-ALL")
 async def nor_does_what_others_hold(bench: Bench) -> None:
     """Workflows that others hold stand in front of one that can run: a begin that does not wait
-    gives it.
+    returns it.
     """
     for _ in range(500 if bench.long else 60):
         await bench.claim(await started(bench, "held"))

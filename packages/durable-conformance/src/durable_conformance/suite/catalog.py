@@ -15,7 +15,7 @@ STATES: tuple[State, ...] = ("due", "running", "sleeping", "waiting", "failed", 
 
 
 async def one_of_each(bench: Bench, prefix: str) -> dict[State, str]:
-    """Makes a workflow in each state; gives their ids by state."""
+    """Makes a workflow in each state; returns their ids by state."""
     ids: dict[State, str] = {state: f"{prefix}{state}" for state in STATES}
     turns: dict[str, Turn] = {}
     for state in ("running", "sleeping", "waiting", "failed", "finished"):
@@ -229,9 +229,7 @@ async def it_reads_only(bench: Bench) -> None:
 
 @shows("CAT-SWEEP", when=lists, short=True)
 async def what_finished_before_goes(bench: Bench) -> None:
-    """Finished workflows go, and nothing that is due, running, sleeping, waiting or failed; gives
-    how many went.
-    """
+    """It purges finished workflows, and none in any other state, and returns their count."""
     ids = await one_of_each(bench, bench.workflow())
     await bench.elapse(bench.window / 10)
     removed = await answers(bench.catalog.sweep(await bench.scheduler.now()), "sweep")

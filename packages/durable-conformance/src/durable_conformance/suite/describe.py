@@ -16,7 +16,7 @@ WORDS = ("no", "unknown", "yes")
 
 @shows("DUR-DESCRIBE")
 async def it_is_a_description(bench: Bench) -> None:
-    """All three answer: product and version are named, the words are yes, no or unknown, the poll
+    """All three respond: product and version are named, the words are yes, no or unknown, the poll
     interval is not negative.
     """
     for part in (bench.durable, bench.checkpointer, bench.scheduler):

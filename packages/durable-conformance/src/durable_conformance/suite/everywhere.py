@@ -111,7 +111,7 @@ async def begun(bench: Bench, workflow: str) -> Turn:
 
 
 def told(calls: Mapping[str, Call], seconds: float) -> str:
-    """Makes the calls in an event loop of this thread; gives what the first one did that is not
+    """Makes the calls in an event loop of this thread; returns what the first one did that is not
     refused as it should be.
     """
 
@@ -183,7 +183,7 @@ async def a_fork_is_refused(bench: Bench) -> None:
 
 
 async def in_a_fork(work: Callable[[], str]) -> str:
-    """Forks, and gives what the work says there; killed when it takes too long."""
+    """Forks, and returns what the work reports there. The child is killed if it takes too long."""
     source, sink = os.pipe()
     with warnings.catch_warnings():
         # of a fork beside threads: that is what the case is about

@@ -35,16 +35,14 @@ async def histories(
 
 @shows("CKP-RECORD-ONCE")
 async def histories_of_records_are_explained(bench: Bench) -> None:
-    """Random programs of four clients on three keys: one order of the calls explains every
-    answer.
-    """
+    """Random programs of four clients on three keys: one order of calls explains every result."""
     await histories(bench, await instances(bench, 4), races.RECORDS, 20)
 
 
 @shows("CKP-CLAIM-ONE")
 async def histories_of_claims_are_explained(bench: Bench) -> None:
     """Random programs of four clients that claim, renew and release: at most one pass at a time
-    explains every answer.
+    explains every result.
     """
     await histories(bench, await instances(bench, 4), races.CLAIMS, 20)
 
@@ -52,14 +50,14 @@ async def histories_of_claims_are_explained(bench: Bench) -> None:
 @shows("CKP-SUPPLY-ONCE")
 async def histories_of_supplies_are_explained(bench: Bench) -> None:
     """Random programs of four clients that supply what others record: one order explains every
-    answer.
+    result.
     """
     await histories(bench, await instances(bench, 4), races.SUPPLIES, 20)
 
 
 @shows("CKP-APPEND-SORTED")
 async def histories_of_entries_are_explained(bench: Bench) -> None:
-    """Random programs of four clients that append: keys that rise in one order explain every answer
+    """Random programs of four clients that append: keys that rise in one order explain every result
     and every load.
     """
     await histories(bench, await instances(bench, 4), races.ENTRIES, 20)
@@ -75,8 +73,8 @@ async def histories_of_discards_are_explained(bench: Bench) -> None:
 
 @shows("SCH-NEXT-ONE")
 async def histories_of_wakeups_are_explained(bench: Bench) -> None:
-    """Random programs of four clients that wake, take, answer and cancel: one order of the calls
-    explains every delivery.
+    """Random programs of four clients that wake, take, acknowledge and cancel: one order of the
+    calls explains every delivery.
     """
     await histories(bench, await instances(bench, 4), races.WAKEUPS, 20)
 
@@ -197,7 +195,7 @@ async def processes(bench: Bench, count: int) -> list[Process]:
 @shows("CKP-RECORD-ONCE", "processes", real=True)
 async def histories_of_two_processes_are_explained(bench: Bench) -> None:
     """Random programs of four clients in two processes: one order of the calls explains every
-    answer.
+    result.
     """
     one, other = await processes(bench, 2)
     for mix in (races.RECORDS, races.CLAIMS, races.DISCARDS):
@@ -206,7 +204,7 @@ async def histories_of_two_processes_are_explained(bench: Bench) -> None:
 
 @shows("SCH-NEXT-ONE", "processes", real=True)
 async def histories_of_wakeups_in_two_processes_are_explained(bench: Bench) -> None:
-    """Random programs of four clients in two processes that wake, take and answer: one order
+    """Random programs of four clients in two processes that wake, take and acknowledge: one order
     explains every delivery.
     """
     one, other = await processes(bench, 2)

@@ -62,7 +62,7 @@ async def it_is_aware_and_utc(bench: Bench) -> None:
 
 @shows("CKP-HISTORY-TIME", short=True)
 async def reading_and_losing_do_not_change_it(bench: Bench) -> None:
-    """Two reads give the same times, and so does one after a losing write and a replay."""
+    """Two reads return the same times, and so does one after a losing write and a replay."""
     holder = await bench.claim(bench.workflow())
     await bench.checkpointer.record(holder, "k", 1)
     first = await bench.checkpointer.history(holder.workflow)
@@ -75,7 +75,7 @@ async def reading_and_losing_do_not_change_it(bench: Bench) -> None:
 
 @shows("CKP-HISTORY-TIME", "effects", when=interleaves, short=True)
 async def an_effects_time_is_when_it_ended(bench: Bench) -> None:
-    """What a long effect gives has the time of its commit and not of its beginning."""
+    """The record of a long effect has the time of its commit and not of its beginning."""
     holder = await bench.claim(bench.workflow())
     made = bench.effects.meanwhile("c", lambda: bench.elapse(bench.window / 2))
     before = await bench.scheduler.now()
@@ -313,7 +313,7 @@ async def it_can_be_claimed_at_once(bench: Bench) -> None:
 
 @shows("CKP-DISCARD-UNKNOWN")
 async def nothing_is_zero(bench: Bench) -> None:
-    """A workflow that has nothing gives zero, twice, and can be claimed and written as if nobody
+    """A workflow that has nothing returns zero, twice, and can be claimed and written as if nobody
     had asked.
     """
     workflow = bench.workflow()
@@ -332,7 +332,7 @@ async def nothing_is_zero(bench: Bench) -> None:
 
 @shows("CKP-DISCARD-UNKNOWN")
 async def a_pass_without_records_is_fenced(bench: Bench) -> None:
-    """With a live claim and no records discard gives zero, and the pass is fenced."""
+    """With a live claim and no records discard returns zero, and the pass is fenced."""
     from durable_conformance._support.expect import fenced
 
     holder = await bench.claim(bench.workflow())

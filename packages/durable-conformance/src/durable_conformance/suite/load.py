@@ -217,8 +217,8 @@ async def what_was_loaded_stays_in_front(bench: Bench) -> None:
 
 @shows("CKP-LOAD-CODEC")
 async def every_value_has_crossed_the_codec(bench: Bench) -> None:
-    """What a value becomes by the codec is what load, history and the write itself give, for every
-    method.
+    """What a value becomes by the codec is what load, history and the write itself return, for
+    every method.
     """
     value: object = {"list": [1, 2.0, True, None, "\u00e9"], "pair": (1, (2,))}
     crossed = bench.checkpointer.roundtrip(value)
@@ -268,7 +268,7 @@ async def what_was_handed_in_is_not_kept(bench: Bench) -> None:
 
 @shows("CKP-LOAD-CODEC")
 async def what_was_handed_out_is_not_kept(bench: Bench) -> None:
-    """Changing what load gave changes no record."""
+    """Changing what load returned changes no record."""
     workflow = bench.workflow()
     await bench.checkpointer.supply(workflow, "k", {"a": [1]})
     loaded = await bench.checkpointer.load(workflow)

@@ -54,7 +54,7 @@ async def and_one_that_lapsed_too(bench: Bench) -> None:
 @shows("STR-PUBLISH-RISING", "streams")
 async def numbers_rise_for_ever(bench: Bench) -> None:
     """Through passes, a restart and a delete; each entry says who wrote it, and the last number is
-    what publish gives.
+    what publish returns.
     """
     workflow, last = bench.workflow(), 0
     for life in ("first", "restarted", "deleted"):

@@ -41,7 +41,7 @@ async def applied(bench: Bench, counter: str, times: int, promised: str) -> None
 
 
 def effect(bench: Bench, counter: str, gives: object = "done") -> object:
-    """Returns an effect that adds one and gives a value."""
+    """Returns an effect that adds one and returns a value."""
     made = bench.effects.add(counter, gives)
     if made is None:
         raise NotShown(f"the harness has no effect that gives {gives!r}")
@@ -73,7 +73,7 @@ async def it_is_applied_once_for_all_passes(bench: Bench) -> None:
 
 @shows("CKP-TRANSACT-ONCE", "effects", when=transacts)
 async def it_is_applied_once_by_calls_at_once(bench: Bench) -> None:
-    """Four concurrent calls of one key, through two instances, apply it once and give one value."""
+    """Four concurrent calls of one key, through two instances, apply it once, with one result."""
     other, holder = await bench.open(), await bench.claim(bench.workflow())
     for number in range(10):
         stores = (bench.checkpointer, other.checkpointer) * 2
@@ -200,8 +200,8 @@ async def _settled(bench: Bench, workflow: str, counter: str, what: str) -> None
 
 @shows("CKP-TRANSACT-ATOMIC", "effects", when=transacts)
 async def the_record_is_what_a_reload_gives(bench: Bench) -> None:
-    """Whatever an effect gives, the call, the repeated call and load give the same value, or it is
-    refused.
+    """Whatever an effect returns, the call, the repeated call and load return the same value, or it
+    is refused.
     """
     holder = await bench.claim(bench.workflow())
     empty: list[object] = []

@@ -1,4 +1,4 @@
-"""What the store's own client repeats when a reply is lost: the same answer, and nothing twice."""
+"""What the store's own client repeats when a reply is lost: the same result, and nothing twice."""
 
 from __future__ import annotations
 
@@ -42,8 +42,8 @@ async def line(bench: Bench) -> AsyncGenerator[Line]:
 
 @shows("ANY-REPEAT", "wire")
 async def a_lost_reply_changes_no_answer(bench: Bench) -> None:
-    """record, supply, extend, renew, release, finish, arrive and discard give what they would have
-    given.
+    """record, supply, extend, renew, release, finish, arrive and discard return their original
+    result.
     """
     async with line(bench) as wire:
         durable, store = wire.durable, wire.durable.checkpointer
@@ -124,7 +124,7 @@ async def nor_a_wakeup(bench: Bench) -> None:
 
 @shows("ANY-REPEAT", "wire", "streams")
 async def nor_publishes_twice(bench: Bench) -> None:
-    """publish whose reply was lost adds its entries once, and gives their last number."""
+    """publish whose reply was lost adds its entries once, and returns their last number."""
     async with line(bench) as wire:
         store, holder = wire.durable.checkpointer, await bench.claim(bench.workflow())
         assert isinstance(store, Streams)
@@ -136,7 +136,7 @@ async def nor_publishes_twice(bench: Bench) -> None:
 
 @shows("ANY-REPEAT", "wire", "effects", when=transacts)
 async def nor_applies_an_effect_twice(bench: Bench) -> None:
-    """transact whose reply was lost applies its effect once and gives its value."""
+    """transact whose reply was lost applies its effect once and returns its value."""
     async with line(bench) as wire:
         holder = await bench.claim(bench.workflow())
         for number in range(3):

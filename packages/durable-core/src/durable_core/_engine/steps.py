@@ -603,8 +603,7 @@ def _is_retryable(error: BaseException) -> TypeGuard[Exception]:
     return isinstance(error, Exception) and not isinstance(error, DurableError)
 
 
-# Not through the loop's task factory, which costs more. An eager task runs to its first real wait
-# immediately.
+# Not through the loop's task factory, which costs more. An eager task starts immediately.
 if sys.version_info >= (3, 12):
     _start_task = partial(asyncio.Task, eager_start=True)
 else:
