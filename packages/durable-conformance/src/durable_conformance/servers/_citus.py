@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Generator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
+from pathlib import Path
 
 from durable_conformance.servers._find import Image, find
 from durable_conformance.servers._postgres import PostgresServer, start_postgres
@@ -17,6 +18,7 @@ _SETTINGS = {
     "citus.enable_statistics_collection": "off",  # it would report to its makers
     "citus.shard_count": "4",
 }
+_QUERY_SECONDS = 120.0  # distributed DDL and shard moves are slow
 # The image's entry point sets the database up through this socket.
 _IN_IMAGE = {"unix_socket_directories": "/var/run/postgresql"}
 
@@ -43,10 +45,11 @@ class CitusCluster:
         """The coordinator, and then the workers."""
         return self.coordinator, *self.workers
 
-    def move_shard(self, table: str, value: str) -> None:
+    def move_shard(self, table: str, value: str, *, blocking: bool = True) -> None:
         """Moves the shard of a distribution value to the next worker, with its co-located shards.
 
-        Writes to these shards wait meanwhile.
+        Writes to these shards wait meanwhile. With `blocking=False` they wait only for the switch,
+        as with the rebalancer: that needs the setting `wal_level=logical`.
 
         Raises:
             QueryError: the coordinator refused.
@@ -58,16 +61,21 @@ class CitusCluster:
         )
         ports = [str(worker.port) for worker in self.workers]
         target = ports[(ports.index(str(port)) + 1) % len(ports)]
+        mode = "block_writes" if blocking else "force_logical"
         self.coordinator.query("CALL citus_cleanup_orphaned_resources()")  # of an earlier move
         self.coordinator.query(
             f"SELECT citus_move_shard_placement({shard}, '127.0.0.1', {port}, "
-            f"'127.0.0.1', {target}, shard_transfer_mode => 'block_writes')"
+            f"'127.0.0.1', {target}, shard_transfer_mode => '{mode}')"
         )
 
 
 @contextmanager
 def citus(
-    *, workers: int = 2, settings: Mapping[str, str] | None = None
+    *,
+    workers: int = 2,
+    settings: Mapping[str, str] | None = None,
+    folder: Path | None = None,
+    env: Mapping[str, str] | None = None,
 ) -> Generator[CitusCluster]:
     """Gives a Citus cluster of one's own, and ends it.
 
@@ -76,6 +84,8 @@ def citus(
     Args:
         workers: the number of worker nodes.
         settings: as in postgresql.conf, for every node. A new table has four shards by default.
+        folder: where the data of all nodes shall be. A temporary folder otherwise.
+        env: variables for the processes of all nodes.
 
     Raises:
         NoServer: there is nothing to start it from.
@@ -88,10 +98,13 @@ def citus(
     options = {**_SETTINGS, **(_IN_IMAGE if isinstance(program, Image) else {}), **(settings or {})}
     with ExitStack() as exits:
         coordinator, *others = nodes = [
-            exits.enter_context(start_postgres(own_keeper(), program, settings=options))
+            exits.enter_context(
+                start_postgres(own_keeper(), program, settings=options, folder=folder, env=env)
+            )
             for _ in range(1 + workers)
         ]
         for node in nodes:
+            node.query_seconds = _QUERY_SECONDS
             node.query("CREATE EXTENSION IF NOT EXISTS citus")
         coordinator.query(f"SELECT citus_set_coordinator_host('127.0.0.1', {coordinator.port})")
         for node in others:

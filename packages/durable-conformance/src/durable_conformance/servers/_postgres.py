@@ -54,6 +54,8 @@ class PostgresServer(Server):
     ) -> None:
         super().__init__("postgres", url, origin, unit, settings)
         self._name, self._data = name, data
+        self.query_seconds: float = 5.0
+        """How long `query` waits for an answer."""
 
     def query(self, sql: str) -> list[list[str | None]]:
         """Runs statements as the superuser, and returns their rows as text.
@@ -62,7 +64,7 @@ class PostgresServer(Server):
             QueryError: the server refused.
             OSError: it is not running.
         """
-        return query(self.url, sql)
+        return query(self.url, sql, self.query_seconds)
 
     def remove(self) -> None:
         """Ends it permanently and removes its data. Does nothing the second time."""
