@@ -189,7 +189,9 @@ async def ran(plan: Plan, room: Path) -> Report:
             await Bank(port).top_up(FULL_CARD, 10**12)
 
             def order(release: int) -> str:
-                return Order(place.url, place.replicas, port, release, plan.broken).words()
+                return Order(
+                    place.url, place.replicas, port, release, plan.broken, place.is_distributed
+                ).words()
 
             scene = Scene(
                 place, Fleet(WORKERS, order, room / "workers.log"), Door(place, plan.broken)

@@ -13,14 +13,22 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequen
 from contextlib import AsyncExitStack, asynccontextmanager, closing
 from dataclasses import dataclass
 from datetime import timedelta
+from functools import partial
 from random import Random
 from typing import Final, TypeAlias, TypeVar
 
 from conformance.faults.clock import environment, library
 from conformance.faults.fleet import Fleet
-from conformance.faults.places import Place, RedisPlace, ServerPlace, SqlitePlace
+from conformance.faults.places import (
+    CitusPlace,
+    Place,
+    RedisPlace,
+    ReplicatedPlace,
+    ServerPlace,
+    SqlitePlace,
+)
 from conformance.faults.worker import LEASE, opened
-from durable_conformance.servers import Disk, Server
+from durable_conformance.servers import CitusCluster, Disk, Server
 from durable_core import Durable
 from durable_core.errors import DurableError
 
@@ -210,7 +218,8 @@ async def reply(scene: Scene, chance: Random) -> bool:
 
 async def promote(scene: Scene, chance: Random) -> bool:
     """Kill the server for good, and have its replica take over."""
-    await asyncio.to_thread(_server(scene).promote)
+    assert isinstance(scene.place, ReplicatedPlace)
+    await asyncio.to_thread(scene.place.promote)
     return True
 
 
@@ -255,6 +264,35 @@ async def lock(scene: Scene, chance: Random) -> bool:
             return False
         await asyncio.sleep(chance.uniform(1, 7))
         connection.execute("ROLLBACK")
+    return True
+
+
+# ------------------------------------------------------------------------------------ Citus's nodes
+
+
+def _cluster(scene: Scene) -> CitusCluster:
+    assert isinstance(scene.place, CitusPlace)
+    return scene.place.cluster
+
+
+async def node_crash(scene: Scene, chance: Random) -> bool:
+    """Kill a worker node. The coordinator and the other node go on."""
+    await asyncio.to_thread(chance.choice(_cluster(scene).workers).kill)
+    await asyncio.sleep(chance.uniform(0, 2.5) * LEASE.total_seconds())
+    return True
+
+
+async def node_hang(scene: Scene, chance: Random) -> bool:
+    """Stop a worker node for a while: it accepts connections and answers nobody."""
+    chance.choice(_cluster(scene).workers).pause()
+    await asyncio.sleep(chance.uniform(0.5, 2.5) * LEASE.total_seconds())
+    return True
+
+
+async def move(scene: Scene, chance: Random, *, blocking: bool = True) -> bool:
+    """Move a shard of the store and of the ledger to the other node."""
+    workflow = str(chance.random())
+    await asyncio.to_thread(_cluster(scene).move_shard, "ledger", workflow, blocking=blocking)
     return True
 
 
@@ -313,8 +351,13 @@ SERVERS: Final[Mapping[str, Fault]] = {
     "silence": silence,
     "cut": cut,
     "reply": reply,
-    "promote": promote,
     "hour": hour,
+}
+NODES: Final[Mapping[str, Fault]] = {
+    "node-crash": node_crash,
+    "node-hang": node_hang,
+    "move": move,
+    "move-online": partial(move, blocking=False),
 }
 DISKS: Final[Mapping[str, Fault]] = {"disk": disk, "power": power}
 
@@ -326,5 +369,9 @@ def faults_of(store: str) -> tuple[Mapping[str, Fault], Mapping[str, Fault]]:
     """
     if store == "sqlite":  # its clock is the machine's, which all its clients share
         return WORKERS, {**DISKS, "lock": lock}
-    rest = {**SERVERS, **DISKS}
-    return {**WORKERS, "clock": clock}, {**rest, "memory": memory} if store == "redis" else rest
+    own: dict[str, Mapping[str, Fault]] = {
+        "postgres": {"promote": promote},
+        "citus": NODES,
+        "redis": {"promote": promote, "memory": memory},
+    }
+    return {**WORKERS, "clock": clock}, {**SERVERS, **DISKS, **own[store]}

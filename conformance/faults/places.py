@@ -1,4 +1,4 @@
-"""Where the workflows and the money are: a file, or a server with its replica and network."""
+"""Where the workflows and the money are: a file, or servers with their network."""
 
 from __future__ import annotations
 
@@ -17,15 +17,23 @@ from conformance.faults.clock import Clock
 from durable_conformance.proxy import Proxy
 from durable_conformance.servers import (
     Disk,
+    PostgresServer,
     RedisServer,
     Reply,
     Server,
+    citus,
     postgres,
     postgres_standby,
     redis,
 )
 
 TABLE: Final = "CREATE TABLE ledger (id {} PRIMARY KEY, name text, account text, cents integer)"
+# Co-located with the workflows. `id` orders the lines of one workflow.
+DISTRIBUTED_TABLE: Final = """
+CREATE TABLE ledger (workflow text COLLATE "C", id bigint, name text, account text, cents integer);
+CREATE INDEX ON ledger (workflow);
+SELECT create_distributed_table('ledger', 'workflow', colocate_with => 'workflow_checkpoint')
+"""
 READ: Final = "SELECT name, account, cents FROM ledger ORDER BY id"
 
 
@@ -35,6 +43,9 @@ class Place(ABC):
     url: str
     replicas = 0
     """How many replicas must have each write before it is acknowledged."""
+
+    is_distributed = False
+    """Whether the ledger is distributed by workflow."""
 
     def __init__(self, exits: ExitStack, room: Path, disk: Disk | None) -> None:
         self.disk, self._exits = disk, exits
@@ -72,7 +83,7 @@ class SqlitePlace(Place):
 
 
 class ServerPlace(Place):
-    """A server behind a proxy, which also leads to the replica that takes over."""
+    """Servers, the first of them behind a proxy."""
 
     def __init__(self, exits: ExitStack, room: Path, disk: Disk | None) -> None:
         super().__init__(exits, room, disk)
@@ -95,6 +106,20 @@ class ServerPlace(Place):
     def _first(self) -> Server:
         """Start the first server."""
 
+    def put_right(self) -> None:
+        super().put_right()
+        self.proxy.delay()
+        self.proxy.thaw()
+        for server in self.servers:
+            if server.running:
+                server.resume()
+            else:
+                server.start()
+
+
+class ReplicatedPlace(ServerPlace):
+    """A server whose replica can take over behind the same proxy."""
+
     @abstractmethod
     def promote(self) -> None:
         """Kill the server for good.
@@ -108,13 +133,6 @@ class ServerPlace(Place):
 
     def put_right(self) -> None:
         super().put_right()
-        self.proxy.delay()
-        self.proxy.thaw()
-        for server in self.servers:
-            if server.running:
-                server.resume()
-            else:
-                server.start()
         first = self.servers[0]
         if first is not self._reached:
             self._take_over()
@@ -122,7 +140,7 @@ class ServerPlace(Place):
             self._reached = first
 
 
-class PostgresPlace(ServerPlace):
+class PostgresPlace(ReplicatedPlace):
     """Postgres with its own settings, which are the safe ones.
 
     A standby is made when it is to take over.
@@ -138,10 +156,7 @@ class PostgresPlace(ServerPlace):
         return [self.server]
 
     def lines(self) -> list[Line]:
-        return [
-            (str(name), str(account), int(str(cents)))
-            for name, account, cents in self.server.query(READ)
-        ]
+        return _lines_in(self.server)
 
     def promote(self) -> None:
         standby = self._exits.enter_context(
@@ -161,7 +176,37 @@ class PostgresPlace(ServerPlace):
         self.server.query("SELECT pg_reload_conf()")
 
 
-class RedisPlace(ServerPlace):
+class CitusPlace(ServerPlace):
+    """A Citus coordinator with two worker nodes, and the store in the Citus layout."""
+
+    is_distributed = True
+
+    def _first(self) -> Server:
+        from durable_postgres.schema import printed  # each store is there only where it is used
+
+        settings = {"wal_level": "logical"}
+        self.cluster = self._exits.enter_context(
+            citus(settings=settings, folder=self._folder, env=self._env)
+        )
+        self.cluster.coordinator.query(printed(layout="citus"))
+        self.cluster.coordinator.query(DISTRIBUTED_TABLE)
+        return self.cluster.coordinator
+
+    @property
+    def servers(self) -> list[Server]:
+        return list(self.cluster.nodes)
+
+    def lines(self) -> list[Line]:
+        return _lines_in(self.cluster.coordinator)
+
+
+def _lines_in(server: PostgresServer) -> list[Line]:
+    return [
+        (str(name), str(account), int(str(cents))) for name, account, cents in server.query(READ)
+    ]
+
+
+class RedisPlace(ReplicatedPlace):
     """Redis that flushes each write before it answers, and one replica that must have it, too."""
 
     replicas = 1
@@ -230,5 +275,6 @@ def _text(reply: Reply) -> str:
 PLACES: Final[Mapping[str, Callable[[ExitStack, Path, Disk | None], Place]]] = {
     "sqlite": SqlitePlace,
     "postgres": PostgresPlace,
+    "citus": CitusPlace,
     "redis": RedisPlace,
 }

@@ -13,6 +13,7 @@ from conformance.faults.drive import Plan, ran, right
 from conformance.faults.faults import faults_of
 from conformance.faults.places import PLACES, RedisPlace
 from conformance.faults.workload import FULL_CARD, Ended, Transfer
+from durable_conformance import servers
 from examples.payments.ledger import Charge
 
 FIRST = Transfer("transfer/1/1", 1, 5, FULL_CARD, "yes", 1, last=False)
@@ -125,10 +126,22 @@ async def test_a_broken_store_is_found(
     assert getattr(report.verdict, colour), report
 
 
+def skip_without_citus() -> None:
+    """An image will not do: its data would not be on the disk that fails."""
+    try:
+        is_installed = isinstance(servers.find("citus"), servers.Binary)
+    except servers.NoServer:
+        is_installed = False
+    if not is_installed:
+        pytest.skip("needs a Postgres with the extension Citus installed")
+
+
 @pytest.mark.slow
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("store", PLACES)
 async def test_nothing_is_lost_or_doubled_whatever_breaks(tmp_path: Path, store: str) -> None:
+    if store == "citus":
+        skip_without_citus()
     every = tuple(name for lane in faults_of(store) for name in lane)
     report = await ran(Plan(store, seed=1, seconds=120, only=every), tmp_path)
     assert not report.faults, report

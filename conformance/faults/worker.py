@@ -67,6 +67,7 @@ class Order:
     gateway: int
     release: int
     broken: str = ""
+    is_distributed: bool = False
 
     def words(self) -> str:
         """Say it to the process."""
@@ -121,6 +122,21 @@ def _postgres(name: str, source: str, target: str, cents: int) -> SqlEffect:
     return effect
 
 
+def _citus(name: str, source: str, target: str, cents: int) -> SqlEffect:
+    """Each statement names the workflow, so the effect stays on its node."""
+    workflow, _, _ = name.rpartition("#")
+
+    async def effect(cursor: AsyncCursor[TupleRow]) -> None:
+        await cursor.execute("SELECT count(*) FROM ledger WHERE workflow = %s", (workflow,))
+        ((earlier,),) = await cursor.fetchall()
+        for line in _lines(name, source, target, cents):
+            await cursor.execute(
+                "INSERT INTO ledger VALUES (%s, %s, %s, %s, %s)", (workflow, earlier, *line)
+            )
+
+    return effect
+
+
 def _redis(key: str, name: str, source: str, target: str, cents: int) -> LuaEffect:
     from durable_redis import LuaEffect
 
@@ -144,7 +160,8 @@ async def work(order: Order) -> None:
             BROKEN[order.broken](durable)
         retry = Retry(*RETRY, attempts=1) if order.broken == "impatient" else Retry(*RETRY)
         worker = Worker(durable, limit=AT_ONCE, retry=retry, observer=say, cache=CACHE)
-        bodies = Bodies(move_in(durable), Bank(order.gateway), order.release)
+        move = _citus if order.is_distributed else move_in(durable)
+        bodies = Bodies[object](move, Bank(order.gateway), order.release)
         await worker.run(bodies.named(), signals=(SIGTERM,))
 
 
