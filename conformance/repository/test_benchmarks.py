@@ -5,6 +5,9 @@ import sys
 
 import pytest
 
+from durable_conformance import servers
+from durable_conformance.servers.fixtures import or_say_so
+
 
 @pytest.mark.slow
 def test_the_benchmark_of_sqlite_prints_its_ratios() -> None:
@@ -79,3 +82,16 @@ def test_the_benchmark_of_applications_prints_its_ratios() -> None:
     assert found.count("times the async step") == 2
     assert found.count("times the async `start`") == 1
     assert "times the plain ORM transaction" in found.partition("\n| ORM step | ")[2]
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+def test_the_benchmark_of_citus_prints_its_tables() -> None:
+    with or_say_so(servers.citus(workers=1)):
+        pass  # skips where there is no Citus
+    options = ["--rounds=1", "--size=5", "--calls=2"]
+    command = [sys.executable, "-m", "conformance.benchmarks.citus", *options]
+    found = subprocess.check_output(command, text=True)
+    assert found.count("\n| --- |") == 3
+    assert "| step | 0 |" in found
+    assert "| `transact` that writes another node | 2 |" in found
