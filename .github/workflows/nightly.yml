@@ -95,3 +95,7 @@ jobs:
         with:
           python-version: "3.13"
       - run: uv run --locked --no-default-groups --group test --group docker pytest -m slow conformance/settings/test_citus.py packages/durable-postgres/tests/test_citus.py
+      # The runner's pg_dump is older than the image of Postgres.
+      - run: uv run --locked --no-default-groups --group test --group docker pytest -m slow conformance/repository/test_citus_guide.py -k "not another_server"
+      # A container has neither the failing disk nor the wrong clock.
+      - run: uv run --locked --no-default-groups --group test --group docker python -m conformance.faults citus --minutes 5 --only kill,freeze,deploy,crash,restart,hang,slow,silence,cut,reply,node-crash,node-hang,move,move-online
