@@ -1,15 +1,14 @@
-"""Finds and sets the size limits of a store, and checks its inboxes against them. [RUN-SIZE]"""
+"""Finds and sets the size limits of a store, and counts what an inbox holds. [RUN-SIZE]"""
 
 from collections.abc import AsyncGenerator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import TypeVar, cast
 
-from durable_core import keys, sizes
+from durable_core import keys
 from durable_core.codec import coding_of
-from durable_core.contract import Catalog, Checkpointer
 from durable_core.errors import Misconfigured
 from durable_core.history import History
-from durable_core.signalling import holds_signals
+from durable_core.signalling import holds_signals, unread_signals
 from durable_core.sizes import SizeLimits
 
 S = TypeVar("S")
@@ -61,28 +60,19 @@ async def with_limits(
         yield store
 
 
+def last_read(records: History) -> str:
+    """Returns the key of the last message that was read, or an empty text."""
+    reads = (records[key] for key in records if key.startswith(keys.READ))
+    return max((read for read in reads if isinstance(read, str)), default="")
+
+
 def count_unread(records: History) -> int:
     """Returns how many messages come after the last one that was read."""
-    names = list(records)
-    reads = (records[key] for key in names if key.startswith(keys.READ))
-    last = max((read for read in reads if isinstance(read, str)), default="")
-    later = (key for key in names if key.startswith(keys.INBOX) and key > last)
+    last = last_read(records)
+    later = (key for key in records if key.startswith(keys.INBOX) and key > last)
     return sum(not holds_signals(records, key) for key in later)
 
 
-async def check_inbox(client: object, workflow: str) -> None:
-    """Refuses a message for a full inbox. Without a limit it does not ask the store."""
-    limit = limits_of(client).messages
-    checkpointer: Checkpointer | None = getattr(client, "checkpointer", None)
-    if limit is None or checkpointer is None:
-        return
-    if isinstance(client, Catalog):
-        found = await client.workflows(prefix=workflow, limit=1)
-        if not found or found[0].records < limit:
-            return
-    unread = count_unread(await checkpointer.load(workflow))
-    if unread >= limit:
-        found_there = f"the inbox has {unread:,} unread messages"
-        raise sizes.refusal(
-            workflow, keys.INBOX, found_there, limit, "messages", sizes.INBOX_REMEDY
-        )
+def count_unread_signals(records: History) -> int:
+    """Returns how many signals have not become the answer of a wait."""
+    return len(unread_signals(records, records))

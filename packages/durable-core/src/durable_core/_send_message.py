@@ -5,7 +5,7 @@
 """
 
 from durable_core import keys
-from durable_core._limits import check_inbox
+from durable_core._inbox_limit import check_room_for_message
 from durable_core.contract import Catalog, Client, Entry
 from durable_core.deprecation import current_store
 from durable_core.errors import NotEncodable
@@ -28,7 +28,7 @@ async def deliver(
             f"the message to workflow {workflow!r} was given deadline=, which cannot apply to "
             "each run that a message starts: give run.receive() a timeout"
         )
-    await check_inbox(client, workflow)
+    await check_room_for_message(client, workflow)
     if envelope.start is not NO_START:
         start = describe_start(workflow, envelope.start, options, by_message=True)
         starter = starter_of(client, "start= with a message")

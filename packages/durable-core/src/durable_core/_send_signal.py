@@ -13,11 +13,12 @@
 
 from typing import cast
 
+from durable_core._inbox_limit import check_room_for_signal
 from durable_core._plain_form import is_dict
 from durable_core._store_calls import as_stored
 from durable_core.codec import first_by_value, is_same_value
 from durable_core.contract import Client, Durable, Entry, Failed, Listed, Recorded
-from durable_core.errors import NotAsked
+from durable_core.errors import NotAsked, TooLarge
 from durable_core.keys import LIFE
 from durable_core.signalling import Signal, signals_in
 
@@ -29,10 +30,18 @@ def waits_only_for(listed: Listed | None, key: str) -> bool:
     return [(wait.kind, wait.key) for wait in listed.waiting] == [("value", key)]
 
 
+def waits_for(listed: Listed | None, key: str) -> bool:
+    """Returns whether the workflow is known to wait for an answer under this key."""
+    waits = () if listed is None else listed.waiting
+    return any((wait.kind, wait.key) == ("value", key) for wait in waits)
+
+
 async def keep_signal(
-    client: Client, workflow: str, key: str, value: object, once: str | None
+    client: Client, workflow: str, key: str, value: object, once: str | None, *, is_awaited: bool
 ) -> Recorded:
     """Puts a signal into the inbox, unless it repeats one. Returns the value that comes first.
+
+    A full inbox still takes one that `is_awaited`, or the workflow could never go on.
 
     Raises: `NotAsked`, `NotEncodable`.
     """
@@ -40,6 +49,7 @@ async def keep_signal(
     durable = cast("Durable", client) if hasattr(client, "checkpointer") else None
     message_id = None if once is None else _message_id(key, once)
     earlier: list[object] = []
+    is_repeat = False
     if durable is not None:
         stored = as_stored(durable.checkpointer, workflow, key, value)
         if once is None:
@@ -51,12 +61,17 @@ async def keep_signal(
             earlier = [signal.value for signal in signals_in(records) if signal.key == key]
             number = _position_of(stored, earlier)
             message_id = _message_id(key, records.get(LIFE), number)
+            is_repeat = number < len(earlier)
 
+    if not (is_awaited or is_repeat):
+        await check_room_for_signal(client, workflow, key)
     message = Signal(key, value, once is not None).as_message()
     try:
         entry = await _deliver(client, durable, workflow, message, message_id)
     except NotAsked as refused:
         raise NotAsked(workflow, key, refused.state) from None
+    except TooLarge as refused:
+        raise TooLarge(refused.reason, workflow, key) from None
     kept = entry.value["value"] if is_dict(entry.value) else entry.value
     return first_by_value(client, value, Recorded(earlier[0] if earlier else kept, False))
 

@@ -1,5 +1,6 @@
 """Calls to a store that both the client and the engine make."""
 
+from durable_core import sizes
 from durable_core._plain_form import is_plain
 from durable_core._values.verification import verify
 from durable_core.contract import Checkpointer, Durable, E_contra, Failed, Reviver, Streams
@@ -67,6 +68,9 @@ def plain_form_in(
     Raises: `NotEncodable`, which names the key.
     """
     try:
+        if sizes.is_group(workflow):
+            with sizes.copying():  # `roundtrip` does not know whose value it is
+                return checkpointer.roundtrip(value)
         return checkpointer.roundtrip(value)
     except TooLarge as refused:
         raise TooLarge(refused.reason, workflow, key) from None

@@ -40,7 +40,7 @@ from durable_core._answers import check_answer
 from durable_core._failure_report import log
 from durable_core._limits import with_limits
 from durable_core._send_message import delete_replies, deliver
-from durable_core._send_signal import keep_signal, waits_only_for
+from durable_core._send_signal import keep_signal, waits_for, waits_only_for
 from durable_core._starts import check_client, compare_input, write_starts
 from durable_core._store_calls import revive_failed, send_to_engine, streams_of
 from durable_core._watching import Watcher, existence_check, watching
@@ -204,6 +204,7 @@ async def signal(
         NotAsked: The workflow is unknown or has finished, or it waits for another type. Nothing was
             changed.
         NotEncodable: The store's codec cannot encode the value.
+        TooLarge: The value or the number of unread signals exceeds a size limit.
 
     Example:
         ```python
@@ -223,7 +224,7 @@ async def signal(
         with suppress(NotAsked):  # it has moved on since
             recorded = await client.arrive(workflow, key, value, asked=True)
             return first_by_value(client, value, recorded)
-    return await keep_signal(client, workflow, key, value, once)
+    return await keep_signal(client, workflow, key, value, once, is_awaited=waits_for(listed, key))
 
 
 async def send(

@@ -133,7 +133,11 @@ class Coding(Generic[Encoded]):
             return
         size = len(encoded)
         self._check_size(workflow, key, size)
-        if size > sizes.LARGE_VALUE and workflow is not None and not sizes.is_bookkeeping(key):
+        if (
+            size > sizes.LARGE_VALUE
+            and workflow is not None
+            and not sizes.is_bookkeeping(workflow, key)
+        ):
             found = f"{key!r} has {size:,} bytes, which each replay has to load"
             sizes.warn_once(workflow, "value", found, sizes.VALUE_REMEDY)
 
@@ -141,7 +145,7 @@ class Coding(Generic[Encoded]):
         self, workflow: str | None, key: str | None, size: int, about: str = ""
     ) -> None:
         limit = self.limits.value
-        is_over_limit = size > limit and not sizes.is_bookkeeping(key)
+        is_over_limit = size > limit and not sizes.is_bookkeeping(workflow, key)
         capacity = self.capacity
         if capacity is not None and size > capacity and not (is_over_limit and limit < capacity):
             reason = f"it has {about}{size:,} bytes, and the server holds {capacity:,} at most"

@@ -10,6 +10,9 @@
 """
 
 import logging
+from collections.abc import Generator
+from contextlib import contextmanager
+from contextvars import ContextVar
 from typing import cast
 
 from durable_core import keys
@@ -33,7 +36,9 @@ INBOX_REMEDY = "Send less, or let the workflow read messages in batches"
 _MOST_WARNINGS = 1_000  # ids without a slash would each count as a function
 _CONTAINERS = (list, tuple, dict)
 _OF_APPLICATION = (keys.OUTCOME, keys.INBOX, keys.CANCEL)  # reserved keys that hold its values
+_GROUPS = f"{keys.GROUP}/"
 _warned: set[tuple[str, str]] = set()
+_is_copy: ContextVar[bool] = ContextVar("durable_is_copy", default=False)
 
 
 class SizeLimits(Value):
@@ -44,7 +49,8 @@ class SizeLimits(Value):
             holds less refuses earlier.
         items: The items of one `run.each` or `run.children`.
         records: The records of one history, at which no further call begins.
-        messages: The unread messages of one inbox, at which `send` is refused.
+        messages: The unread messages of one inbox, at which `send` is refused. It holds for
+            unread signals too, which are counted apart.
 
     Raises:
         ValueError: A limit is below 1.
@@ -86,8 +92,25 @@ def warn_once(workflow: str, kind: str, found: str, remedy: str) -> None:
         logging.getLogger("durable_core").warning("%s: %s. %s", workflow, found, remedy)
 
 
-def is_bookkeeping(key: str | None) -> bool:
-    """Returns whether a record is the engine's own, which no adjustable limit may refuse."""
+@contextmanager
+def copying() -> Generator[None]:
+    """Exempts the block's writes from the limit for a value: they copy what was accepted before."""
+    token = _is_copy.set(True)
+    try:
+        yield
+    finally:
+        _is_copy.reset(token)
+
+
+def is_group(workflow: str) -> bool:
+    """Returns whether a workflow is a group of children, which only passes their values on."""
+    return workflow.startswith(_GROUPS)
+
+
+def is_bookkeeping(workflow: str | None, key: str | None) -> bool:
+    """Returns whether a write is the engine's own, which no adjustable limit may refuse."""
+    if _is_copy.get() or (workflow is not None and is_group(workflow)):
+        return True
     return key is not None and keys.is_reserved(key) and not key.startswith(_OF_APPLICATION)
 
 

@@ -40,6 +40,10 @@ _DATABASE = "SELECT current_database()::text"
 _PLACE = "SELECT current_database()::text, to_regclass(%s) IS NOT NULL"
 # The server sends it with the commit, and only once however many calls ask for it.
 _NOTIFYING = "SELECT called.*, pg_notify(%s, %s) IS NULL FROM ({call}) AS called"
+_LAST_RECORDS = """
+SELECT key, value FROM {schema}workflow_checkpoint
+WHERE workflow = %s AND position > 0 ORDER BY position DESC LIMIT %s
+"""
 _BEGIN_STEP = "SELECT {schema}workflow_transact_v1(%s, %s, %s)"
 # From here to the commit the transaction has the workflow's lock. A worker that freezes meanwhile
 # would keep every other one out, so the server then ends its session.
@@ -132,6 +136,10 @@ class PostgresGuest:
         hint = self._channel, f"joined {READY}"
         rows = await self._fetch(borrowed, notifying, (*hint, *params))
         return [row[:-1] for row in rows]
+
+    async def read(self, connection: object, statement: str, params: Sequence[object]) -> Rows:
+        """Runs a query in the connection's transaction."""
+        return await self._fetch(await self._borrow(connection), statement, params)
 
     async def apply(
         self, connection: object, holder: Pass, key: str, work: Callable[[], Awaitable[object]], /
@@ -259,6 +267,18 @@ class JoinedClient(PostgresClient):
         self._connection = connection
         self._guest = guest
         self._locked: set[object] = set()
+
+    def roundtrip(self, value: object, /) -> object:
+        """Returns a value as it would come back from the store."""
+        return self._checkpointer.coding.roundtrip(value)
+
+    async def last_records(self, workflow: str, count: int, /) -> dict[str, object]:
+        """Returns the last `count` records in order, as the transaction sees them."""
+        check_workflow(workflow)
+        guest = await self._guest()
+        rows = await guest.read(self._connection, _LAST_RECORDS, (workflow, count))
+        stored = {text(key): text(value) for key, value in reversed(rows)}
+        return self._checkpointer.coding.decode_all(workflow, stored)
 
     async def _call(self, statement: str, params: Sequence[object], *, locks: bool) -> Rows:
         guest = await self._guest()

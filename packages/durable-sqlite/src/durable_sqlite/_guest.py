@@ -13,7 +13,7 @@ from typing import TypeVar, TypeVarTuple
 from durable_core.contract import Client, Guest, Pass, Recorded, Starter
 from durable_core.drivers import is_of_orm
 from durable_core.errors import Fenced, Misconfigured
-from durable_core.keys import check_key
+from durable_core.keys import check_key, check_workflow
 from durable_sqlite import _claims, _records, schema, sql
 from durable_sqlite._borrowed import Borrowed
 from durable_sqlite._client import ClientHalf
@@ -186,6 +186,16 @@ class JoinedClient(ClientHalf):
 
     def __repr__(self) -> str:
         return f"JoinedClient({self._guest.path!r}, queue={self._queue!r})"
+
+    def roundtrip(self, value: object, /) -> object:
+        """Returns a value as it would come back from the store."""
+        return self._coding.roundtrip(value)
+
+    async def last_records(self, workflow: str, count: int, /) -> dict[str, object]:
+        """Returns the last `count` records in order, as the transaction sees them."""
+        check_workflow(workflow)
+        stored = await self._write(_records.load_last, workflow, count)
+        return self._coding.decode_all(workflow, stored)
 
     async def _write(self, work: Callable[[Tx, *Ts], T], *args: *Ts) -> T:
         return await self._guest.write(await Borrowed.of(self._connection), work, *args)

@@ -25,6 +25,11 @@ def load(tx: Tx, workflow: str, skip: int) -> dict[str, Stored]:
     return dict(tx.execute(sql.LOAD, (workflow, skip)))
 
 
+def load_last(tx: Tx, workflow: str, count: int) -> dict[str, Stored]:
+    """Returns the last `count` records, in order."""
+    return dict(reversed(tx.execute(sql.LOAD_LAST, (workflow, count)).fetchall()))
+
+
 def load_some(tx: Tx, workflow: str, records: int, size: int) -> dict[str, Stored] | None:
     """Returns the records in order, or `None` if they exceed `records` or `size`.
 

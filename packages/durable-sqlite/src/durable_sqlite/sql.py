@@ -341,6 +341,7 @@ GIVEN_UP = "SELECT reason FROM workflow_queue WHERE workflow = ? AND queue = ?"
 
 # ------------------------------------------------------------------------------------------ Durable
 
+LOAD_LAST = f"SELECT key, value {_IN_ORDER} DESC LIMIT ?2"
 LOAD_SOME = f"SELECT key, value {_IN_ORDER} LIMIT ?2"
 PUT_OFF = "UPDATE workflow_queue SET look = ? WHERE workflow = ? AND queue = ?"
 WANTED = "UPDATE workflow_claim SET wanted = 1 WHERE workflow = ?"

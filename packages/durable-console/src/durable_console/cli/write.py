@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import click
 
+import durable_core
 from durable_console._service import operations, queries
 from durable_console._service.encoded import check_codec
 from durable_console._service.formatting import as_text, one_line
@@ -77,7 +78,7 @@ async def send(store: Store, workflow: str, message: str, once: str | None, is_t
     """Add a message to a workflow's inbox."""
     await check_codec(store, workflow)
     value = message if is_text else parse_answer(message)
-    await store.deliver(workflow, value, once=once, asked=True)
+    await durable_core.send(store, workflow, value, once=once)
     click.echo("sent")
 
 

@@ -14,10 +14,10 @@ from dataclasses import replace
 from functools import partial
 from typing import Generic, cast
 
-from durable_core import history, keys
+from durable_core import history, keys, sizes
 from durable_core._engine.replay import Replay, step_failed
 from durable_core._engine.suspension import Call
-from durable_core._store_calls import revive_failed
+from durable_core._store_calls import plain_form_in, revive_failed
 from durable_core.codec import first_by_value
 from durable_core.contract import Durable, E_contra, Failed, Recorded, Start, Starter, T, Wait
 from durable_core.errors import Misconfigured
@@ -103,6 +103,8 @@ class Children(Generic[E_contra]):
             self._check_unused(key, child)
         if history.child_failure_kind(end) == "Deleted":
             return end
+        if end is None:  # a refused input leaves no record of the child
+            plain_form_in(records.checkpointer, child, keys.INPUT, start.value)
         work = self._replay.intercept(key, partial(self._start, key, start))
         end = await records.claim.insist(key, work)
         if isinstance(end, Misconfigured):
@@ -203,7 +205,8 @@ class Children(Generic[E_contra]):
         end = history.child_end_record(ended)
         failure = history.read_failure(end)
         if failure is None:
-            await records.record(key, end["value"])
+            with sizes.copying():
+                await records.record(key, end["value"])
         else:
             await records.record_attempt(
                 key, history.Attempt(failure.kind, failure.message, 2, None)

@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable
 from itertools import count
 from typing import Generic
 
-from durable_core import keys
+from durable_core import keys, sizes
 from durable_core._engine.records import Records
 from durable_core._engine.versions import copied_from_pass
 from durable_core._failure_report import log
@@ -103,7 +103,9 @@ class EarlyAnswers(Generic[E_contra]):
                 return removed
             # Recorded and not appended, so that a stale worker is fenced.
             next_entry = keys.inbox_key(keys.inbox_number(max((removed, *remaining))) + 1)
-            if (await records.record(next_entry, carrier(kept, spent, records.life))).first:
+            with sizes.copying():
+                recorded = await records.record(next_entry, carrier(kept, spent, records.life))
+            if recorded.first:
                 return removed
             await records.refresh()  # a message has taken that key
         return seen

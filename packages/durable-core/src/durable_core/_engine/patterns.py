@@ -1,6 +1,7 @@
 """The calls of a run that are made of other calls: `children`, `reply` and `tag`."""
 
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from functools import partial
 from typing import Generic
 
@@ -12,7 +13,7 @@ from durable_core._engine.fan_out import Batch, FanOut, describe_batch
 from durable_core._engine.replay import Replay
 from durable_core._engine.steps import Steps
 from durable_core.contract import Durable, E_contra, Entry
-from durable_core.errors import Misconfigured, shortened
+from durable_core.errors import Misconfigured, TooLarge, shortened
 from durable_core.messages import open_envelope
 from durable_core.parsing import Parser, check_parser
 from durable_core.tagging import TagValue, changes_as_text, tags_in
@@ -70,9 +71,18 @@ class Patterns(Generic[E_contra]):
         check_parser(returns)
         prefix = f"{self.child_id(name, key)}/"
         batch = describe_batch(key, prefix, listed, at_once, queue or "", return_failures)
-        if f"{keys.CHILD}{key} 0" not in self._records:  # refuses an item before any child starts
-            self._records.as_stored(key, batch.items)
+        first_calls = (f"{key} 0", f"{key}, group 0")
+        if not any(keys.CHILD + call in self._records for call in first_calls):
+            self._check_items(key, listed)
         return await FanOut(self._replay, self._children, self.child_id, batch).results(returns)
+
+    def _check_items(self, key: str, items: list[object]) -> None:
+        """Refuses an item before any child starts. The size limit holds for each, not for all."""
+        with suppress(TooLarge):
+            self._records.as_stored(key, items)  # far quicker than one by one
+            return
+        for number, item in enumerate(items):
+            self._records.as_stored(f"{key} {number}", item)
 
     async def group(self) -> list[object]:
         """Runs the children of a group, whose input is a batch, and returns their ends."""

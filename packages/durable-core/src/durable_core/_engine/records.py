@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Generic, TypeAlias
 from durable_core import history, sizes
 from durable_core._engine.claim import Claim
 from durable_core._engine.streams import Stream
-from durable_core._limits import count_unread, limits_of
+from durable_core._limits import count_unread, count_unread_signals, limits_of
 from durable_core._store_calls import as_stored
 from durable_core.codec import first_by_value
 from durable_core.contract import Checkpointer, E_contra, Recorded
@@ -85,7 +85,7 @@ class Records(Generic[E_contra]):
         names = "\n".join(loaded)  # one search takes less than one for each name
         self.has_failures: bool = FAILED in names or AGAIN in names  # most workflows have none
         self._inbox: list[str] = []
-        self._inbox_checked = 0  # its length when the unread messages were last counted
+        self._unchecked_entries = 0  # messages and signals since the unread ones were counted
         self.has_signals: bool = False
         if INBOX in names:
             self._add_entries(loaded)
@@ -337,15 +337,22 @@ class Records(Generic[E_contra]):
     def _add_entries(self, keys: Iterable[str]) -> None:
         """Notes the messages among new records. Signals share the inbox with them. [RUN-SIGNAL]"""
         for key in keys:
-            if key.startswith(INBOX) and holds_signals(self, key):
+            if not key.startswith(INBOX):
+                continue
+            self._unchecked_entries += 1
+            if holds_signals(self, key):
                 self.has_signals = True
-            elif key.startswith(INBOX):
+            else:
                 insort(self._inbox, key)
-        if len(self._inbox) >= self._inbox_checked + sizes.FULL_INBOX:
-            self._inbox_checked = len(self._inbox)
-            if (unread := count_unread(self)) >= sizes.FULL_INBOX:
-                found = f"its inbox has {unread:,} unread messages"
-                sizes.warn_once(self.claim.holder.workflow, "inbox", found, sizes.INBOX_REMEDY)
+        if self._unchecked_entries >= sizes.FULL_INBOX:
+            self._unchecked_entries = 0
+            self._warn_of_full_inbox()
+
+    def _warn_of_full_inbox(self) -> None:
+        unread = count_unread(self) + (count_unread_signals(self) if self.has_signals else 0)
+        if unread >= sizes.FULL_INBOX:
+            found = f"its inbox has {unread:,} unread messages or signals"
+            sizes.warn_once(self.claim.holder.workflow, "inbox", found, sizes.INBOX_REMEDY)
 
     def entries(self, after: str | None, upto: str | None = None) -> list[str]:
         """Returns the keys of the inbox after `after`, and up to `upto`, in order."""

@@ -8,7 +8,7 @@
 from datetime import datetime, timedelta
 from typing import Generic
 
-from durable_core import keys
+from durable_core import keys, sizes
 from durable_core._engine.early_answers import EarlyAnswers
 from durable_core._engine.replay import NOTHING, Replay
 from durable_core._engine.suspension import Call
@@ -169,7 +169,10 @@ class Waits(Generic[E_contra]):
         if signal is not None:
             self._replay.order.note_found(key, signal.origin)
         await self._replay.before_write(call)
-        return await self._records.record(key, default if signal is None else signal.value)
+        if signal is None:
+            return await self._records.record(key, default)
+        with sizes.copying():
+            return await self._records.record(key, signal.value)
 
     # The inbox
 
