@@ -1,7 +1,9 @@
 """What a workflow costs does not depend on what else the process does."""
 
+import asyncio
+
 from durable_conformance.memory import MemoryDurable
-from durable_core import Worker, start
+from durable_core import Worker, client, start, told
 from durable_core._engine import suspension
 
 
@@ -14,3 +16,22 @@ async def test_a_suspension_on_a_busy_event_loop_does_not_search_all_tasks(monke
     await Worker(store).settle(lambda run: run.awaiting("go", bool))
     assert (await store.counts())["waiting"] == 1
     assert not searches
+
+
+async def test_many_idle_readers_check_for_a_deletion_less_often(monkeypatch):
+    store, timeouts, wait = MemoryDurable(), [], asyncio.wait
+
+    def noted(tasks, *, timeout, return_when):
+        timeouts.append(timeout)
+        return wait(tasks, timeout=timeout, return_when=return_when)
+
+    monkeypatch.setattr(client, "_FEW_READERS", 2)
+    monkeypatch.setattr(asyncio, "wait", noted)
+    monkeypatch.setattr(asyncio.get_running_loop(), "time", lambda: 0.0)
+    readers = [asyncio.ensure_future(anext(told(store, f"w/{number}"))) for number in range(4)]
+    while len(timeouts) < 4:  # noqa: ASYNC110
+        await asyncio.sleep(0)
+    for reader in readers:
+        reader.cancel()
+    await wait(readers)
+    assert timeouts[-1] == 3 * client._RECHECK

@@ -34,6 +34,7 @@ from collections.abc import AsyncGenerator, Callable, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager, suppress
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Protocol, Unpack, cast, overload
+from weakref import WeakSet
 
 from durable_core import keys, urls
 from durable_core._answers import check_answer
@@ -74,6 +75,9 @@ ENTRY_POINTS = urls.ENTRY_POINTS
 _ZERO = timedelta(0)
 _MINUTE = timedelta(minutes=1)
 _RECHECK = 2.0  # seconds between two checks for what a store does not announce
+_FEW_READERS = 50  # of streams; each further group of this size adds `_RECHECK` to their interval
+_SLOWEST = 30  # times `_RECHECK`
+_readers: WeakSet[asyncio.Future[object]] = WeakSet()  # a task of each open `told` in this process
 
 
 async def start(
@@ -502,7 +506,8 @@ async def told(
 ) -> AsyncGenerator[Published[object]]:
     """Subscribes to what a workflow publishes with `tell`, until the workflow ends or is deleted.
 
-    A workflow that has not been started yet is waited for.
+    A workflow that has not been started yet is waited for. A deletion is noticed within two
+    seconds, or within a minute if the process has thousands of readers.
 
     Args:
         durable: The store.
@@ -524,6 +529,8 @@ async def told(
     store = streams_of(durable.checkpointer)
     was_seen = after > 0 or await _exists(durable, workflow)
     ending = asyncio.ensure_future(result(durable, workflow, object, wait=keys.MAX_DURATION))
+    _readers.add(ending)
+    ending.add_done_callback(_readers.discard)
     try:
         while True:
             has_ended = ending.done()
@@ -552,8 +559,10 @@ async def told(
 
 async def _wait_for_any(tasks: Iterable[asyncio.Task[object]]) -> bool:
     """Returns whether one of the tasks has ended before the next periodic check is due."""
+    # Many readers check less often, so that together they cost no more than a few.
+    interval = _RECHECK * min(len(_readers) // _FEW_READERS + 1, _SLOWEST)
     # All readers check at the same moments, so that a store can answer them together.
-    left = _RECHECK - asyncio.get_running_loop().time() % _RECHECK
+    left = interval - asyncio.get_running_loop().time() % interval
     done, _ = await asyncio.wait(tasks, timeout=left, return_when=asyncio.FIRST_COMPLETED)
     return bool(done)
 
