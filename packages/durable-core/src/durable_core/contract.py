@@ -1119,6 +1119,9 @@ class Starter(Protocol):
             and none loses its message. Its stream stays, and CKP-APPEND-ABOVE holds.
         [STA-REPEAT] A repeat with the same `once` MUST return the first entry and start nothing:
             also when the workflow has finished since and, as in DUR-RESTART-ONCE, been restarted.
+        [STA-ENDING] If a pass holds the workflow and `life:ending:<its token>` is recorded, the
+            commit that adds the message MUST also release that claim, so that the pass cannot
+            `finish`. `deliver` does not do that.
 
         Raises: `NotEncodable`, `NotAsked`.
         """

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from durable_core.contract import Start
-from durable_core.keys import INPUT, LIFE, OUTCOME, STARTED, check_start
+from durable_core.keys import ENDING, INPUT, LIFE, OUTCOME, STARTED, check_start
 from durable_sqlite import _claims, _records, _tags, _turns, _wakeups, schema, sql
 from durable_sqlite._coding import SqliteCoding, Stored
 from durable_sqlite._transaction import Tx, micros
@@ -74,8 +74,18 @@ def deliver_or_start(
     elif _records.recorded(tx, workflow, INPUT) is None:
         _start(tx, start, was_woken=True)
     else:
+        _stop_ending_pass(tx, workflow)
         return _turns.deliver(tx, start.queue, workflow, message, once, asked=True)
     return _records.append(tx, workflow, message, once)
+
+
+def _stop_ending_pass(tx: Tx, workflow: str) -> None:
+    """Releases the claim of a pass that would finish without a look at the inbox. [STA-ENDING]"""
+    claim = _claims.find(tx, workflow)
+    if claim is None or not claim.held:
+        return
+    if _records.recorded(tx, workflow, f"{ENDING}{claim.token}") is not None:
+        _claims.released(tx, workflow, claim, None)
 
 
 def _check_schema(tx: Tx, starts: Sequence[Encoded]) -> None:

@@ -11,7 +11,7 @@ from durable_conformance._reference_records import Record
 from durable_conformance.clock import later
 from durable_conformance.reference import Ledger, Refusal, State, Unasked, Wakeup
 from durable_core.contract import Entry, Pass, Recorded, Start, Torn
-from durable_core.keys import INPUT, LIFE, OUTCOME, STARTED
+from durable_core.keys import ENDING, INPUT, LIFE, OUTCOME, STARTED
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +60,15 @@ def deliver_or_start(
     refused = reference.unasked(state, now, None)
     if refused is not None:
         return state, refused
-    return reference.deliver(state, now, message, once)
+    return reference.deliver(stop_ending_pass(state, now), now, message, once)
+
+
+def stop_ending_pass(state: State, now: datetime) -> State:
+    """Releases the claim of a pass that would finish without a look at the inbox. [STA-ENDING]"""
+    claim = state.ledger.claim
+    if claim is None or f"{ENDING}{claim.token}" not in state.ledger.records:
+        return state
+    return reference.release(state, now, Pass(state.workflow, claim.token, now))
 
 
 def is_repeat(state: State, once: str | None) -> bool:

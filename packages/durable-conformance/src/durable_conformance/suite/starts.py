@@ -10,7 +10,7 @@ from durable_conformance._support.expect import Broken, answers, fenced, holds, 
 from durable_conformance.suite._common import begun, firsts, joins, together, unencodable
 from durable_core.contract import Entry, Recorded, Start, Starter, Turn
 from durable_core.errors import NotAsked, NotEncodable
-from durable_core.keys import INPUT, LIFE, STARTED
+from durable_core.keys import ENDING, INPUT, LIFE, STARTED
 
 TOLERANCE = 256  # places, of SCH-NEXT-OLDEST
 MOMENT = timedelta(milliseconds=50)
@@ -242,6 +242,21 @@ async def concurrent_senders_share_one_new_run(bench: Bench) -> None:
     entries = await answers(together(*calls), "deliver_or_start")
     records = await bench.checkpointer.load(workflow)
     same([records.get(entry.key) for entry in entries], list(range(12)), "the messages")
+
+
+@shows("STA-ENDING", of=Starter)
+async def it_stops_a_pass_that_is_ending(bench: Bench) -> None:
+    """The pass cannot finish. The next one can, because the note has another token."""
+    one = Start(bench.workflow())
+    await send(bench, one, "a")
+    turn = await bench.turn(one.workflow)
+    await bench.checkpointer.record(turn.holder, f"{ENDING}{turn.holder.token}", None)
+    await send(bench, one, "b")
+    await fenced(bench.durable.finish(turn, "done"), "finish by the pass that was ending")
+    await bench.durable.hand_back(turn, NOW)
+    turn = await bench.turn(one.workflow)
+    await send(bench, one, "c")
+    await answers(bench.durable.finish(turn, "done"), "finish by the next pass")
 
 
 @shows("STA-REPEAT", of=Starter)

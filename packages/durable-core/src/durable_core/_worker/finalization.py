@@ -18,8 +18,10 @@ from durable_core.contract import E, Finished
 from durable_core.errors import Unread
 from durable_core.events import log
 from durable_core.execution import ActivePass
-from durable_core.keys import CANCEL, CANCELLED, INBOX
+from durable_core.keys import CANCEL, CANCELLED, ENDING, INBOX
 from durable_core.run import Again
+
+_MAX_LATE_MESSAGES = 3  # refusals of one finish, after which the store stops checking the inbox
 
 
 class Finalizer(Generic[E]):
@@ -41,6 +43,8 @@ class Finalizer(Generic[E]):
         self._parent = parent
         self._records = records
         self._pass = active
+        self._late_messages = 0
+        self._has_logged_unread = False
 
     async def prepare(self, decision: Decision) -> Decision:
         """Does what the decision requires first, and returns the decision to send.
@@ -68,20 +72,34 @@ class Finalizer(Generic[E]):
         After that the end is final: the same run does not read a late message.
         """
         if finish.has_unread:
-            await records.refresh()
+            await self._load_late_messages(records)
         if may_run_again(records):
             return await self._finish_or_run_again(finish, records)
         if finish.has_unread:
             self._log_unread()
-            # without another check, or a steady sender would keep the workflow from ending
             finish = replace(finish, seen=None, has_unread=False)
-            await self._end_family_if_any(finish, records)
-            return finish
         await self._end_family_if_any(finish, records)
         if finish.seen is None and self._can_start_by_message:
             # a message with `start=` may have come since the records were loaded [RUN-SEND-UNREAD]
-            return replace(finish, seen=_last_entry(records))
+            return replace(finish, seen=self._inbox_guard(records))
         return finish
+
+    async def _load_late_messages(self, records: Records[E]) -> None:
+        """Loads the messages for which the store has refused the finish.
+
+        A steady sender could have it refused for ever. So after a few refusals the pass notes that
+        it is ending, and from then on only a message with `start=` stops it. [STA-ENDING]
+        """
+        self._late_messages += 1
+        if self._late_messages >= _MAX_LATE_MESSAGES:
+            await records.note(f"{ENDING}{records.claim.holder.token}", None)
+        await records.refresh()
+
+    def _inbox_guard(self, records: Records[E]) -> str | None:
+        """Returns the `seen` of a finish that must not miss a message with `start=`."""
+        if self._late_messages >= _MAX_LATE_MESSAGES:
+            return None
+        return max((key for key in records if key.startswith(INBOX)), default="")
 
     @property
     def _can_start_by_message(self) -> bool:
@@ -124,7 +142,7 @@ class Finalizer(Generic[E]):
         if unread:
             self._log_unread()
         if following is None:
-            return replace(finish, seen=_last_entry(records), has_unread=False)
+            return replace(finish, seen=self._inbox_guard(records), has_unread=False)
         if CANCEL in records and CANCELLED not in records:  # or the next run would be cancelled
             await records.note(CANCELLED, None)
         after = (
@@ -133,7 +151,9 @@ class Finalizer(Generic[E]):
         return Finish(Again(following.input), after, "began again")
 
     def _log_unread(self) -> None:
-        log.warning("%s: ended, and its body has not read all its messages", self._workflow)
+        if not self._has_logged_unread:
+            log.warning("%s: ended, and its body has not read all its messages", self._workflow)
+        self._has_logged_unread = True
 
     async def _prepare_failure(self, failure: Fail) -> None:
         if self._pass is not None:
@@ -198,8 +218,3 @@ class Finalizer(Generic[E]):
                 self._workflow,
                 type(error).__name__,
             )
-
-
-def _last_entry(records: Records[E]) -> str:
-    """Returns the key of the last message or signal that the records have, or an empty text."""
-    return max((key for key in records if key.startswith(INBOX)), default="")

@@ -444,7 +444,7 @@ class ActiveTurn(Generic[E]):
             return None
         if isinstance(error, Unread):
             # the next pass checks the inbox again, and reads the message [RUN-RECEIVE-NONE]
-            if self._pass is None or self._pass.has_unrecorded_reads:
+            if self._pass is not None and self._pass.has_unrecorded_reads:
                 return HandBack("a message arrived that the workflow has not read")
             return replace(refused, has_unread=True)
         reason = f"the outcome was refused: {reason_of(error)}"

@@ -211,7 +211,7 @@ END $durable$;
 
 -- Add a message, and start the workflow unless it is running; the results are those of `workflow_add_v1`. A finished workflow begins anew with
 -- the token `t`, which the caller has encoded as `life`. Without one that is high enough nothing changes, and `token` is one to call again with.
--- [STA-DELIVER] [STA-AGAIN] [STA-REPEAT]
+-- [STA-DELIVER] [STA-AGAIN] [STA-REPEAT] [STA-ENDING]
 CREATE FUNCTION @schema@.workflow_deliver_or_start_v1(
     w text, q text, val text, note text, delay interval, ahead_ interval, tags jsonb, alone boolean, message text, sender text, t bigint, life text,
     OUT key text, OUT stored text, OUT state text, OUT waits jsonb, OUT token bigint
@@ -246,6 +246,9 @@ BEGIN
     END IF;
     IF NOT is_repeat THEN
         is_running := @schema@.workflow_start_v1(w, q, val, note, delay, ahead_, tags, alone) IS NOT NULL;
+        UPDATE @schema@.workflow_claim c SET held = false, moved = clock_timestamp()
+        WHERE c.workflow = w AND c.held
+            AND EXISTS (SELECT FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.key = 'life:ending:' || c.token);
     END IF;
     SELECT * INTO key, stored, state, waits
     FROM @schema@.workflow_add_v1(w, CASE WHEN is_running THEN q END, NULL, message, sender, is_running, interval '0', alone);

@@ -6,7 +6,7 @@
 -- returns: the entry's number and its marked encoding
 -- refuses: as deliver; -2, the last token or '', and the clock, when it has to begin anew and was not given the token after that one: only the
 --   caller has the codec to encode it
--- [STA-DELIVER] [STA-AGAIN] [STA-REPEAT]
+-- [STA-DELIVER] [STA-AGAIN] [STA-REPEAT] [STA-ENDING]
 --@include keys
 --@include clock
 --@include records
@@ -56,6 +56,10 @@ if not is_repeat then
     go_home()
     if not goes_on(workflow, false) then
       return not_asked(workflow)
+    end
+    local holder = redis.call('HGET', C, 't')
+    if holder and stored('life:ending:' .. holder) then
+      release(C, workflow, holder)
     end
     make_due(workflow, false, 0, priority)
   else
