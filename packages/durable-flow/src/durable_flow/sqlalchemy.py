@@ -5,7 +5,17 @@ from __future__ import annotations
 import inspect
 from collections.abc import Callable, Generator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Concatenate, Generic, Never, ParamSpec, TypeVar, cast
+from typing import (
+    TYPE_CHECKING,
+    Concatenate,
+    Generic,
+    Never,
+    ParamSpec,
+    Protocol,
+    TypeVar,
+    cast,
+    overload,
+)
 
 from sqlalchemy import Connection, event
 from sqlalchemy.orm import Session, SessionTransaction
@@ -25,7 +35,21 @@ __all__ = ["Transactional", "include_name", "transactional"]
 
 P = ParamSpec("P")
 R = TypeVar("R")
+T = TypeVar("T")
 S = TypeVar("S", bound="Session | AsyncSession")
+S_co = TypeVar("S_co", covariant=True)
+
+
+class _Decorator(Protocol[S_co]):
+    """Takes a function of a session, or a method."""
+
+    @overload
+    def __call__(self, function: Callable[Concatenate[S_co, P], R], /) -> Transactional[P, R]: ...
+
+    @overload
+    def __call__(
+        self, function: Callable[Concatenate[T, S_co, P], R], /
+    ) -> Transactional[Concatenate[T, P], R]: ...
 
 
 def include_name(name: str | None, type_: str, parent_names: Mapping[str, str | None]) -> bool:
@@ -49,14 +73,13 @@ def include_name(name: str | None, type_: str, parent_names: Mapping[str, str | 
     return not (type_ in ("table", "view") and name is not None and is_store_table(name))
 
 
-def transactional(
-    sessions: Callable[[], S], /
-) -> Callable[[Callable[Concatenate[S, P], R]], Transactional[P, R]]:
+def transactional(sessions: Callable[[], S], /) -> _Decorator[S]:
     """Makes a step function whose writes happen exactly once.
 
-    The function gets a session as its first argument. Its writes and the step's record are one
-    commit, so the store has to be in the session's database. It must not commit or roll back;
-    `session.begin_nested()` works. Called outside a workflow, it runs in an ordinary transaction.
+    The function gets a session as its first argument, and a method after `self`. Its writes and the
+    step's record are one commit, so the store has to be in the session's database. It must not
+    commit or roll back; `session.begin_nested()` works. Called outside a workflow, it runs in an
+    ordinary transaction.
 
     Args:
         sessions: A `sessionmaker`, or for an `async def` function an `async_sessionmaker`.
@@ -83,7 +106,7 @@ def transactional(
     if is_step_function or not callable(cast("object", sessions)):
         raise Misconfigured("transactional takes a sessionmaker: write @transactional(Session)")
 
-    def decorate(function: Callable[Concatenate[S, P], R]) -> Transactional[P, R]:
+    def decorate(function: Callable[..., R], /) -> Transactional[..., R]:
         return Transactional(sessions, function)
 
     return decorate
@@ -111,7 +134,7 @@ class Transactional(TransactionalStep, Generic[P, R]):
         if not self.blocks:
             return cast("R", self._call_async(args, kwargs))  # a coroutine, as `R` is
         with self._blocking_session() as session, session.begin():
-            return self.function(session, *args, **kwargs)
+            return self._apply(session, args, kwargs)
 
     async def _call_async(self, args: Sequence[object], kwargs: Mapping[str, object]) -> object:
         async with self._async_session() as session, session.begin():
@@ -134,7 +157,7 @@ class Transactional(TransactionalStep, Generic[P, R]):
 
         async def work() -> object:
             with _guarded(session, self.name):
-                result = self.function(session, *args, **kwargs)
+                result = self._apply(session, args, kwargs)
                 session.flush()
             return result
 
@@ -156,10 +179,14 @@ class Transactional(TransactionalStep, Generic[P, R]):
         async with session, session.begin():
             await recorder.record(session, work)
 
+    def _apply(self, session: object, args: Sequence[object], kwargs: Mapping[str, object]) -> R:
+        place = 1 if self.is_method else 0
+        return self.function(*args[:place], session, *args[place:], **kwargs)
+
     def _started(
         self, session: AsyncSession, args: Sequence[object], kwargs: Mapping[str, object]
     ) -> Awaitable[object]:
-        return cast("Awaitable[object]", self.function(session, *args, **kwargs))  # it is async
+        return cast("Awaitable[object]", self._apply(session, args, kwargs))  # it is async
 
     def _blocking_session(self) -> Session:
         session = self._sessions()

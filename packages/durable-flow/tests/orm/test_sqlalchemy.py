@@ -395,3 +395,57 @@ async def test_each_with_keywords_through_partial(database):
     await Worker(database.store, limit=2).settle(body)
     assert await result(database.store, "w") == Finished([10, 20, 30])
     assert sorted(database.rows()) == [10, 20, 30]
+
+
+@pytest.mark.parametrize("url", ["pysqlite", "aiosqlite"], indirect=True)
+async def test_a_method_is_a_step(database):
+    """RUN-STEP-TRANSACTIONAL: the session comes after `self` or `cls`."""
+    step = transactional(database.sessions())
+
+    def insert(session, number):
+        session.add(Row(id=number))
+        return number
+
+    def of_its_kind(function):
+        @functools.wraps(function)
+        async def asynchronous(*args):
+            return function(*args)
+
+        return asynchronous if database.is_async else function
+
+    class Rows:
+        first = 10
+
+        @step
+        @of_its_kind
+        def add(this, session, number: int) -> int:
+            return insert(session, this.first + number)
+
+        @classmethod
+        @step
+        @of_its_kind
+        def add_by_class(cls, session, number: int) -> int:
+            return insert(session, cls.first + number)
+
+        @staticmethod
+        @step
+        @of_its_kind
+        def add_alone(session, number: int) -> int:
+            return insert(session, number)
+
+    async def body(run):
+        return [
+            await run.step("bound", Rows().add, 1),
+            await run.step("partial", functools.partial(Rows().add, 2)),
+            await run.step("unbound", Rows.add, Rows(), 3),
+            await run.step("class", Rows.add_by_class, 4),
+            await run.step("static", Rows().add_alone, 5),
+        ]
+
+    await start(database.store, "w")
+    await Worker(database.store).settle(body)
+    assert await result(database.store, "w") == Finished([11, 12, 13, 14, 5])
+    assert await done(Rows().add(6)) == 16
+    assert sorted(database.rows()) == [5, 11, 12, 13, 14, 16]
+    with pytest.raises(Misconfigured, match="put @classmethod on top"):
+        step(classmethod(insert))

@@ -8,7 +8,8 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
-from typing import Generic, Protocol
+from types import MethodType
+from typing import Any, Generic, Protocol, cast
 
 from durable_core._engine.branches import scope
 from durable_core._engine.introspection import until_done
@@ -45,18 +46,36 @@ class TransactionalStep:
     """The base class for step functions that write through an ORM, exactly once.
 
     [RUN-STEP-TRANSACTIONAL] The writes of such a function and the record of its step are one
-        commit, also where `functools.partial` is around it. If an exception follows that commit,
-        the step returns the recorded result, and the exception is logged. A store that is no `Host`
-        refuses the step before the function runs, unless it is a test double in memory.
+        commit, also where `functools.partial` is around it, or it is a method. If an exception
+        follows that commit, the step returns the recorded result, and the exception is logged. A
+        store that is no `Host` refuses the step before the function runs, unless it is a test
+        double in memory.
 
     Args:
         function: The application's function, whose name and annotations the object takes.
+
+    Attributes:
+        is_method: Whether the function's first argument is its instance or class.
     """
 
     def __init__(self, function: Callable[..., object]) -> None:
+        if isinstance(function, (classmethod, staticmethod)):
+            kind = "classmethod" if isinstance(function, classmethod) else "staticmethod"
+            raise Misconfigured(
+                f"{function.__qualname__} has its decorators in the wrong order: put @{kind} on top"
+            )
         functools.update_wrapper(self, function)  # type: ignore[arg-type] # pyright: ignore[reportArgumentType]
         self.name: str = getattr(function, "__qualname__", repr(function))
         self.blocks: bool = not inspect.iscoroutinefunction(function)
+        self.is_method: bool = _first_parameter(function) in ("self", "cls")
+
+    def __set_name__(self, owner: type, name: str) -> None:
+        if self.name == f"{owner.__qualname__}.{name}":  # it is defined there, not just assigned
+            self.is_method = True
+
+    def __get__(self, instance: object, owner: type | None = None) -> Callable[..., Any]:
+        step = cast("Callable[..., object]", self)  # subclasses have `__call__`
+        return MethodType(step, instance) if self.is_method and instance is not None else step
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.name}>"
@@ -79,6 +98,12 @@ class TransactionalStep:
                 f"repeat its writes: write run.step('name', {self.name}, …), with no other "
                 "decorator above its own"
             )
+
+
+def _first_parameter(function: Callable[..., object]) -> str:
+    if not inspect.isfunction(function):
+        return ""
+    return next(iter(inspect.signature(function).parameters), "")
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,6 +130,9 @@ def as_transaction(
         args = (*step.args, *args)
         kwargs = step.keywords | kwargs
         step = step.func
+    if isinstance(step, MethodType):
+        args = (step.__self__, *args)
+        step = step.__func__
     if not isinstance(step, TransactionalStep):
         return None
     if not isinstance(durable, Host) and not _is_test_double(durable):

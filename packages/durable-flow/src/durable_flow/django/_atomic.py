@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import inspect
-import re
 from collections.abc import Callable, Generator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from contextvars import ContextVar
 from functools import partial
-from typing import Generic, ParamSpec, TypeVar, cast
+from typing import Generic, Never, ParamSpec, TypeVar, cast
 
 from django.db import connections, transaction
 
@@ -16,17 +15,13 @@ from durable_core import in_thread
 from durable_core.errors import Misconfigured
 from durable_core.transactional import Recorder, TransactionalStep
 from durable_flow._synchronous import run_here
+from durable_flow.django._other_databases import WriteGuard
 from durable_flow.django._settings import configuration
 from durable_flow.django._threads import fresh_connections
 
 P = ParamSpec("P")
 R = TypeVar("R")
 
-_WRITE = re.compile(
-    r"(\s|--[^\n]*|/\*.*?\*/)*+"  # tracing tools put a comment first
-    r"(WITH\b.*\W)?(INSERT|(?<!FOR )UPDATE|DELETE|MERGE|REPLACE|TRUNCATE|CREATE|ALTER|DROP)\s",
-    re.IGNORECASE | re.DOTALL,
-)
 _is_in_step: ContextVar[bool] = ContextVar("durable_atomic_step", default=False)
 
 
@@ -38,7 +33,7 @@ def atomic(function: Callable[P, R], /) -> Atomic[P, R]:
     function under `transaction.atomic`.
 
     Args:
-        function: A plain function.
+        function: A plain function or method.
 
     Returns:
         A function for `run.step` or `run.each`.
@@ -58,7 +53,8 @@ def atomic(function: Callable[P, R], /) -> Atomic[P, R]:
         run.step("invoice", invoice, 42)
         ```
     """
-    if not callable(cast("object", function)) or inspect.iscoroutinefunction(function):
+    is_function = callable(cast("object", function)) or isinstance(function, classmethod)
+    if not is_function or inspect.iscoroutinefunction(function):
         raise Misconfigured(
             "@atomic takes a plain function, because Django's transactions do not work in async "
             "code: write `def`. An async workflow can still use it as a step"
@@ -112,29 +108,31 @@ class Atomic(TransactionalStep, Generic[P, R]):
 
     @contextmanager
     def _guarded(self, alias: str) -> Generator[None]:
-        """Refuses what the step's commit could not cover."""
+        """Refuses what the step's commit could not cover, even if the function catches that."""
+        refusals: list[Misconfigured] = []
 
-        def refuse_writes(
-            other: str, execute: Callable[..., object], statement: str, *rest: object
-        ) -> object:
-            if _WRITE.match(str(statement)):
-                raise Misconfigured(
+        def refuse_write(other: str) -> Never:
+            refusals.append(
+                Misconfigured(
                     f"{self.name} was rolled back, because it writes to the database {other!r}, "
                     f"and its commit covers only {alias!r}: write there in an ordinary, "
                     "idempotent step"
                 )
-            return execute(statement, *rest)
+            )
+            raise refusals[-1]
 
         with ExitStack() as stack:
             stack.callback(_is_in_step.reset, _is_in_step.set(True))
             for other in connections:
                 if other != alias:
-                    wrapper = partial(refuse_writes, other)
-                    stack.enter_context(connections[other].execute_wrapper(wrapper))
+                    guard = WriteGuard(connections[other], partial(refuse_write, other))
+                    stack.enter_context(guard.installed())
             try:
                 yield
             except transaction.TransactionManagementError as error:
                 raise self._broke_transaction() from error
+        if refusals:
+            raise refusals[0]
         if connections[alias].needs_rollback:
             raise self._broke_transaction()
 

@@ -9,6 +9,7 @@ from django.db import IntegrityError, connection, connections, transaction
 from django.test import Client
 from ledger.models import Entry
 from ledger.workflows import book, write
+from psycopg import sql
 from psycopg.conninfo import conninfo_to_dict
 
 from durable_core import Finished
@@ -103,6 +104,16 @@ def writes_elsewhere_after_comments():
         cursor.execute(f"/* a */ -- b\nDELETE FROM {Entry._meta.db_table}")
 
 
+def hides_a_write_elsewhere():
+    with pytest.raises(Misconfigured):
+        Entry.objects.using("other").create()
+
+
+def runs_a_script_elsewhere():
+    with connections["other"].cursor() as cursor:
+        cursor.executescript(f"INSERT INTO {Entry._meta.db_table} (text) VALUES ('a')")
+
+
 MISTAKES = {
     "commit": (transaction.commit, "tried to end its transaction"),
     "SQL commit": (lambda: connection.cursor().execute("COMMIT"), "tried to end its transaction"),
@@ -110,6 +121,8 @@ MISTAKES = {
     "hidden error": (hides_an_error, "catch errors around"),
     "other alias": (lambda: Entry.objects.using("other").create(), "the database 'other'"),
     "other alias after comments": (writes_elsewhere_after_comments, "the database 'other'"),
+    "other alias, hidden": (hides_a_write_elsewhere, "the database 'other'"),
+    "other alias by a script": (runs_a_script_elsewhere, "the database 'other'"),
 }
 
 
@@ -124,6 +137,69 @@ def test_wrong_use_commits_nothing(ending, mistake):
     assert advice in ending(careless).reason
     assert not Entry.objects.exists()
     assert not Entry.objects.using("other").exists()
+
+
+def copies(cursor):
+    with cursor.copy("COPY ledger_entry (text) FROM STDIN") as copy:
+        copy.write_row(["copied"])
+
+
+INSERT = "INSERT INTO ledger_entry (text) VALUES ('b')"
+POSTGRES_WRITES = {
+    "COPY": copies,
+    "composed": lambda cursor: cursor.execute(sql.SQL("{}").format(sql.SQL(INSERT))),
+    "bytes": lambda cursor: cursor.execute(INSERT.encode()),
+    "second statement": lambda cursor: cursor.execute(f"SELECT 1; {INSERT}"),
+    "block": lambda cursor: cursor.execute(f"DO $$ BEGIN {INSERT}; END $$"),
+    "function": lambda cursor: cursor.execute("SELECT nextval('ledger_entry_id_seq')"),
+    "callproc": lambda cursor: cursor.callproc("nextval", ["ledger_entry_id_seq"]),
+}
+on_postgres = pytest.mark.skipif(connection.vendor != "postgresql", reason="Postgres has these")
+
+
+@on_postgres
+@pytest.mark.parametrize("kind", POSTGRES_WRITES)
+def test_any_write_to_another_postgres_alias_is_refused(ending, kind):
+    def careless():
+        with connections["mirror"].cursor() as cursor:
+            POSTGRES_WRITES[kind](cursor)
+
+    assert "the database 'mirror'" in ending(careless).reason
+    assert not Entry.objects.exists()
+
+
+@on_postgres
+def test_reads_of_another_postgres_alias_work(ending):
+    def reads():
+        entries = Entry.objects.using("mirror").values_list("text", flat=True)
+        with transaction.atomic(using="mirror"), transaction.atomic(using="mirror"):
+            texts = [*entries.iterator()]
+        texts += [*entries.iterator(), *entries]
+        statement = "COPY ledger_entry (text) TO STDOUT"
+        with connections["mirror"].cursor() as cursor, cursor.copy(statement) as copy:
+            return texts + [text for (text,) in copy.rows()]
+
+    write("a")
+    assert ending(reads) == Finished(["a"] * 4)
+
+
+def test_a_method_is_a_step(settle):
+    class Ledger:
+        prefix = "line"
+
+        @atomic
+        def add(self, text: str) -> str:
+            return write(f"{self.prefix} {text}")
+
+    @workflow
+    def adds(run) -> str:
+        return run.step("add", Ledger().add, "a")
+
+    client.start(adds, 1)
+    settle(adds)
+    assert client.result(adds, 1) == Finished("line a")
+    assert Ledger().add("b") == "line b"
+    assert Entry.objects.count() == 2
 
 
 def test_migrate_keeps_the_workflows_and_flush_asks(monkeypatch):

@@ -23,6 +23,8 @@ DATABASES = {
     "default": json.loads(os.environ["PROJECT_DATABASE"]),
     "other": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"},
 }
+if "postgresql" in DATABASES["default"]["ENGINE"]:
+    DATABASES["mirror"] = DATABASES["default"] | {"TEST": {"MIRROR": "default"}}
 DEFAULT_AUTO_FIELD = "django.db.models.AutoField"
 PASSWORD_HASHERS = ["django.contrib.auth.hashers.MD5PasswordHasher"]
 if django.VERSION >= (6,):
