@@ -128,6 +128,10 @@ class Transactional(TransactionalStep, Generic[P, R]):
         self.function: Callable[..., R] = function
         self._sessions = sessions
 
+    if TYPE_CHECKING:
+
+        def __get__(self, instance: object, owner: type | None = None) -> Callable[..., R]: ...
+
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R:
         """Runs the function in a transaction of its own, outside any workflow."""
         self.refuse_call_in_workflow()

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
 from types import MethodType
-from typing import Any, Generic, Protocol, cast
+from typing import Generic, Protocol, cast
 
 from durable_core._engine.branches import scope
 from durable_core._engine.introspection import until_done
@@ -73,7 +73,7 @@ class TransactionalStep:
         if self.name == f"{owner.__qualname__}.{name}":  # it is defined there, not just assigned
             self.is_method = True
 
-    def __get__(self, instance: object, owner: type | None = None) -> Callable[..., Any]:
+    def __get__(self, instance: object, owner: type | None = None) -> Callable[..., object]:
         step = cast("Callable[..., object]", self)  # subclasses have `__call__`
         return MethodType(step, instance) if self.is_method and instance is not None else step
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Generator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from contextvars import ContextVar
 from functools import partial
-from typing import Generic, Never, ParamSpec, TypeVar, cast
+from typing import TYPE_CHECKING, Generic, Never, ParamSpec, TypeVar, cast
 
 from django.db import connections, transaction
 
@@ -72,6 +72,10 @@ class Atomic(TransactionalStep, Generic[P, R]):
     def __init__(self, function: Callable[P, R]) -> None:
         super().__init__(function)
         self.function: Callable[P, R] = function
+
+    if TYPE_CHECKING:
+
+        def __get__(self, instance: object, owner: type | None = None) -> Callable[..., R]: ...
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R:
         """Runs the function in an atomic block: outside a workflow, or in another `atomic` step."""
