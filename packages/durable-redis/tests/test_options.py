@@ -70,6 +70,21 @@ async def test_the_priority_of_a_workflow_outlives_its_worker(client, namespace)
         assert again.delivery.lapses == 1
 
 
+async def test_a_priority_does_not_make_a_workflow_look_late(durable):
+    """[STA-AHEAD] [CAT-DUE] [QUE-LIST]"""
+    began = await durable.scheduler.now()
+    await durable.start_many([Start("plain")])
+    await durable.start_many([Start(f"urgent/{number}", ahead=HOUR) for number in range(300)])
+    assert await durable.due(began - HOUR / 2) == []
+    (first,) = await durable.due(began + HOUR, limit=1)
+    (queue,) = await durable.queues()
+    assert (first.workflow, queue.due, queue.oldest) == ("plain", 301, first.due)
+    assert min(one.due for one in await durable.workflows(prefix="urgent/")) >= first.due >= began
+    turn, *_ = await durable.begin(NOW, HOUR)
+    assert turn.holder.workflow.startswith("urgent/")
+    assert turn.delivery.due >= began
+
+
 async def test_a_search_goes_on_past_pages_without_a_match(durable):
     """[TAG-FIND] [TAG-CONTAINS]"""
     tags = [{"even": str(number % 2), "third": str(number % 3)} for number in range(300)]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
@@ -185,29 +186,25 @@ class RedisCatalog:
     async def due(self, before: datetime, /, *, limit: int = 100) -> Sequence[Listed]:
         """Returns the workflows that have been due since an instant or longer. [CAT-DUE]"""
         check_limit(limit)
-        since, page = (
-            micros_at(check_moment(before, "before")),
-            list[tuple[datetime, str, Listed]](),
-        )
+        since = micros_at(check_moment(before, "before"))
+        page: list[Listed] = []
         for partition in range(self._layout.partitions):
-            keys, found, passed_over, looked_at = (
-                self._layout.of_partition(partition),
-                0,
-                0,
-                _FIRST_LOOK,
-            )
-            while found < limit and looked_at == _FIRST_LOOK:
-                reply = parts(await self._server.run("due", keys, since, passed_over, _FIRST_LOOK))
-                due = [
-                    (one.due, one.workflow, one)
-                    for one in _shown(reply)
-                    if one.state == "due" and one.due is not None
-                ]
-                page += due
-                found, looked_at = found + len(due), len(parts(reply[1]))
-                passed_over += looked_at
-        page.sort(key=lambda one: one[:2])
-        return [one for *_, one in page[:limit]]
+            page += await self._due_in(partition, since, limit)
+        return sorted(page, key=_by_due_time)[:limit]
+
+    async def _due_in(self, partition: int, since: int, limit: int) -> list[Listed]:
+        """Reads a partition in the order of its queue, where a priority comes before a due time."""
+        keys = self._layout.of_partition(partition)
+        found: list[Listed] = []
+        for passed_over in itertools.count(step=_FIRST_LOOK):
+            reply = parts(await self._server.run("due", keys, since, passed_over, _FIRST_LOOK))
+            found += [one for one in _shown(reply[:2]) if one.state == "due"]
+            found = sorted(found, key=_by_due_time)[:limit]
+            if number(reply[2]) < _FIRST_LOOK:
+                break
+            if len(found) == limit:  # only one that became due earlier still counts
+                since = _by_due_time(found[-1])[0] - 1
+        return found
 
     async def ended(self, since: datetime, /) -> Sequence[Minute]:
         """Returns how many workflows ended, per minute. [CAT-ENDED]"""
@@ -303,6 +300,10 @@ class RedisCatalog:
                 count += swept
                 passed_over += left
         return count
+
+
+def _by_due_time(one: Listed) -> tuple[int, str]:
+    return 0 if one.due is None else micros_at(one.due), one.workflow
 
 
 def _shown(reply: Sequence[Reply]) -> list[Listed]:

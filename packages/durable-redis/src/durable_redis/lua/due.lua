@@ -1,15 +1,19 @@
 #!lua flags=no-writes
 -- due: shows the workflows of a partition that have been due for longest. One that is held may be among them.
 -- KEYS: all, with the names of an empty id, as in begin
--- ARGV: since when, how many to pass over, how many to show
--- returns: the clock, and each workflow as include/listed.lua gives it
+-- ARGV: since when, how many to pass over, how many to look at
+-- returns: the clock, each workflow as include/listed.lua gives it, and how many it has looked at
 -- [CAT-DUE]
 --@include keys
 --@include clock
 --@include records
 --@include listed
-local found = {}
-for place, workflow in ipairs(redis.call('ZRANGEBYSCORE', Z, '-inf', int(math.min(now, tonumber(ARGV[1]))), 'LIMIT', ARGV[2], ARGV[3])) do
-  found[place] = listed(workflow, R .. workflow, L .. workflow, C .. workflow)
+local since, found = math.min(now, tonumber(ARGV[1])), {}
+local first = redis.call('ZRANGEBYSCORE', Z, '-inf', int(since), 'WITHSCORES', 'LIMIT', ARGV[2], ARGV[3])
+for place = 1, #first, 2 do
+  local workflow = first[place]
+  if tonumber(due_time(Z, workflow, first[place + 1], redis.call('HGET', R .. workflow, AHEAD))) <= since then
+    table.insert(found, listed(workflow, R .. workflow, L .. workflow, C .. workflow))
+  end
 end
-return {clock, found}
+return {clock, found, #first / 2}

@@ -6,9 +6,11 @@
 -- [QUE-LIST]
 --@include keys
 --@include clock
+--@include records
 --@include wakeups
 --@include queues
 local MOST = 1000 -- names in one command
+local MOST_URGENT = 10000 -- workflows with a priority that are read in one queue
 local apart = redis.call('ZRANGEBYSCORE', M, int(APART), '+inf')
 
 -- Returns the workflows whose time in a set has come but that wait for no worker, since they are held or have finished, and their number.
@@ -25,19 +27,37 @@ local function not_waiting(set)
   return found, count
 end
 
+-- Returns when the first workflow of a set became due. Those with a priority are out of that order. Past too many of them, it returns the
+-- earliest time that is possible.
+local function oldest_of(set, left_out, most)
+  local oldest = math.huge
+  for passed_over = 0, most, 100 do
+    local page = redis.call('ZRANGE', set, passed_over, passed_over + 99, 'WITHSCORES')
+    for place = 1, #page, 2 do
+      local workflow, time = page[place], page[place + 1]
+      if tonumber(time) >= oldest or passed_over + 100 > most then
+        return math.min(oldest, tonumber(time))
+      elseif not left_out[workflow] then
+        oldest = math.min(oldest, tonumber(due_time(set, workflow, time, redis.call('HGET', R .. workflow, AHEAD))))
+      end
+    end
+    if #page < 200 then
+      break
+    end
+  end
+  return oldest
+end
+
 local function backlog(set)
   local due = redis.call('ZCOUNT', set, '-inf', clock)
   if due == 0 then
     return 0, false
   end
   local left_out, count = not_waiting(set)
-  local first = redis.call('ZRANGEBYSCORE', set, '-inf', clock, 'WITHSCORES', 'LIMIT', 0, count + 1)
-  for place = 1, #first, 2 do
-    if not left_out[first[place]] then
-      return due - count, first[place + 1]
-    end
+  if due == count then
+    return 0, false
   end
-  return 0, false
+  return due - count, int(oldest_of(set, left_out, count + MOST_URGENT))
 end
 
 local shown = {}

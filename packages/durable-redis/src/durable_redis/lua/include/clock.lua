@@ -15,3 +15,12 @@ local APART = 4000000000000000
 local function int(number)
   return string.format('%.0f', number)
 end
+
+-- Returns when a workflow is or became due, from its time in the Z of a queue: that is earlier by its priority once it has been moved ahead. See P
+-- in include/wakeups.lua. [STA-AHEAD]
+local function due_time(set, workflow, time, priority)
+  if not (time and priority) or tonumber(time) > now or redis.call('ZSCORE', string.sub(set, 1, -2) .. 'p', workflow) then
+    return time
+  end
+  return int(math.min(tonumber(time) + tonumber(priority), now))
+end

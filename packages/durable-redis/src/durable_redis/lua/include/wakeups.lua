@@ -209,7 +209,7 @@ local function take(workflow, time, receipt, lease, priority)
     attempt, lapses = int(tonumber(attempt) + 1), int(tonumber(lapses) + 1)
     redis.call('HDEL', X, old)
   end
-  local since = int(tonumber(time))
+  local since = int(tonumber(due_time(Z, workflow, time, priority)))
   set_state(workflow, receipt, attempt, lapses, '0', since, priority or '')
   redis.call('HSET', X, receipt, workflow, LOOKED, clock)
   local lease_ends = int(now + tonumber(lease))
