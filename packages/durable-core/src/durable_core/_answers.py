@@ -8,7 +8,9 @@
 from durable_core._plain_form import plain
 from durable_core._values.notes import without_notes
 from durable_core._values.redaction import redacted, safe_cause
+from durable_core._values.rounding import would_round
 from durable_core._values.shape_checks import problems
+from durable_core._values.shapes import Shape
 from durable_core._values.wait_types import as_choice, split_type
 from durable_core.contract import Listed
 from durable_core.errors import NotAsked, NotEncodable, shortened
@@ -32,6 +34,8 @@ def check_answer(listed: Listed | None, key: str, value: object) -> None:
         given = _plain_answer(listed.workflow, key, value)
         problem = ""
         if _has_type(given, plain_types):
+            if shape is None and would_round(given) and not _takes_int(given, plain_types):
+                shape = Shape(type="float")
             found = () if shape is None else problems(shape, given)
             if not found:
                 continue
@@ -56,3 +60,7 @@ def _has_type(given: object, wanted: str) -> bool:
     if type(given) is int:  # many write 1 for 1.0, and JavaScript always does
         forms |= {"float", f"{given}.0"}
     return not forms.isdisjoint(wanted.split("|"))
+
+
+def _takes_int(given: object, wanted: str) -> bool:
+    return not {"", "int", as_choice(given)}.isdisjoint(wanted.split("|"))

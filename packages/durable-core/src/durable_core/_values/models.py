@@ -25,6 +25,7 @@ from durable_core._values.classes import (
 from durable_core._values.dumps import dict_places
 from durable_core._values.hints import name_of
 from durable_core._values.notes import Noted, NotedDict, NotedList, note_of, without_notes
+from durable_core._values.rounding import check_fields
 from durable_core._values.zones import restore_zone
 
 if TYPE_CHECKING:
@@ -34,8 +35,9 @@ if TYPE_CHECKING:
 def read_model(model: type[object], stored: object) -> object:
     """Returns the pydantic model for a stored value."""
     as_input = renamed([model], stored) if needs_renaming(model) else stored
-    # A strict model takes text for a date only when it comes as JSON.
-    read = cast("type[BaseModel]", model).model_validate_json(json.dumps(as_input))
+    as_json = json.dumps(as_input)  # only so does a strict model take text for a date
+    read = cast("type[BaseModel]", model).model_validate_json(as_json)
+    check_fields(read, stored, as_json)
     warn_of_subclass(type(read), stored)
     return restore(read, stored)
 
@@ -43,6 +45,7 @@ def read_model(model: type[object], stored: object) -> object:
 def read_struct(struct: object, stored: object) -> object:
     """Returns the msgspec struct for a stored value."""
     read: object = sys.modules["msgspec"].convert(without_notes(stored), type=struct)
+    check_fields(read, stored, repr(stored))
     warn_of_subclass(type(read), stored)
     return restore(read, stored)
 

@@ -34,6 +34,7 @@ from durable_core._values.hints import ANY, name_of
 from durable_core._values.models import masked_field, read_model, read_struct, restore
 from durable_core._values.notes import Noted, note_of, type_of, without_notes
 from durable_core._values.redaction import Mismatch, explain
+from durable_core._values.rounding import check_float
 from durable_core._values.zones import is_zone_class, restore_zone, zone_named
 from durable_core.contract import Value
 from durable_core.errors import INSTEAD, DurableError, Misconfigured, NotEncodable, shortened
@@ -475,6 +476,7 @@ def _member(kind: type[Enum], stored: object) -> object:
 
 
 def _number(stored: object) -> float:
+    check_float(stored)
     return float(cast("float", stored if type_of(stored) is int else _checked(float, stored)))
 
 

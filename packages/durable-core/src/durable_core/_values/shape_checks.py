@@ -11,6 +11,7 @@ from datetime import date, datetime, time
 from typing import NamedTuple
 
 from durable_core._plain_form import is_dict, is_list
+from durable_core._values.rounding import would_round
 from durable_core._values.shapes import FieldShape, Shape
 
 _WORDS = {
@@ -88,6 +89,8 @@ def problems(shape: Shape, value: object, path: tuple[object, ...] = ()) -> list
     kind, parts = shape.get("type", ""), shape.get("parts", ())
     if not (_has_type(shape, value) and _is_within_limits(shape, value)):
         return [Problem(path, f"has to be {describe(shape)}")]
+    if kind == "float" and would_round(value):
+        return [Problem(path, "is an integer above 2**53 that a float would round")]
     if kind == "union":
         return _problems_of_union(shape, value, path)
     if kind == "class" and is_dict(value):
