@@ -89,6 +89,17 @@ def test_filters_combine(durable):
     assert group["reason"] == "no customer … in the address book"
 
 
+def test_every_state_that_is_shown_selects(durable):
+    assert durable("cancel", "train/1", "--queue", "gpu", "--yes").exit_code == 0
+    assert durable("cancel", "mail/0", "--yes").exit_code == 0
+    durable.run(busy_shop.BODIES, {})
+    assert durable.ids("--state", "cancelled") == ["mail/0"]
+    assert durable.ids("--state", "Canceled", "--since", "1h") == ["mail/0"]
+    assert durable.ids("mail/", "--state", "unfinished") == ["mail/1", "mail/2"]
+    assert "deleted 1 workflow" in durable("delete", "--state", "cancelled", "--yes").stdout
+    assert durable.ids("parcel/", "--state", "finished") == ["parcel/b"]
+
+
 @pytest.mark.parametrize("filters", [(), ("mail/",), ("--failed",), ("--stuck",)])
 def test_truncation_is_reported(filled, filters):
     durable = Cli(f"sqlite:///{filled}")
@@ -127,6 +138,21 @@ def test_a_reason_selects_retrying_workflows_too(empty):
         ("list --tag customer", "name=value"),
         ("list --state finished --queue gpu", "belongs to no queue"),
         ("limits --queue gpu", "does not apply"),
+        ("cancel train/1 --queue other --yes", "is in the queue gpu"),
+        ("cancel train/1 --queue= --yes", "queue"),
+        ("send train/1 hello --queue other", "is in the queue gpu"),
+        ("show train/1 --queue default", "is in the queue gpu"),
+        ("tree order/1 --queue gpu", "is in the queue default"),
+        ("watch mail/0 --queue gpu", "is in the queue default"),
+        ("answer label/a weight 1 --queue gpu", "is in the queue default"),
+        ("replay busy_shop:BODIES label/a --queue gpu", "is in the queue default"),
+        ("schedule pause report --queue gpu", "is in the queue default"),
+        ("schedule resume report --queue gpu", "is in the queue default"),
+        ("schedule trigger report --queue gpu", "is in the queue default"),
+        ("schedule backfill report --since 1d --yes --queue gpu", "is in the queue default"),
+        ("list --state deleted", "leaves nothing to find"),
+        ("list --state lost", "finished, cancelled, unfinished"),
+        ("delete --state= --all --yes", "there is no state"),
         ("schedule pause reprot", "no schedule 'reprot'"),
         ("start parcel/b 7", "another input"),
         ("start order/2 --delay 30", "no unit"),

@@ -16,7 +16,7 @@ from durable_console import console
 from durable_console._service.bulk import BulkJob
 from durable_console._service.search import WorkflowFilter
 from durable_console.doctor import Finding, examined
-from durable_core import Worker, delete, revive, start, status
+from durable_core import Worker, cancel, delete, revive, start, status
 from durable_flow.limit import Limit
 
 HOSTILE = "<script>alert(1)</script>\u202e"
@@ -236,3 +236,25 @@ async def test_a_paused_queue_is_not_late(store, clock):
     await store.pause_queue("gpu")
     clock.advance(timedelta(minutes=3))
     assert not [one for one in await examined(store) if one.verdict == "bad" and "due" in one.said]
+
+
+async def test_the_list_takes_cancelled_for_a_state(store, site):
+    await cancel(store, "mail/0")
+    await Worker(store).settle(busy_shop.BODIES)
+    assert await ids_on(site, "/list?state=canceled") == ["mail/0"]
+
+
+async def test_a_selector_that_would_be_ignored_is_refused(store, site):
+    for path in (
+        "/list?queue=gpu",
+        "/list?tag=customer%3DBob&tag=region%3Deu",
+        "/bulk?action=delete&state=failed&workflow=mail/0",
+        "/failed?prefix=order/",
+    ):
+        assert (await ask(site, path)).status == 400
+    for path, form in (
+        ("/delete", {"workflow": "mail/0", "state": "finished"}),
+        ("/delete?queue=gpu", {"workflow": "mail/0"}),
+    ):
+        assert "does not apply" in (await ask(site, path, form=form)).text
+    assert await status(store, "mail/0") is not None

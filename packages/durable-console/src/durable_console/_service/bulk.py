@@ -125,7 +125,8 @@ class BulkJob:
             return
         # what cannot be undone must still match, however long the operator took to confirm
         current = await durable_core.status(store, one.workflow)
-        if current is None or not self.selection.matches(current):
+        matching = [current] if current is not None and self.selection.matches(current) else []
+        if not await self.selection.by_outcome(store, matching):
             self.skipped += 1
             return
         try:

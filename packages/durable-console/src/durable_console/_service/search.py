@@ -11,12 +11,16 @@ from typing import cast
 
 from durable_console._service import queries
 from durable_console._service.formatting import STATES
-from durable_core import Store, keys
+from durable_core import Failed, Store, keys, result
 from durable_core.contract import Listed, State, Tags
 
 UNFINISHED: tuple[State, ...] = tuple(state for state in STATES if state != "finished")
 
+STATE_NAMES = (*STATES, "cancelled", "unfinished")
+"""What a filter takes for a state."""
+
 _LARGEST_READ = 1_000
+_RESULTS_AT_ONCE = 50
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +51,8 @@ class WorkflowFilter:
             last change.
         before: The latest time of their last change.
         asking: Whether they wait for a signal.
+        cancelled: Whether they ended by a cancellation. Their `state` is "finished".
+        unfinished: Whether they are in any state but "finished".
     """
 
     prefix: str = ""
@@ -58,11 +64,24 @@ class WorkflowFilter:
     since: datetime | None = None
     before: datetime | None = None
     asking: bool = False
+    cancelled: bool = False
+    unfinished: bool = False
 
     def __post_init__(self) -> None:
         keys.check_search(self.tags, self.contains)
         if self.queue and self.state == "finished":
             raise ValueError("a finished workflow belongs to no queue: omit --queue")
+
+    def in_state(self, typed: str | None) -> WorkflowFilter:
+        """Returns the filter with a state as people type it, if any. Raises: `ValueError`."""
+        if not typed:
+            return self
+        name = state_name(typed)
+        if name == "cancelled":
+            return replace(self, state="finished", cancelled=True)
+        if name == "unfinished":
+            return replace(self, unfinished=True)
+        return replace(self, state=next(state for state in STATES if state == name))
 
     @property
     def is_by_time(self) -> bool:
@@ -85,7 +104,7 @@ class WorkflowFilter:
             return queries.FAILING
         if self.asking:
             return queries.MAY_ASK
-        return UNFINISHED if self.queue else STATES
+        return UNFINISHED if self.queue or self.unfinished else STATES
 
     async def page(self, store: Store, limit: int, after: str | None = None) -> Page:
         """Returns the workflows that follow the id `after`.
@@ -118,7 +137,7 @@ class WorkflowFilter:
         found = [
             one for one in recent if one.workflow.startswith(self.prefix) and self.matches(one)
         ]
-        return sorted(found, key=lambda one: one.workflow)
+        return sorted(await self.by_outcome(store, found), key=lambda one: one.workflow)
 
     async def all(self, store: Store, among: Sequence[State] = STATES) -> list[Listed]:
         """Returns every matching workflow that is in one of some states."""
@@ -183,7 +202,7 @@ class WorkflowFilter:
         size = min(first_read, _LARGEST_READ)
         while True:
             page = await self._read(store, state, after, size)
-            for one in filter(self.matches, page):
+            for one in await self.by_outcome(store, list(filter(self.matches, page))):
                 if not self.asking or await queries.has_open_question(store, one):
                     yield one
             if len(page) < size:
@@ -208,8 +227,23 @@ class WorkflowFilter:
             raise queries.unsupported(store, "search by tag", Tags)
         return await store.workflows(prefix=self.prefix, state=state, after=after, limit=limit)
 
+    async def by_outcome(self, store: Store, workflows: Sequence[Listed]) -> Sequence[Listed]:
+        """Applies `cancelled`, for which it reads the result of each workflow."""
+        if not self.cancelled:
+            return workflows
+        found: list[Listed] = []
+        for first in range(0, len(workflows), _RESULTS_AT_ONCE):
+            batch = workflows[first : first + _RESULTS_AT_ONCE]
+            try:
+                async with asyncio.TaskGroup() as group:
+                    reads = [(one, group.create_task(result(store, one.workflow))) for one in batch]
+            except ExceptionGroup as errors:  # callers explain a single error, such as `NotParsed`
+                raise errors.exceptions[0] from None
+            found += [one for one, read in reads if _is_cancelled(read.result())]
+        return found
+
     def matches(self, one: Listed) -> bool:
-        """Applies all filters that a status shows: not the tags, nor `asking`."""
+        """Applies all filters that a status shows: not the tags, `asking` or `cancelled`."""
         if one.state not in self.states:
             return False
         if self.contains not in one.workflow or self.reason not in (one.reason or ""):
@@ -221,6 +255,22 @@ class WorkflowFilter:
             return False
         moment = one.failed_at if self.is_about_failures else changed
         return self.since is None or (moment is not None and moment >= self.since)
+
+
+def state_name(typed: str) -> str:
+    """Returns the one of `STATE_NAMES` that was typed. Raises: `ValueError`."""
+    name = typed.strip().lower()
+    if name == "canceled":
+        return "cancelled"
+    if name == "deleted":
+        raise ValueError("a deleted workflow leaves nothing to find: only its parent names it")
+    if name not in STATE_NAMES:
+        raise ValueError(f"there is no state {typed[:80]!r}: write one of {', '.join(STATE_NAMES)}")
+    return name
+
+
+def _is_cancelled(ended: object) -> bool:
+    return isinstance(ended, Failed) and ended.cancelled
 
 
 def _is_stuck(one: Listed, late: datetime) -> bool:

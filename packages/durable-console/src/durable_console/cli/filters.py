@@ -7,11 +7,10 @@ from typing import TypedDict
 
 import click
 
-from durable_console._service import formatting, queries
-from durable_console._service.search import WorkflowFilter, parse_tags
+from durable_console._service import queries
+from durable_console._service.search import STATE_NAMES, WorkflowFilter, parse_tags, state_name
 from durable_console.cli.options import F, chosen_queue
 from durable_core import Store
-from durable_core.contract import State
 
 
 class Filters(TypedDict):
@@ -19,7 +18,7 @@ class Filters(TypedDict):
 
     contains: str
     tags: tuple[str, ...]
-    state: State | None
+    state: str | None
     error: str
     since: str | None
     older: str | None
@@ -38,9 +37,9 @@ def takes_filters(*error_flags: str) -> Callable[[F], F]:
         ),
         click.option(
             "--state",
-            type=click.Choice(formatting.STATES, case_sensitive=False),
+            type=state_name,
             metavar="STATE",
-            help=f"It is in this state: {', '.join(formatting.STATES)}.",
+            help=f"It is in this state: {', '.join(STATE_NAMES)}.",
         ),
         click.option(
             *error_flags,
@@ -72,9 +71,8 @@ async def selection_of(store: Store, prefix: str | None, filters: Filters) -> Wo
         prefix=prefix or "",
         contains=filters["contains"],
         tags=parse_tags(filters["tags"]),
-        state=filters["state"],
         queue=chosen_queue(),
         reason=filters["error"],
         since=await queries.moment(store, filters["since"]),
         before=await queries.cutoff(store, filters["older"]),
-    )
+    ).in_state(filters["state"])

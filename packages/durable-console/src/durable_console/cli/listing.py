@@ -58,7 +58,7 @@ async def list_(
     PREFIX is the beginning of their ids. Without filters, the latest change comes first. With
     --failed, --reason or --since, the latest failure does. --stuck and --asking sort by state, and
     other filters by id."""
-    if failed and filters["state"] not in (None, "failed"):
+    if failed and filters["state"] not in (None, "failed", "unfinished"):
         raise click.UsageError(f"--failed contradicts --state {filters['state']}")
     if failed:
         filters["state"] = "failed"
@@ -77,7 +77,7 @@ async def list_(
         page, totals = Page.of(asked.workflows, limit), str(asked)
     else:
         page, totals = await selection.page(store, limit), ""
-        if selection.queue and selection.state is None:
+        if selection.queue and selection.state is None and not selection.unfinished:
             click.echo("finished workflows belong to no queue, and are omitted", err=True)
     await _print_page(store, page, as_json=as_json)
     if page.has_more:
@@ -110,7 +110,8 @@ async def _print_groups(
     store: Store, selection: WorkflowFilter, limit: int, *, as_json: bool
 ) -> None:
     if selection.state not in (None, *queries.FAILING):
-        raise click.UsageError(f"--group is for failures, not for --state {selection.state}")
+        state = "cancelled" if selection.cancelled else selection.state
+        raise click.UsageError(f"--group is for failures, not for --state {state}")
     found = await selection.groups(store, with_retrying=True)
     if as_json:
         for group in found[:limit]:

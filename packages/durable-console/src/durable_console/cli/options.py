@@ -15,7 +15,7 @@ from typing import Concatenate, ParamSpec, TypeVar, cast
 
 import click
 
-from durable_console._service import encoded, formatting
+from durable_console._service import encoded, formatting, queries
 from durable_console.cli import application
 from durable_core import Store, status, urls
 from durable_core import open as open_store
@@ -62,7 +62,7 @@ def takes_store(command: F) -> F:
         expose_value=False,
         callback=_keep_app,
     )(command)
-    queue = "The queue to work in. Lists, counts and filters then cover only this queue."
+    queue = "The queue to work in. Commands then cover only the workflows of this queue."
     command = click.option("--queue", metavar="NAME", help=queue)(command)
     return click.option("--store", "url", metavar="URL", envvar="DURABLE_URL", help=url)(command)
 
@@ -294,11 +294,22 @@ def has_catalog(store: object) -> bool:
 
 
 async def known(store: Store, workflow: str) -> Listed:
-    """Returns one workflow. Raises: `Trouble` where there is none of that id."""
+    """Returns one workflow.
+
+    Raises: `Trouble` where there is none of that id; `ValueError` if --queue names another queue.
+    """
     one = await status(store, workflow)
     if one is None:
         raise await not_found(store, workflow)
+    if chosen_queue():
+        queries.check_queue(one)
     return one
+
+
+async def check_chosen_queue(store: Store, workflow: str) -> None:
+    """Raises `ValueError` if a workflow exists, and --queue names another queue than its own."""
+    if chosen_queue():
+        queries.check_queue(await status(store, workflow))
 
 
 async def not_found(store: Store, workflow: str) -> Trouble:

@@ -11,7 +11,14 @@ import click
 
 from durable_console._service import formatting, queries
 from durable_console.cli import application
-from durable_console.cli.options import Trouble, chosen_queue, print_json, refuse_queue, with_store
+from durable_console.cli.options import (
+    Trouble,
+    check_chosen_queue,
+    chosen_queue,
+    print_json,
+    refuse_queue,
+    with_store,
+)
 from durable_core import Store, keys, status
 from durable_core.contract import State
 
@@ -121,6 +128,7 @@ def _is_dict_of_functions(found: object) -> TypeGuard[Mapping[str, Function]]:
 async def _ids_to_check(store: Store, prefix: str, *, finished: bool) -> AsyncIterator[str]:
     """Yields the ids to check, each once. Schedules are the library's own workflows."""
     if prefix and await status(store, prefix) is not None:
+        await check_chosen_queue(store, prefix)
         yield prefix
         return
     if prefix and not await store.workflows(prefix=prefix, limit=1):

@@ -12,6 +12,7 @@ from durable_console._service.formatting import exact, one_line, relative
 from durable_console.cli.options import (
     JSON_LINES,
     YES,
+    check_chosen_queue,
     chosen_queue,
     confirm,
     print_json,
@@ -19,7 +20,7 @@ from durable_console.cli.options import (
     with_store,
 )
 from durable_console.cli.tables import table
-from durable_core import Store
+from durable_core import Store, keys
 from durable_flow.inputs import parse_time
 
 
@@ -63,6 +64,7 @@ def schedule() -> None:
 @with_store
 async def pause(store: Store, name: str) -> None:
     """Pause the schedule NAME. Runs that have started continue."""
+    await _check_queue(store, name)
     await service.set_paused(store, name, paused=True)
     click.echo(f"{one_line(name)} is paused")
 
@@ -72,6 +74,7 @@ async def pause(store: Store, name: str) -> None:
 @with_store
 async def resume(store: Store, name: str) -> None:
     """Resume the schedule NAME. Runs that were due during the pause are skipped."""
+    await _check_queue(store, name)
     await service.set_paused(store, name, paused=False)
     click.echo(f"{one_line(name)} is resumed")
 
@@ -83,6 +86,7 @@ async def trigger(store: Store, name: str) -> None:
     """Start one more run of the schedule NAME, even while it is paused.
 
     The run follows the schedule's overlap policy."""
+    await _check_queue(store, name)
     click.echo(f"requested the run {one_line(await service.trigger(store, name))}")
 
 
@@ -98,6 +102,7 @@ async def backfill(store: Store, name: str, since: str, until: str, yes: bool) -
     """Start the runs of the schedule NAME for a past period.
 
     A time that has a run does not run again."""
+    await _check_queue(store, name)
     now = await store.scheduler.now()
     first, last = parse_time(since, now), parse_time(until, now)
     runs = f"the runs of {one_line(name)} from {exact(first)} to {exact(last)}"
@@ -105,3 +110,7 @@ async def backfill(store: Store, name: str, since: str, until: str, yes: bool) -
         confirm(f"Start {runs}?")
     await service.backfill(store, name, first, last)
     click.echo(f"requested {runs}")
+
+
+async def _check_queue(store: Store, name: str) -> None:
+    await check_chosen_queue(store, keys.SCHEDULE + name.removeprefix(keys.SCHEDULE))

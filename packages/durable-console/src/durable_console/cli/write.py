@@ -10,7 +10,14 @@ from durable_console._service.encoded import check_codec
 from durable_console._service.formatting import as_text, one_line
 from durable_console._service.operations import WorkflowHandle
 from durable_console._service.search import parse_tags
-from durable_console.cli.options import TEXT, Trouble, ValueCommand, known, with_store
+from durable_console.cli.options import (
+    TEXT,
+    Trouble,
+    ValueCommand,
+    check_chosen_queue,
+    known,
+    with_store,
+)
 from durable_core import Store, history
 from durable_flow.inputs import parse_answer, parse_duration, parse_time
 
@@ -60,6 +67,7 @@ async def answer(store: Store, workflow: str, key: str, value: str, is_text: boo
 
     KEY names the wait. VALUE is JSON, or an ordinary spelling of the type that the workflow waits
     for: yes, -5, plain text. The first answer is final."""
+    await check_chosen_queue(store, workflow)
     handle = await WorkflowHandle.open(store, workflow)
     parsed = value if is_text else await queries.answer_of(store, workflow, key, value)
     recorded = await handle.answer(key, parsed)
@@ -76,6 +84,7 @@ async def answer(store: Store, workflow: str, key: str, value: str, is_text: boo
 @with_store
 async def send(store: Store, workflow: str, message: str, once: str | None, is_text: bool) -> None:
     """Add a message to a workflow's inbox."""
+    await check_chosen_queue(store, workflow)
     await check_codec(store, workflow)
     value = message if is_text else parse_answer(message)
     await durable_core.send(store, workflow, value, once=once)

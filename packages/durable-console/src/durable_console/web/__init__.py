@@ -28,7 +28,7 @@ from durable_console._service.timeline import build_timeline
 from durable_console._service.tree import read_tree
 from durable_console.web import audit, pages
 from durable_console.web.axis import Axis
-from durable_console.web.filters import filter_fields, read_filter
+from durable_console.web.filters import check_selectors, filter_fields, read_filter
 from durable_console.web.forms import Acts
 from durable_console.web.guard import HEADERS, LOCAL, Guard
 from durable_console.web.manage import Management
@@ -102,6 +102,7 @@ class Site:
 
         async def answer(request: Request) -> Response:
             try:
+                _check_address(request)
                 return await view(request)
             except NotParsed as unreadable:
                 return self._error_page(encoded.explain(unreadable), 400)
@@ -172,7 +173,9 @@ class Site:
             found=page.workflows,
             results=await queries.results(self._store, page.workflows),
             fields={} if is_before_a_cursor else fields,
-            bulk_actions=APPLIES_TO,
+            bulk_actions=[
+                action for action, states in APPLIES_TO.items() if {*states} & {*selection.states}
+            ],
             more=_next_page(selection, fields, page.workflows[-1]) if page.has_more else "",
         )
 
@@ -296,12 +299,21 @@ class Site:
             return self._error_page("There is no such action.", 404)
         form = await request.form()
         try:
+            check_selectors(action, form.multi_items())
             target = await act(form)
         except BaseException as error:  # its message may repeat a value
             audit.record(request, action, form, f"failed with {type(error).__name__}")
             raise
         audit.record(request, action, form, "accepted")
         return RedirectResponse(target, 303, HEADERS)
+
+
+def _check_address(request: Request) -> None:
+    """Refuses a selector in the query that would be ignored. An action reads only its form."""
+    route = request.url.path.rpartition("/")[2]
+    if request.method == "POST":
+        route = f"the address of {route}"
+    check_selectors(route, request.query_params.multi_items())
 
 
 def _next_page(selection: WorkflowFilter, fields: Mapping[str, str], last: Listed) -> str:

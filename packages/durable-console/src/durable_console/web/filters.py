@@ -3,15 +3,42 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from datetime import UTC
 
-from durable_console._service import formatting, queries
+from durable_console._service import queries
 from durable_console._service.search import WorkflowFilter, parse_tags
 from durable_core import Store
-from durable_core.contract import State
 
 FIELDS = ("state", "prefix", "contains", "tag", "reason", "before")
+
+_SELECTORS = frozenset({*FIELDS, "error", "since", "older", "queue", "id", "workflow"})
+# the selectors that each page or form reads
+_APPLIED: Mapping[str, tuple[str, ...]] = {
+    "list": FIELDS,
+    "bulk": FIELDS,
+    "failed": ("since", "reason"),
+    "revive-group": ("since", "reason"),
+    "workflow": ("id",),
+    "tree": ("id",),
+    "start": ("workflow", "queue", "tag"),
+    "pause-queue": ("queue",),
+    "resume-queue": ("queue",),
+    "backfill-schedule": ("since",),
+    **dict.fromkeys(("answer", "fork", "revive", "cancel", "delete"), ("workflow",)),
+}
+
+
+def check_selectors(route: str, given: Iterable[tuple[str, object]]) -> None:
+    """Refuses an id or a filter that a route would ignore. Raises: `ValueError`."""
+    values: dict[str, object] = {}
+    for name, value in given:
+        if name not in _SELECTORS or not value:
+            continue
+        if name not in _APPLIED.get(route, ()):
+            raise ValueError(f"{name!r} does not apply to {route}: leave it out")
+        if values.setdefault(name, value) != value:
+            raise ValueError(f"{name!r} is given twice, and can have only one value")
 
 
 def filter_fields(given: Mapping[str, object]) -> dict[str, str]:
@@ -28,10 +55,9 @@ async def read_filter(store: Store, fields: Mapping[str, str]) -> WorkflowFilter
         prefix=fields.get("prefix", ""),
         contains=fields.get("contains", ""),
         tags=read_tags(fields.get("tag", "")),
-        state=_read_state(fields.get("state", "")),
         reason=fields.get("reason", ""),
         before=await queries.cutoff(store, fields.get("before"), UTC),
-    )
+    ).in_state(fields.get("state"))
 
 
 def read_tags(text: str) -> dict[str, str]:
@@ -48,10 +74,3 @@ def read_tags(text: str) -> dict[str, str]:
 def tag_text(name: str, value: str) -> str:
     """Returns one tag as `read_tags` reads it."""
     return shlex.quote(f"{name}={value}")
-
-
-def _read_state(name: str) -> State | None:
-    found: State | None = next((state for state in formatting.STATES if state == name), None)
-    if name and found is None:
-        raise ValueError(f"there is no state {name!r}")
-    return found
