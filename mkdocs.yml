@@ -15,7 +15,7 @@ nav:
       - Coming from Temporal: how-to/from-temporal.md
       - Coming from DBOS: how-to/from-dbos.md
   - Writing workflows:
-      - Steps, retries and timeouts: how-to/steps.md
+      - Steps, retry policies and timeouts: how-to/steps.md
       - Idempotency: how-to/idempotency.md
       - Exactly-once steps and transactional start: how-to/transactions.md
       - Typed workflows: how-to/typed-workflows.md
@@ -67,7 +67,7 @@ nav:
       - Workers and events: reference/worker.md
       - Typed workflows and synchronous code: reference/blocking.md
       - Schedules, limits, graphs and forks: reference/flow.md
-      - Django and SQLAlchemy: reference/orm.md
+      - ORM integrations API: reference/orm.md
       - Agent integrations API: reference/ai.md
       - Console, telemetry and typed input: reference/console.md
       - Testing: reference/testing.md
@@ -91,6 +91,7 @@ nav:
 theme:
   name: material
   language: en
+  font: false # system fonts, so that the site requests nothing from other hosts
   features:
     - content.code.copy
     - navigation.indexes
