@@ -12,31 +12,32 @@ from durable_core import Store
 
 FIELDS = ("state", "prefix", "contains", "tag", "reason", "before")
 
-_SELECTORS = frozenset({*FIELDS, "error", "since", "older", "queue", "id", "workflow"})
+_SELECTORS = frozenset({*FIELDS, "error", "since", "older", "queue", "workflow"})
 # the selectors that each page or form reads
 _APPLIED: Mapping[str, tuple[str, ...]] = {
     "list": FIELDS,
     "bulk": FIELDS,
     "failed": ("since", "reason"),
     "revive-group": ("since", "reason"),
-    "workflow": ("id",),
-    "tree": ("id",),
     "start": ("workflow", "queue", "tag"),
     "pause-queue": ("queue",),
     "resume-queue": ("queue",),
     "backfill-schedule": ("since",),
-    **dict.fromkeys(("answer", "fork", "revive", "cancel", "delete"), ("workflow",)),
+    **dict.fromkeys(
+        ("workflow", "tree", "answer", "fork", "revive", "cancel", "delete"), ("workflow",)
+    ),
 }
 
 
 def check_selectors(route: str, given: Iterable[tuple[str, object]]) -> None:
     """Refuses an id or a filter that a route would ignore. Raises: `ValueError`."""
     values: dict[str, object] = {}
-    for name, value in given:
+    for field, value in given:
+        name = "workflow" if field == "id" else field
         if name not in _SELECTORS or not value:
             continue
         if name not in _APPLIED.get(route, ()):
-            raise ValueError(f"{name!r} does not apply to {route}: leave it out")
+            raise ValueError(f"{field!r} does not apply to {route}: leave it out")
         if values.setdefault(name, value) != value:
             raise ValueError(f"{name!r} is given twice, and can have only one value")
 
