@@ -243,7 +243,7 @@ async def test_rolling_deploy_over_a_change_that_breaks(
         oldest = f"ALTER COLUMN oldest SET DEFAULT {migrations()[-1][0] + 1}"
         following(release, f"ALTER TABLE @schema@.workflow_schema {oldest};")
         await opened(PostgresDurable.on(pool))
-    with pytest.raises(SchemaMismatch, match=f"this code supports {migrations()[-1][0]}: upgrade"):
+    with pytest.raises(SchemaMismatch, match=f"this code knows {migrations()[-1][0]}: upgrade"):
         await opened(PostgresDurable.on(pool))
 
 

@@ -382,7 +382,7 @@ async def test_a_schema_that_is_newer(path: Path) -> None:
     for create in (True, False):
         durable = SqliteDurable.at(path, create=create)
         with pytest.raises(
-            SchemaMismatch, match=r"version 999, .* supports version 998, .* supports \d+: upgrade"
+            SchemaMismatch, match=r"version 999, .* knows version 998, .* knows \d+: upgrade"
         ):
             await durable.prepare()
         await durable.aclose()

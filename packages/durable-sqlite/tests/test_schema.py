@@ -108,7 +108,7 @@ async def test_a_release_that_needs_its_schema(path: Path, monkeypatch: pytest.M
             await made_elsewhere(path)
         await made(path)
     with pytest.raises(
-        SchemaMismatch, match=f"needs a durable-sqlite that supports version {FOLLOWING}"
+        SchemaMismatch, match=f"needs a durable-sqlite that knows version {FOLLOWING}"
     ):
         await made(path)
 

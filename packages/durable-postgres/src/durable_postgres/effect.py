@@ -170,9 +170,7 @@ async def transact(
                 "statement"
             ) from error
         if (misuse := _misuse(error)) is not None:
-            raise Misconfigured(
-                f"the transactional step {key!r} of workflow {workflow!r} {misuse}"
-            ) from error
+            raise Misconfigured(f"the effect {key!r} of workflow {workflow!r} {misuse}") from error
         if error.sqlstate not in (FENCED, RECORDED):
             raise
     finally:

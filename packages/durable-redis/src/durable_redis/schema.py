@@ -95,8 +95,8 @@ class Layout:
         oldest = stored.partition(", version ")[2]
         if int(oldest or 1) > VERSION:
             raise SchemaMismatch(
-                f"namespace {self.namespace!r} needs a durable-redis that supports version "
-                f"{oldest} of its format, and this one supports {VERSION}: upgrade it"
+                f"namespace {self.namespace!r} needs a durable-redis that knows version {oldest} "
+                f"of its format, and this one knows {VERSION}: upgrade it"
             )
 
     def check_partitions(self, stored: str) -> None:
@@ -105,7 +105,7 @@ class Layout:
         wanted = f"partitions {self.partitions}"
         if found != wanted:
             raise Misconfigured(
-                f"namespace {self.namespace!r} was created with {found}, and this store was "
+                f"namespace {self.namespace!r} was laid out with {found}, and this store was "
                 f"opened with {wanted}: it would not find its workflows. Open it with the first "
                 "number, or use another namespace"
             )

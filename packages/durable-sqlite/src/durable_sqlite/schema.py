@@ -146,8 +146,8 @@ def _version(connection: sqlite3.Connection, path: str) -> int:
     version, oldest = rows[0] if rows else (0, 0)
     if oldest > VERSION:
         raise SchemaMismatch(
-            f"{path!r} has schema version {version}, which needs a durable-sqlite that supports "
-            f"version {oldest}, and this one supports {VERSION}: upgrade it"
+            f"{path!r} has schema version {version}, which needs a durable-sqlite that knows "
+            f"version {oldest}, and this one knows {VERSION}: upgrade it"
         )
     return version
 
