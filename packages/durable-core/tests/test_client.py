@@ -375,7 +375,9 @@ def test_open_names_the_distribution_to_install(
     password.
     """
     monkeypatch.setattr(sys, "path", [entry for entry in sys.path if "site-packages" not in entry])
-    with pytest.raises(Misconfigured, match=f": install {distribution}") as refused:
+    with pytest.raises(
+        Misconfigured, match=f": install {distribution} .* not from PyPI"
+    ) as refused:
         client.open(f"{scheme}://user:hunter2@host/db")
     assert "hunter2" not in str(refused.value)
 

@@ -409,7 +409,10 @@ async def test_work_unknown_leaves_the_reason_of_a_failure() -> None:
     ("point", "says"),
     [
         ("nights:made", ""),
-        ("", "schedules need the package durable-flow: install it where this worker runs"),
+        (
+            "",
+            "schedules need the package durable-flow: install it here from the repository, not from PyPI",
+        ),
         (
             "lost:made",
             "schedules are left to other workers, because lost:made cannot be imported: "

@@ -646,7 +646,7 @@ def open(url: str | os.PathLike[str], /, **options: object) -> AbstractAsyncCont
     found = {point.value: point for point in points}
     if not found:
         if scheme in urls.STORES:
-            what = f"install durable-{urls.STORES[scheme]}"
+            what = f"install durable-{urls.STORES[scheme]} from the repository, not from PyPI"
         else:
             what = f"the known schemes are {', '.join(urls.STORES)}"
         raise Misconfigured(f"no store for {scheme}:// is installed: {what}")

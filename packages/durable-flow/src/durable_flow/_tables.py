@@ -29,7 +29,7 @@ def _names() -> re.Pattern[str]:
     if not patterns:
         raise Misconfigured(
             "the store's tables are unknown here: install durable-postgres or durable-sqlite "
-            "where the migrations run"
+            "where the migrations run, from the repository and not from PyPI"
         )
     return re.compile("|".join(patterns))
 

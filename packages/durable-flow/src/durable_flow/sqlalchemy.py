@@ -1,4 +1,4 @@
-"""SQLAlchemy: exactly-once steps, and a filter for Alembic. Install `durable-flow[sqlalchemy]`."""
+"""SQLAlchemy: exactly-once steps, and a filter for Alembic. Needs the extra `sqlalchemy`."""
 
 from __future__ import annotations
 

@@ -207,8 +207,7 @@ class _Django:
             django = import_module("django")
         except ModuleNotFoundError:
             raise Misconfigured(
-                f"{_SETTINGS} is set, and Django is not installed: install Django, or the package "
-                "durable-flow with its extra [django]"
+                f"{_SETTINGS} is set, and Django is not installed: install Django"
             ) from None
         import_target(os.environ[_SETTINGS])  # for its error
         if not import_module("django.apps").apps.ready:

@@ -24,7 +24,8 @@ def paired(halves: tuple[object, ...], clock: ManualClock | None) -> Durable[obj
         split: Callable[..., Durable[object]] = import_module("durable_split").SplitDurable
     except ModuleNotFoundError:
         raise ModuleNotFoundError(
-            "a harness that opens two halves needs SplitDurable: install the package durable-split"
+            "a harness that opens two halves needs SplitDurable: install the package "
+            "durable-split from the repository, not from PyPI"
         ) from None
     return split(*halves, monotonic=time.monotonic if clock is None else clock.monotonic)
 

@@ -18,7 +18,10 @@ def needs(old: str, new: str) -> Generator[None]:
     except ModuleNotFoundError as missing:
         if missing.name != package:
             raise
-        advice = f"{old} has moved to {new}: install the package {package.replace('_', '-')}"
+        advice = (
+            f"{old} has moved to {new}: install the package {package.replace('_', '-')} "
+            "from the repository, not from PyPI"
+        )
         raise ModuleNotFoundError(advice, name=package) from None
 
 

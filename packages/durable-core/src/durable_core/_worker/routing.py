@@ -149,7 +149,7 @@ def body_of_schedules() -> Callable[..., object] | None:
     """Returns the factory of the function that runs schedules, or logs once what is missing."""
     from importlib.metadata import entry_points  # most workers never meet a schedule
 
-    why = "need the package durable-flow: install it where this worker runs"
+    why = "need the package durable-flow: install it here from the repository, not from PyPI"
     for point in entry_points(group="durable.bodies", name="schedule"):
         try:
             factory: Callable[..., object] = point.load()

@@ -1,4 +1,4 @@
-"""Django: add "durable_flow.django" to `INSTALLED_APPS`. Install `durable-flow[django]`."""
+"""Django: add "durable_flow.django" to `INSTALLED_APPS`. Needs the extra `django`."""
 
 from durable_flow.django._atomic import Atomic, atomic
 from durable_flow.django._client import DjangoClient, client
