@@ -411,7 +411,8 @@ async def test_work_unknown_leaves_the_reason_of_a_failure() -> None:
         ("nights:made", ""),
         (
             "",
-            "schedules need the package durable-flow: install it here from the repository, not from PyPI",
+            "schedules need the package durable-flow: install it here from the repository, "
+            "not from PyPI",
         ),
         (
             "lost:made",
