@@ -5,8 +5,21 @@ from datetime import timedelta
 
 import pytest
 
+from conformance.scenarios.place import MINUTE, claimed
 from durable_core import Finished, Run, Worker, result, start
+from durable_core.contract import Slot
 from durable_flow.limit import Limit
+
+
+@pytest.mark.slow
+async def test_calls_that_come_at_once_join_in_their_order(durable):
+    """RUN-STEP-FIFO: the first of them gets the only slot."""
+    holders = [await claimed(durable, f"call/{number}") for number in range(40)]
+    slots = [Slot("api", "step", 1)]
+    for holder in holders:
+        await start(durable, holder.workflow)
+    standings = await asyncio.gather(*(durable.acquire(one, slots, MINUTE) for one in holders))
+    assert [standing and standing.behind for standing in standings] == [None, *range(39)]
 
 
 @pytest.mark.parametrize("count", [8, pytest.param(300, marks=pytest.mark.slow)])

@@ -5,12 +5,14 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 from datetime import datetime, timedelta
+from functools import cached_property
 from typing import cast
 
 from durable_core.contract import LimitSeen, Pass, Slot, Standing, WaitList
 from durable_core.errors import Fenced
 from durable_core.keys import MOST_SHOWN, check_limit, check_slots
 from durable_postgres import sql
+from durable_postgres._arrivals import Arrivals
 from durable_postgres._coding import instant, number, span, text
 from durable_postgres._connection import Connections
 from durable_postgres._notifications import Notifier
@@ -23,13 +25,18 @@ class PostgresWaitLists:
     _notifier: Notifier
     _queue: str
 
+    @cached_property
+    def _arrivals(self) -> Arrivals:
+        return Arrivals()
+
     async def acquire(
         self, holder: Pass, slots: Sequence[Slot], patience: timedelta, /
     ) -> Standing | None:
         """Takes the slots, or joins the wait list. Raises: `Fenced`. [LIM-SLOTS] [LIM-ORDER]"""
         check_slots(holder.workflow, slots, patience)
         params = (holder.workflow, holder.token, self._queue, _as_json(slots), span(patience))
-        (row,) = await self._connections.call(sql.ACQUIRE, params)
+        async with self._arrivals.turn(slots[0].name, holder.workflow):
+            (row,) = await self._connections.call(sql.ACQUIRE, params)
         fenced, has_woken, behind, waited, ask_in = row
         if fenced:
             raise Fenced(holder.workflow, holder.token, slots[0].step)
