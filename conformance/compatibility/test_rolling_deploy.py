@@ -14,8 +14,10 @@ import durable_core
 from conformance.compatibility import dumps
 from conformance.compatibility.cases import case
 from conformance.compatibility.layouts import LAYOUTS
+from conformance.compatibility.one_turn import rounds
 from conformance.compatibility.releases import OF_CURRENT_FORMAT, ROOT
 from conformance.compatibility.rolling_worker import ROUNDS
+from conformance.scenarios.paced import paced
 
 CASES = [
     case(release, f"rolling-{store}", store)
@@ -110,3 +112,37 @@ async def test_old_and_new_workers_share_a_database(release, store, checkout, tm
     effects = Counter((tmp_path / "effects").read_text().splitlines())
     assert set(effects.values()) == {1}
     assert len(effects) == len(handed_over + shared) * ROUNDS * EFFECTS_OF_A_ROUND
+
+
+@pytest.mark.timeout(240)
+@pytest.mark.parametrize("lean", [False, True], ids=["with records", "without"])
+@pytest.mark.parametrize(("release", "store"), CASES)
+async def test_an_old_worker_takes_turns_of_a_cached_workflow(release, store, lean, checkout):
+    """RUN-CACHE-FRESH: first one that records nothing, then one that runs a step."""
+    environment = checkout(release).environment()
+
+    async def old_turn():
+        command = ["-m", "conformance.compatibility.one_turn", store, url]
+        process = await asyncio.create_subprocess_exec(
+            sys.executable, *command, cwd=ROOT, env=environment, stderr=PIPE
+        )
+        assert (await process.communicate())[1] == b""
+        return process.pid
+
+    with dumps.empty(store) as url:
+        await old_turn()  # the release makes the schema
+        async with LAYOUTS[store].open(url) as durable, paced(durable, rounds, lean=lean) as new:
+            await durable_core.start(durable, "w/1")
+            await new.turn()
+            await durable.scheduler.make_due("w/1")
+            await old_turn()
+            await durable_core.answer(durable, "w/1", "go 0", True)
+            await new.turn()
+            assert new.replays == 1
+            await durable_core.answer(durable, "w/1", "go 1", True)
+            old = await old_turn()
+            for key in "go 2", "go 3":
+                await durable_core.answer(durable, "w/1", key, True)
+                await new.turn()
+            assert await workers_of(durable, "w/1") == [os.getpid(), old, *[os.getpid()] * 2]
+            assert new.replays == 2
