@@ -88,13 +88,17 @@ jobs:
     timeout-minutes: 60
     env:
       DURABLE_TEST_SERVERS: docker
-      DURABLE_TEST_ALLOW_MISSING: pgbouncer
+      DURABLE_TEST_CITUS_IMAGE: citusdata/citus:13.2.0
+      DURABLE_TEST_ALLOW_MISSING: pgbouncer # without a cluster the job fails
     steps:
       - uses: actions/checkout@v7.0.1
+        with:
+          fetch-depth: 0 # the released commits
       - uses: astral-sh/setup-uv@v8.2.0
         with:
           python-version: "3.13"
-      - run: uv run --locked --no-default-groups --group test --group docker pytest -m slow conformance/settings/test_citus.py packages/durable-postgres/tests/test_citus.py
+      - run: docker pull "$DURABLE_TEST_CITUS_IMAGE" # outside the time limit of a test
+      - run: uv run --locked --no-default-groups --group test --group docker pytest -m slow conformance/settings/test_citus.py conformance/settings/citus
       # The runner's pg_dump is older than the image of Postgres.
       - run: uv run --locked --no-default-groups --group test --group docker pytest -m slow conformance/repository/test_citus_guide.py -k "not another_server"
       # A container has neither the failing disk nor the wrong clock.

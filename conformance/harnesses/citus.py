@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
+from datetime import timedelta
 from typing import ClassVar
 
 from conformance.harnesses.postgres import SCHEMA, PreparedHarness
@@ -65,6 +66,7 @@ class CitusHarness(PreparedHarness):
 
     name = "Postgres, Citus"
     empty = EMPTY
+    patience = timedelta(minutes=4)  # three servers share the machine
     settings: ClassVar[dict[str, str]] = {
         **PreparedHarness.settings,
         "shared_preload_libraries": "citus,pg_stat_statements",

@@ -7,7 +7,7 @@ import pytest
 from conformance.harnesses import citus
 from durable_conformance import Conformance
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 
 class TestCitus(Conformance):

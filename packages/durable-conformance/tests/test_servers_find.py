@@ -71,6 +71,24 @@ def test_a_postgres_without_initdb_will_not_do(tmp_path: Path) -> None:
         servers.find("postgres", {"DURABLE_TEST_POSTGRES_BIN": str(path)})
 
 
+def test_citus_is_a_postgres_with_the_extension(tmp_path: Path) -> None:
+    environ = {"DURABLE_TEST_CITUS_BIN": str(_program(tmp_path, "postgres", "(PostgreSQL) 17.2"))}
+    _program(tmp_path, "initdb", "")
+    _program(tmp_path, "pg_config", str(tmp_path))
+    with pytest.raises(servers.NoServer, match="has no extension citus"):
+        servers.find("citus", environ)
+
+    (tmp_path / "extension").mkdir()
+    (tmp_path / "extension" / "citus.control").touch()
+    assert servers.find("citus", environ).version == "17.2"
+
+
+def test_citus_comes_from_its_image(answering_engine: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(_find, "version_of_testcontainers", lambda: "4.0")
+    environ = {"DURABLE_TEST_SERVERS": "docker", "DOCKER_HOST": answering_engine}
+    assert servers.find("citus", environ).name.startswith("citusdata/citus:")
+
+
 def test_a_program_on_the_path_is_found(tmp_path: Path) -> None:
     """What no wheel brings is taken from the PATH."""
     path = _program(tmp_path, "pgbouncer", "PgBouncer 1.18.0")

@@ -79,6 +79,7 @@ def test_the_filter_for_alembic_knows_every_table(client, connection):
     )
     assert {is_store_table(name) for (name,) in names} == {True}
     assert is_store_table("workflow_checkpoint_15")
+    assert all(map(is_store_table, ["workflow_layout", "workflow_anchor"]))  # on Citus
     assert not any(map(is_store_table, ["workflow", "workflow_step", "workflow_claim_archive"]))
 
 

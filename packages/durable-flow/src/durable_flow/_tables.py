@@ -37,4 +37,5 @@ def _names() -> re.Pattern[str]:
 def _migrations() -> list[Path]:
     specs = [find_spec(store) for store in _STORES]
     folders = [Path(spec.origin).parent for spec in specs if spec is not None and spec.origin]
-    return [file for folder in folders for file in folder.glob("migrations/*.sql")]
+    patterns = "migrations/*.sql", "citus/*.sql"
+    return [file for folder in folders for pattern in patterns for file in folder.glob(pattern)]

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import sys
 
+from durable_core.errors import Misconfigured
 from durable_postgres.schema import printed, printed_for_coordinator
 
 _USAGE = (
@@ -27,7 +28,11 @@ def main(arguments: list[str]) -> int:
         case ["schema", *names, "--layout=citus"] | ["schema", *names, "--layout", "citus"] if (
             len(names) <= 1
         ):
-            print(printed(*names, layout="citus"))
+            try:
+                print(printed(*names, layout="citus"))
+            except Misconfigured as error:
+                print(error, file=sys.stderr)
+                return 2
         case ["schema", *names, "--on-coordinator"] if len(names) <= 1:
             print(printed_for_coordinator(*names))
         case ["schema", name] if not name.startswith("--"):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Literal, TypeAlias
 
+from durable_postgres._citus_nodes import durability_of_workers
 from durable_postgres._coding import number, text
 from durable_postgres._layout import Fetch, Layout
 from durable_postgres._statements import quoted
@@ -33,6 +34,7 @@ async def diagnose_citus(fetch: Fetch, layout: Layout) -> list[Finding]:
         return [("bad", layout.exposure)]
     if layout.is_distributed:
         return [
+            await _check_workers(fetch),
             await _check_colocation(fetch, layout),
             await _check_delegation(fetch),
             await _check_commits(fetch),
@@ -47,6 +49,21 @@ def _warn_of_coordinator(layout: Layout) -> Finding:
         "the store's tables are on the Citus coordinator, so each transactional step on a worker "
         f"node is a two-phase commit. To distribute them, run {layout.command('--layout=citus')}"
     )
+
+
+async def _check_workers(fetch: Fetch) -> Finding:
+    workers = await durability_of_workers(fetch)
+    if silent := [node for node, settings in workers.items() if settings is None]:
+        return "bad", (
+            f"no answer from the Citus worker node {', '.join(silent)}: no worker can take a "
+            "workflow until every node is back"
+        )
+    if unsafe := [node for node, one in workers.items() if one and not one.survives_power_cut]:
+        return "bad", (
+            f"the Citus worker node {', '.join(unsafe)} can lose commits: turn on fsync, "
+            "synchronous_commit and full_page_writes there"
+        )
+    return "good", "every Citus worker node answers, and flushes its commits"
 
 
 async def _check_colocation(fetch: Fetch, layout: Layout) -> Finding:

@@ -6,6 +6,8 @@ from datetime import timedelta
 
 from durable_core.contract import Description, Word
 from durable_postgres import sql
+from durable_postgres._citus_nodes import Durability, durability_of_workers
+from durable_postgres._coding import text
 from durable_postgres._connection import Connections
 from durable_postgres._notifications import Notifier
 
@@ -13,13 +15,18 @@ from durable_postgres._notifications import Notifier
 async def describe(connections: Connections, notifier: Notifier) -> Description:
     """Asks the server how durable a write is that was acknowledged on a pooled connection."""
     ((version, fsync, commit, pages, standbys),) = await connections.call(sql.SETTINGS)
-    kept: Word = "no" if commit == "off" else "yes"
-    flushed: Word = "yes" if kept == "yes" and fsync == "on" and pages == "on" else "no"
+    servers: list[Durability | None] = [
+        Durability(text(fsync), text(commit), text(pages), bool(standbys))
+    ]
+    if (connections.layout or await connections.read_layout()).is_distributed:
+        servers += (await durability_of_workers(connections.call)).values()
+    known = [server for server in servers if server is not None]
+    at_best: Word = "yes" if len(known) == len(servers) else "unknown"
+    kept: Word = at_best if all(server.survives_kill for server in known) else "no"
+    flushed: Word = at_best if all(server.survives_power_cut for server in known) else "no"
     # Without a synchronous standby, a failover may lose the last commits. With one configured, we
     # cannot see from here whether it exists, or whether it is the one that takes over.
-    elsewhere: Word = (
-        "unknown" if standbys and commit in ("on", "remote_apply", "remote_write") else "no"
-    )
+    elsewhere: Word = "unknown" if all(server.awaits_standby for server in known) else "no"
     return Description(
         product="PostgreSQL",
         version=str(version),

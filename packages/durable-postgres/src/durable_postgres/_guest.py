@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress
 from datetime import timedelta
 from weakref import WeakSet
@@ -26,7 +26,7 @@ from durable_postgres._coding import span, text
 from durable_postgres._connection import NOT_READ_COMMITTED, PATIENCE
 from durable_postgres._driver import Rows
 from durable_postgres._notifications import READY
-from durable_postgres._routing import PIN
+from durable_postgres._single_node import CANNOT_PREPARE, PIN, first_workflow, left_node
 from durable_postgres._statements import FIRST_PAUSE, LONGEST_PAUSE, held, quoted
 from durable_postgres.checkpointer import PostgresCheckpointer
 from durable_postgres.effect import ENDED, FENCED, RECORDED
@@ -130,6 +130,8 @@ class PostgresGuest:
     async def call(self, connection: object, statement: str, params: Sequence[object]) -> Rows:
         """Runs a statement of a client, and has its commit wake the workers if it may."""
         borrowed = await self._borrow(connection)
+        if self._checkpointer.connections.pins_effects:
+            await self._fetch(borrowed, PIN, (first_workflow(statement, params),))
         if not may_notify(connection, borrowed):
             return await self._fetch(borrowed, statement, params)
         notifying = _NOTIFYING.replace("{call}", statement)
@@ -182,6 +184,13 @@ class PostgresGuest:
             raise
         return Recorded(value, True)
 
+    def explain_commit(self, error: BaseException, workflow: str, key: str, /) -> Exception | None:
+        """Returns a clearer error for a step whose commit failed after `apply`, if there is one."""
+        is_pinned = self._checkpointer.connections.pins_effects
+        if is_pinned and any(sqlstate_of(one) == CANNOT_PREPARE for one in _causes(error)):
+            return left_node(workflow, key)
+        return None
+
     async def _borrow(self, connection: object) -> Borrowed:
         """Returns the driver's connection. Raises: `Misconfigured` if it leads elsewhere."""
         borrowed = await borrow(connection)
@@ -213,13 +222,19 @@ class PostgresGuest:
             ) from error
 
 
-def _is_refused_commit(error: BaseException | None) -> bool:
-    """Returns whether the guard row made a commit fail. An ORM wraps the driver's error."""
+def _causes(error: BaseException | None) -> Iterator[BaseException]:
+    """Yields an error and its causes: an ORM wraps the driver's error."""
     while error is not None:
-        if sqlstate_of(error) == _FOREIGN_KEY and table_of(error) == "workflow_guard":
-            return True
+        yield error
         error = error.__cause__
-    return False
+
+
+def _is_refused_commit(error: BaseException) -> bool:
+    """Returns whether the guard row made a commit fail."""
+    return any(
+        sqlstate_of(one) == _FOREIGN_KEY and table_of(one) == "workflow_guard"
+        for one in _causes(error)
+    )
 
 
 def _ended_transaction(step: str) -> Misconfigured:

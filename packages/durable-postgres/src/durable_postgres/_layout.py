@@ -23,6 +23,7 @@ SELECT to_regclass('pg_catalog.pg_dist_partition') IS NOT NULL, EXISTS (
     SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
     WHERE n.nspname = %s AND c.relname = 'workflow_layout')
 """
+_IS_WORKER = "SELECT groupid <> 0 FROM pg_dist_local_group"
 _IS_EXPOSED = """
 SELECT EXISTS (SELECT FROM pg_dist_node WHERE groupid <> 0) AND NOT EXISTS (
     SELECT FROM pg_namespace n
@@ -63,10 +64,17 @@ class Layout:
 
     @classmethod
     async def read(cls, fetch: Fetch, schema: str) -> Layout:
-        """Reads it from the catalogs. That needs no privileges on the schema."""
+        """Reads it from the catalogs. That needs no privileges on the schema.
+
+        Raises: `SchemaMismatch` on a worker node of Citus.
+        """
         ((has_citus, is_distributed),) = await fetch(_KIND, (schema,))
         is_exposed: object = False
         if has_citus and not is_distributed:
+            if await fetch(_IS_WORKER, ()) == [(True,)]:
+                raise SchemaMismatch(
+                    "this server is a worker node of a Citus cluster: connect to its coordinator"
+                )
             ((is_exposed,),) = await fetch(_IS_EXPOSED, (schema,))
         return cls(schema, bool(has_citus), bool(is_distributed), bool(is_exposed))
 
@@ -92,17 +100,13 @@ class Layout:
         if self.is_exposed:
             raise Misconfigured(self.exposure)
 
-    def can_pin(self) -> bool:
-        """Returns whether a step could leave its workflow's node, and can be kept there.
-
-        Raises: `Misconfigured` if it could, and cannot be kept there.
-        """
-        if self.has_citus and not self.is_distributed:
+    def check_single_node(self, wanted: LayoutName | None) -> None:
+        """Raises `Misconfigured` if a step could leave its node, and cannot be kept there."""
+        if self.has_citus and not self.is_distributed and wanted != "citus":
             raise Misconfigured(
-                f"on Citus, single_node=True needs the Citus layout, and schema {self.schema!r} "
-                "has the plain one"
+                f"on Citus, single_node=True needs the Citus layout, which schema {self.schema!r} "
+                "does not have: add layout='citus'"
             )
-        return self.is_distributed
 
     def check_wanted(self, wanted: LayoutName | None, *, exists: bool) -> None:
         """Raises `SchemaMismatch` if the schema has another layout, or cannot get this one."""
@@ -112,6 +116,8 @@ class Layout:
                 f"the Citus layout of {where} needs the extension citus in this database: "
                 "connect to the coordinator of a cluster"
             )
+        if wanted == "citus":
+            check_schema_name(self.schema)
         if wanted == "plain" and self.is_distributed:
             raise SchemaMismatch(f"{where} has the Citus layout: omit layout='plain'")
         if wanted == "citus" and exists and not self.is_distributed:
@@ -127,22 +133,27 @@ class Layout:
         table = f"{quoted(self.schema)}.workflow_layout".replace("%", "%%")
         return await fetch(f"SELECT version FROM {table}", ()) != [(version,)]
 
-    async def verify(self, fetch: Fetch, version: int) -> None:
+    async def _spread(self, fetch: Fetch) -> dict[str, tuple[object, object]]:
+        """Returns the co-location group and the column of each table with shards on workers."""
+        rows = await fetch(_SPREAD, (self.schema, _all_tables()))
+        return {text(name): (group, column) for name, group, column in rows}
+
+    async def verify_plain(self, fetch: Fetch) -> None:
+        """Raises `SchemaMismatch` if tables of the plain layout were distributed by hand."""
+        if self.has_citus and not self.is_distributed and (spread := await self._spread(fetch)):
+            raise SchemaMismatch(
+                f"schema {self.schema!r} has the plain layout, and Citus has distributed "
+                f"{', '.join(spread)}: call undistribute_table() for each, and run "
+                f"{self.command('--layout=citus')}"
+            )
+
+    async def verify_distributed(self, fetch: Fetch, version: int) -> None:
         """Raises `SchemaMismatch` if the tables are not where the functions expect them."""
-        if not self.has_citus:
+        if not self.is_distributed:
             return
         where = f"schema {self.schema!r}"
         distributed, replicated = tables("distributed"), tables("replicated")
-        everything = [*distributed, *replicated, *tables("on_coordinator")]
-        rows = await fetch(_SPREAD, (self.schema, everything))
-        spread = {text(name): (group, column) for name, group, column in rows}
-        if not self.is_distributed:
-            if spread:
-                raise SchemaMismatch(
-                    f"{where} has the plain layout, and Citus has distributed {', '.join(spread)}: "
-                    f"call undistribute_table() for each, and run {self.command('--layout=citus')}"
-                )
-            return
+        spread = await self._spread(fetch)
         if await self.is_outdated(fetch, version):
             raise SchemaMismatch(
                 f"{where} was upgraded without its layout: run {self.command('--layout=citus')}"
@@ -156,7 +167,12 @@ class Layout:
             )
         if local := [name for name in replicated if name not in spread]:
             raise SchemaMismatch(f"in {where}, {', '.join(local)} must be a reference table")
-        written = [name for name in everything if name not in _READ_ONLY]
+        if moved := [name for name in tables("on_coordinator") if name in spread]:
+            raise SchemaMismatch(
+                f"in {where}, {', '.join(moved)} must stay on the coordinator: call "
+                "undistribute_table() for each"
+            )
+        written = [name for name in _all_tables() if name not in _READ_ONLY]
         if rows := await fetch(_UNWRITABLE, (self.schema, written)):
             raise SchemaMismatch(
                 f"{where} has the Citus layout, whose functions run with the caller's privileges: "
@@ -175,6 +191,15 @@ def check_layout(name: str | None) -> None:
         raise Misconfigured(f"layout must be 'plain' or 'citus', not {name!r}")
 
 
+def check_schema_name(schema: str) -> None:
+    """Raises `Misconfigured` for a name that needs quotes: Citus omits them in GRANT and REVOKE."""
+    if not re.fullmatch(r"[a-z_][a-z0-9_]*", schema):
+        raise Misconfigured(
+            f"the Citus layout needs a schema name of lower-case letters, digits and underscores, "
+            f"not {schema!r}"
+        )
+
+
 def script(name: str) -> str:
     """Returns the text of one of the layout's SQL files."""
     return (resources.files("durable_postgres") / "citus" / f"{name}.sql").read_text("utf-8")
@@ -189,3 +214,7 @@ def listed(file: str, array: str) -> list[str]:
 def tables(kind: Literal["distributed", "replicated", "on_coordinator"]) -> list[str]:
     """Returns the names of the tables of one kind."""
     return listed("tables", kind)
+
+
+def _all_tables() -> list[str]:
+    return [*tables("distributed"), *tables("replicated"), *tables("on_coordinator")]

@@ -48,19 +48,30 @@ def _normalized(url: str) -> str:
     return normalize(url) if is_url else url
 
 
-def _without_layout(url: str, layout: LayoutName | None) -> tuple[str, LayoutName | None]:
-    """Takes the parameter `layout` out of a URL, because libpq does not know it."""
+def _take_parameter(url: str, name: str) -> tuple[str, str | None]:
+    """Returns a URL without a parameter that libpq does not know, and that parameter's value."""
     address, _, query = url.partition("?")
     parameters = query.split("&")
-    named = [one for one in parameters if one.startswith("layout=")]
+    named = [one for one in parameters if one.startswith(f"{name}=")]
     if not named:
-        return url, layout
-    in_url = named[-1].removeprefix("layout=")
-    if layout not in (None, in_url):
-        raise Misconfigured(f"the URL has layout={in_url}, and the option says {layout!r}")
+        return url, None
     others = "&".join(one for one in parameters if one not in named)
     rest = f"{address}?{others}" if others else address
-    return rest, cast("LayoutName", in_url)  # the store checks it
+    return rest, named[-1].removeprefix(f"{name}=")
+
+
+def _choose_layout(in_url: str | None, option: LayoutName | None) -> LayoutName | None:
+    if in_url is None:
+        return option
+    if option not in (None, in_url):
+        raise Misconfigured(f"the URL has layout={in_url}, and the option says {option!r}")
+    return cast("LayoutName", in_url)  # the store checks it
+
+
+def _choose_single_node(in_url: str | None, option: bool) -> bool:
+    if in_url not in (None, "true", "false"):
+        raise Misconfigured(f"single_node in the URL must be true or false, and is {in_url!r}")
+    return option or in_url == "true"
 
 
 @asynccontextmanager
@@ -84,13 +95,16 @@ async def open(
     `connections` is the size of the pool; `create=False` verifies the schema and issues no DDL.
     `retention` is how long a finished workflow is kept: indefinitely by default.
 
-    `layout="citus"`, or `?layout=citus` in the URL, creates the schema with its tables distributed
-    by workflow. There, `single_node=True` refuses every transactional step that would need a
-    two-phase commit.
+    `layout="citus"` creates the schema with its tables distributed by workflow. There,
+    `single_node=True` refuses every transactional step, and every transaction with a `joined` call,
+    that would need a two-phase commit. The URL may end in `?layout=citus&single_node=true` instead.
 
     An application that has a pool passes it to `PostgresDurable.on(pool)` instead.
     """
-    url, layout = _without_layout(_normalized(url), layout)
+    url, layout_in_url = _take_parameter(_normalized(url), "layout")
+    url, single_node_in_url = _take_parameter(url, "single_node")
+    layout = _choose_layout(layout_in_url, layout)
+    single_node = _choose_single_node(single_node_in_url, single_node)
     try:
         conninfo_to_dict(url)
     except ProgrammingError:  # its text repeats the address, and with it the password

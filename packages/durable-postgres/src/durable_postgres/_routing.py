@@ -13,6 +13,7 @@ from collections.abc import Awaitable, Iterable, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import NamedTuple, Protocol, TypeVar, cast
+from weakref import WeakValueDictionary
 
 from psycopg.errors import LockNotAvailable
 
@@ -30,12 +31,6 @@ def _delegated(function: str, arguments: int) -> str:
     return f"SELECT {{schema}}workflow_{function}_v1({', '.join(['%s'] * arguments)})"
 
 
-PIN = _delegated("pin", 1)
-PINNED_TRANSACT = f"""
-BEGIN ISOLATION LEVEL READ COMMITTED;
-{PIN};
-{_delegated("transact", 3)}
-"""
 _DUE = """
 SELECT workflows, is_cut, urgent, at AT TIME ZONE 'UTC', next_due AT TIME ZONE 'UTC'
 FROM {schema}workflow_due_v1(%s, %s, %s, %s)
@@ -91,22 +86,39 @@ class _Take(NamedTuple):
         return workflow, *delivery, None, self.keys, self.values
 
 
-@dataclass(frozen=True, slots=True)
-class Router:
-    """Runs one call of a statement of `sql`, and returns the rows that plain Postgres would.
+class Admission:
+    """Where the statements of one store wait before they are sent.
 
     `slots` limits the statements in flight to the size of the pool. The others wait here: from the
     pool they would fall back to the store's own connection, and delay heartbeats.
     """
 
+    def __init__(self, connections: int) -> None:
+        self.slots = asyncio.Semaphore(connections)
+        self._recording: WeakValueDictionary[object, asyncio.Lock] = WeakValueDictionary()
+
+    def recording(self, workflow: object) -> asyncio.Lock:
+        """Returns the lock that sends a workflow's records one by one, in the order of the calls.
+
+        Sent together, they would each hold a connection while they wait for the lock on the node.
+        """
+        return self._recording.setdefault(workflow, asyncio.Lock())
+
+
+@dataclass(frozen=True, slots=True)
+class Router:
+    """Runs one call of a statement of `sql`, and returns the rows that plain Postgres would."""
+
     sender: Sender
-    slots: asyncio.Semaphore
+    admission: Admission
     own: bool
     patience: float
     answer: float | None
 
     async def call(self, text: str, params: Params) -> Rows:
         """Runs the statement, or those that stand for it."""
+        if text == sql.RECORD:
+            return await self._record(*params)
         if text == sql.BEGIN:
             return await self._begin(*params)
         if text == sql.SWEEP:
@@ -122,15 +134,20 @@ class Router:
             row = token, cast("datetime", at).astimezone(UTC)  # a timestamptz
         return [row]
 
-    async def _send(self, text: str, params: Params) -> Rows:
+    async def _record(self, workflow: object, *others: object) -> Rows:
+        until = time.monotonic() + self.patience
+        async with self.admission.recording(workflow):
+            return await self._send(sql.RECORD, (workflow, *others), until)
+
+    async def _send(self, text: str, params: Params, until: float | None = None) -> Rows:
         """Runs a statement. It holds no slot while it waits for a workflow that is locked."""
         if self.own:
             return await self.sender.patiently(text, params, own=True, patience=self.patience)
-        until = time.monotonic() + self.patience
+        until = until or time.monotonic() + self.patience
         pause = FIRST_PAUSE
         while True:
             try:
-                async with self.slots:
+                async with self.admission.slots:
                     return await self.sender.patiently(
                         text, params, own=False, patience=0, answer=self.answer
                     )

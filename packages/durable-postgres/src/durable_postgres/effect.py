@@ -23,7 +23,7 @@ from durable_postgres import sql
 from durable_postgres._coding import span, text
 from durable_postgres._connection import ANSWER, Connections
 from durable_postgres._driver import Connection, close, idle, undone
-from durable_postgres._routing import PINNED_TRANSACT
+from durable_postgres._single_node import CANNOT_PREPARE, PINNED_TRANSACT, left_node
 
 SqlEffect: TypeAlias = Callable[[AsyncCursor[TupleRow]], Awaitable[object]]
 """A transactional step: an async function that gets a cursor, and returns the result to record.
@@ -163,12 +163,7 @@ async def transact(
         return await _in_one_commit(connections, connection, coding, holder, key, effect)
     except psycopg.Error as error:
         if connections.pins_effects and _is_refused_prepare(error):
-            raise Misconfigured(
-                f"the transactional step {key!r} of workflow {workflow!r} wrote outside the "
-                "workflow's node, and was rolled back because of single_node=True: write only "
-                "rows that are distributed by the workflow's id, and name that id in each "
-                "statement"
-            ) from error
+            raise left_node(workflow, key) from error
         if (misuse := _misuse(error)) is not None:
             raise Misconfigured(f"the effect {key!r} of workflow {workflow!r} {misuse}") from error
         if error.sqlstate not in (FENCED, RECORDED):
@@ -229,7 +224,7 @@ def _is_stale(error: psycopg.Error) -> bool:
 
 def _is_refused_prepare(error: psycopg.Error) -> bool:
     """Returns whether a Citus node refused the first phase of a commit: see `workflow_pin_v1`."""
-    return error.diag.source_function == "ReportResultError" and error.sqlstate == "0A000"
+    return error.diag.source_function == "ReportResultError" and error.sqlstate == CANNOT_PREPARE
 
 
 def _misuse(error: psycopg.Error) -> str | None:

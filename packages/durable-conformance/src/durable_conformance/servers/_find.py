@@ -86,7 +86,7 @@ _KNOWN: Mapping[Kind, _Known] = {
         oldest="15",
         beside="initdb",
         folders=("/usr/lib/postgresql/*/bin", "/usr/pgsql-*/bin"),
-        image="citusdata/citus:13.0",
+        image="citusdata/citus:13.2.0",
         package="Postgres with the extension Citus",
         extension="citus",
     ),

@@ -186,6 +186,7 @@ class _Attempt(Generic[E_contra]):
             if isinstance(error, TooLarge) and self._has_worked:
                 raise await records.record_too_large(self._key, error) from error
             if isinstance(error, Fenced) or not self._has_worked or not await self._has_landed():
+                self._explain_commit(error)
                 raise
             log.warning(
                 "%s: step %r has committed and keeps its result, but then raised %s at\n%s",
@@ -218,6 +219,14 @@ class _Attempt(Generic[E_contra]):
         dry_run = _DryRun(self._records)
         await record_result(dry_run, self._key, self._result, self._parse, timedelta(0))
         return dry_run.value
+
+    def _explain_commit(self, error: BaseException) -> None:
+        """Raises the store's own error for a failed commit, if its guest has `explain_commit`."""
+        explain = getattr(self._guest, "explain_commit", None)
+        if explain is None or self._recorded is None:
+            return
+        if (clearer := explain(error, self._records.claim.holder.workflow, self._key)) is not None:
+            raise clearer from error
 
     async def _has_landed(self) -> bool:
         """Returns whether the commit succeeded: its reply may be lost, or a hook may have raised.

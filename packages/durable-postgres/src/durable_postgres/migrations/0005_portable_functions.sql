@@ -130,6 +130,7 @@ CREATE OR REPLACE FUNCTION @schema@.workflow_finish_v1(
 ) @owner@ AS $durable$
 DECLARE
     ended boolean;
+    has_unread boolean;
     maker text;
     last integer;
     moment timestamptz;
@@ -149,13 +150,13 @@ BEGIN
     END IF;
     IF ended THEN
         stored := nullif(stored, val);
-    ELSIF EXISTS (
-        SELECT FROM @schema@.workflow_checkpoint p
-        WHERE p.workflow = w AND p.key >= 'inbox:' AND p.key > seen_ AND p.key < 'inbox;'
-    ) THEN
-        RAISE EXCEPTION 'a message is unread' USING ERRCODE = 'DU006';
     ELSE
-        SELECT p.position INTO last FROM @schema@.workflow_checkpoint p WHERE p.workflow = w ORDER BY p.position DESC LIMIT 1;
+        SELECT EXISTS (SELECT FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.key >= 'inbox:' AND p.key > seen_ AND p.key < 'inbox;'),
+            (SELECT p.position FROM @schema@.workflow_checkpoint p WHERE p.workflow = w ORDER BY p.position DESC LIMIT 1)
+        INTO has_unread, last;
+        IF has_unread THEN
+            RAISE EXCEPTION 'a message is unread' USING ERRCODE = 'DU006';
+        END IF;
         INSERT INTO @schema@.workflow_checkpoint (workflow, key, value, position, at, token, worker)
         VALUES (w, 'outcome:', val, coalesce(last, 0) + 1, clock_timestamp(), t, maker);
         DELETE FROM @schema@.workflow_waiting x WHERE x.workflow = w;
