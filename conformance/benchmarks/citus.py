@@ -182,12 +182,8 @@ async def order(run: Run[SqlEffect]) -> None:
     await run.transact("insert", effect(INSERT, run.workflow), object)
 
 
-async def measure(store: PostgresDurable, name: str, size: int) -> dict[str, float]:
-    """Returns the figures of one round, which makes `size` calls of each kind."""
-    records = store.checkpointer
-    holder = await records.claim(f"timed/{name}", MINUTE, MINUTE)
-    assert holder is not None
-    insert = effect(INSERT, holder.workflow)
+async def run_workflows(store: PostgresDurable, name: str, size: int) -> float:
+    """Returns the seconds that so many workflows take."""
     waiting = iter(range(size))
 
     async def customer() -> None:
@@ -196,11 +192,20 @@ async def measure(store: PostgresDurable, name: str, size: int) -> dict[str, flo
             await start(store, workflow)
             assert await result(store, workflow, wait=MINUTE) == Finished(None)
 
+    async with Worker(store, limit=AT_ONCE).running({"order": order}):
+        return await seconds([asyncio.gather(*(customer() for _ in range(AT_ONCE)))])
+
+
+async def measure(store: PostgresDurable, name: str, size: int) -> dict[str, float]:
+    """Returns the figures of one round, which makes `size` calls of each kind."""
+    records = store.checkpointer
+    holder = await records.claim(f"timed/{name}", MINUTE, MINUTE)
+    assert holder is not None
+    insert = effect(INSERT, holder.workflow)
     recording = await seconds(records.record(holder, f"step {key}", 1) for key in range(size))
     transacting = await seconds(records.transact(holder, str(key), insert) for key in range(size))
     await store.delete(holder.workflow)
-    async with Worker(store, limit=AT_ONCE).running({"order": order}):
-        working = await seconds([asyncio.gather(*(customer() for _ in range(AT_ONCE)))])
+    working = await run_workflows(store, name, size)
     return {
         "a record, ms": recording / size * 1000,
         "a `transact`, ms": transacting / size * 1000,
@@ -242,8 +247,12 @@ def with_range(ratios: Sequence[float]) -> str:
     return f"{statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})"
 
 
-def print_load(cluster: servers.CitusCluster) -> None:
-    """Prints the rows that each node holds, and the statements that it has received."""
+async def print_load(cluster: servers.CitusCluster, size: int) -> None:
+    """Runs workflows on the empty store, and prints each node's rows and statements."""
+    async with durable_postgres.open(cluster.url) as store:
+        for node in cluster.nodes:
+            node.query("SELECT pg_stat_statements_reset()")
+        await run_workflows(store, "spread", size)
     statements = [number(node, STATEMENTS) for node in cluster.nodes]
     names = ["coordinator", *(f"worker {place + 1}" for place in range(len(cluster.workers)))]
 
@@ -254,7 +263,9 @@ def print_load(cluster: servers.CitusCluster) -> None:
         [name, rows_of("workflow_checkpoint", node), rows_of("orders", node), received]
         for name, node, received in zip(names, cluster.nodes, statements, strict=True)
     ]
-    print_table(["Node", "Records", "Application's rows", "Statements received"], rows)
+    print_table(
+        [f"After {size} workflows", "Records", "Application's rows", "Statements received"], rows
+    )
 
 
 async def main(rounds: int, size: int, calls: int) -> None:
@@ -273,19 +284,17 @@ async def main(rounds: int, size: int, calls: int) -> None:
         for script in ("CREATE EXTENSION pg_stat_statements", printed(layout="citus")):
             coordinator.query(script)
         coordinator.query(ORDERS + TABLES)
-        for node in cluster.nodes:
-            node.query("SELECT pg_stat_statements_reset()")
         ((version,),) = coordinator.query("SHOW citus.version")
         print(f"Postgres {plain.version}, and Citus {version} on Postgres {coordinator.version}\n")
+        await print_load(cluster, size)
         await print_times(plain.url, cluster.url, rounds, size)
-        print_load(cluster)
         await print_commits(cluster, calls)
 
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--size", type=int, default=300, help="calls and workflows in a round")
+    parser.add_argument("--size", type=int, default=200, help="calls and workflows in a round")
     parser.add_argument("--calls", type=int, default=20, help="of each kind, to count commits")
     options = parser.parse_args()
     asyncio.run(main(options.rounds, options.size, options.calls))
