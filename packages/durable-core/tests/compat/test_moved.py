@@ -63,7 +63,7 @@ for name in "memory", "testing", "reference", "graph", "fork", "split":
     try:
         exec("from durable_core import fork" if name == "fork" else f"import durable_core.{{name}}")
     except ImportError as error:
-        print(str(error).partition(": install the package durable-")[2])
+        print(str(error).partition(": install the package durable-")[2].split()[0])
 """
     assert run_python(program, "-I", "-S").split() == ["conformance"] * 3 + ["flow"] * 2 + ["split"]
 
