@@ -161,7 +161,7 @@ class Records(Generic[E_contra]):
         return key in self._since or key in self.loaded
 
     def __iter__(self) -> Iterator[str]:
-        return iter(dict.fromkeys((*self.loaded, *self._since)))
+        return chain(self.loaded, self.newer)
 
     def __getitem__(self, key: str) -> object:
         return self._since[key] if key in self._since else self.loaded[key]

@@ -13,6 +13,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Sequence
+from itertools import filterfalse
 from typing import Generic, TypeAlias, TypeVarTuple, cast
 
 from durable_core import history, keys
@@ -128,7 +129,7 @@ class Replay(Generic[E_contra]):
     @property
     def unasked(self) -> tuple[str, ...]:
         """The names of recorded results that the body did not ask for."""
-        unreached = (key for key in self.records.loaded if key not in self._names)
+        unreached = filterfalse(self._names.__contains__, self.records.loaded)
         return tuple(
             key
             for key in unreached
