@@ -74,7 +74,7 @@ _SIZES = {
     "value": "Bytes of one encoded value. A server that holds less lowers it.",
     "items": "Items of one `run.each` or `run.children`.",
     "records": "Records in one history.",
-    "messages": "Unread messages in one inbox.",
+    "messages": "Unread messages, or unread signals, in one inbox.",
 }
 _ENVIRONMENT = """\
 | Variable | Meaning |

@@ -507,7 +507,7 @@ async def told(
     """Subscribes to what a workflow publishes with `tell`, until the workflow ends or is deleted.
 
     A workflow that has not been started yet is waited for. A deletion is noticed within two
-    seconds, or within a minute if the process has thousands of readers.
+    seconds. With many readers in one process it takes longer, up to a minute.
 
     Args:
         durable: The store.
