@@ -131,7 +131,7 @@ COMMANDS = {
     "start note/1 1": "note/1",
     "answer refund/8841 approved true": "answered",
     "revive invoice/3": "",
-    "fork invoice/6 invoice/copy --before sent": "",
+    "fork invoice/6 invoice/copy --before written": "",
     "cancel contract/lena": "",
     "queue pause other": "",
     "queue resume other": "",
