@@ -44,8 +44,8 @@ async def test_the_console_shows_what_the_agent_wants_and_takes_a_no_with_a_reas
         page = (await ask(site, "/workflow?id=support/1")).text
         assert 'May the agent call <span class="id">refund</span>?' in page
         assert re.findall(r'<dt>(\w+)</dt><dd class="id">([^<]+)', page) == [
-            ("cents", "450"),
             ("order", "7"),
+            ("cents", "450"),
         ]
         await ask(
             site,
