@@ -53,7 +53,8 @@ def atomic(function: Callable[P, R], /) -> Atomic[P, R]:
         run.step("invoice", invoice, 42)
         ```
     """
-    is_function = callable(cast("object", function)) or isinstance(function, classmethod)
+    given = cast("object", function)
+    is_function = callable(given) or type(given) is classmethod  # `Atomic` explains the latter
     if not is_function or inspect.iscoroutinefunction(function):
         raise Misconfigured(
             "@atomic takes a plain function, because Django's transactions do not work in async "
