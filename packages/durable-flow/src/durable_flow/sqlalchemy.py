@@ -109,7 +109,7 @@ def transactional(sessions: Callable[[], S], /) -> _Decorator[S]:
     def decorate(function: Callable[..., R], /) -> Transactional[..., R]:
         return Transactional(sessions, function)
 
-    return decorate
+    return cast("_Decorator[S]", decorate)  # `Transactional` tells a method from a function
 
 
 class Transactional(TransactionalStep, Generic[P, R]):

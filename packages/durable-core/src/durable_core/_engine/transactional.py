@@ -59,10 +59,11 @@ class TransactionalStep:
     """
 
     def __init__(self, function: Callable[..., object]) -> None:
-        if isinstance(function, (classmethod, staticmethod)):
-            kind = "classmethod" if isinstance(function, classmethod) else "staticmethod"
+        kind: object = type(function)
+        if kind in (classmethod, staticmethod):
             raise Misconfigured(
-                f"{function.__qualname__} has its decorators in the wrong order: put @{kind} on top"
+                f"{function.__qualname__} has its decorators in the wrong order: put "
+                f"@{type(function).__name__} on top"
             )
         functools.update_wrapper(self, function)  # type: ignore[arg-type] # pyright: ignore[reportArgumentType]
         self.name: str = getattr(function, "__qualname__", repr(function))
