@@ -54,6 +54,7 @@ SLOW = [
         "examples/tests/test_agent.py",
     )
 ]
+SLOW_FILE = re.compile(r"^pytestmark = \[?pytest\.mark\.slow\b", re.MULTILINE)
 
 # Random programs, histories, deep queues and cases with several processes run by default on
 # SQLite, and are slow on the other stores.
@@ -107,9 +108,17 @@ pytest_collect_file = Sybil(
 ).pytest()
 
 
+def _is_slow(path: Path) -> bool:
+    """Whether a folder or a file has only slow tests, so that no process needs to import it."""
+    if path in SLOW:
+        return True
+    is_test_file = path.name.startswith("test_") and path.suffix == ".py"
+    return is_test_file and SLOW_FILE.search(path.read_text(encoding="utf-8")) is not None
+
+
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
     """Leave out what is slow as a whole, and the agent tests in all processes but the first."""
-    if collection_path in SLOW and config.getoption("markexpr") == "not slow":
+    if config.getoption("markexpr") == "not slow" and _is_slow(collection_path):
         return True
     is_first = not hasattr(config, "workerinput") or config.workerinput["workerid"] == "gw0"
     if not is_first and any(collection_path == ROOT / path for path in AGENTS):

@@ -27,14 +27,22 @@ Pool = AsyncConnectionPool[AsyncConnection[TupleRow]]
 
 # one for all: to make it takes longer than most cases do, and the longer the more there are
 SCHEMA = "of_a_case"
-_DATA_TABLES = [f"of_a_case.{name}" for name in made("table") if name != "workflow_schema"]
+_DATA_TABLES = [
+    f"of_a_case.{name}" for name in ("counter", *made("table")) if name != "workflow_schema"
+]
+_SIZES = ", ".join(f"pg_relation_size('{table}')" for table in _DATA_TABLES)
 EMPTY = f"""
 CREATE TABLE IF NOT EXISTS of_a_case.counter (name text PRIMARY KEY, times bigint NOT NULL);
 DO $$
 BEGIN
     -- another case was here before
     IF NOT EXISTS (SELECT FROM of_a_case.counter WHERE name = '{{case}}') THEN
-        TRUNCATE of_a_case.counter, {", ".join(_DATA_TABLES)};
+        -- TRUNCATE writes and flushes a new file for each table and index
+        IF greatest({_SIZES}) > 65536 THEN
+            TRUNCATE {", ".join(_DATA_TABLES)};
+        ELSE
+            {" ".join(f"DELETE FROM {table};" for table in _DATA_TABLES)}
+        END IF;
         INSERT INTO of_a_case.counter VALUES ('{{case}}', 0);
     END IF;
 END $$

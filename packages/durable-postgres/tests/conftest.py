@@ -5,6 +5,8 @@ has them.
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import AbstractAsyncContextManager
 from datetime import timedelta
+from urllib.parse import urlsplit
+from uuid import uuid4
 
 import psycopg
 import pytest
@@ -15,12 +17,14 @@ from psycopg_pool import AsyncConnectionPool
 from durable_conformance import servers
 from durable_conformance.servers.fixtures import or_say_so
 from durable_postgres import PostgresDurable
+from durable_postgres.schema import printed
 
 Pool = AsyncConnectionPool[AsyncConnection[TupleRow]]
 SETTINGS = {
     "shared_preload_libraries": "pg_stat_statements",
     "max_prepared_transactions": "5",
     "deadlock_timeout": "100ms",
+    "fsync": "off",  # nobody kills this server, and each dropped database costs a checkpoint
 }
 LEASE = timedelta(seconds=30)
 
@@ -39,11 +43,27 @@ def own() -> Iterator[servers.PostgresServer]:
         yield given
 
 
+@pytest.fixture(scope="session")
+def migrated(server: servers.PostgresServer) -> str:
+    """The name of a database with the store's schema: a copy is quicker than the migrations."""
+    server.query("CREATE DATABASE migrated TEMPLATE template0")
+    with psycopg.connect(server.url, dbname="migrated", autocommit=True) as connection:
+        connection.execute(printed("public").encode())
+    return "migrated"
+
+
 @pytest.fixture
-def url(server: servers.PostgresServer) -> Iterator[str]:
-    """An empty database."""
-    with servers.fresh_database(server) as given:
-        yield given
+def url(request: pytest.FixtureRequest, server: servers.PostgresServer) -> Iterator[str]:
+    """An empty database. It has the store's schema if the test uses `durable`."""
+    if "durable" not in request.fixturenames:
+        with servers.fresh_database(server) as given:
+            yield given
+        return
+    template = request.getfixturevalue("migrated")
+    name = f"copy_{uuid4().hex}"
+    server.query(f"CREATE DATABASE {name} TEMPLATE {template}")
+    yield urlsplit(server.url)._replace(path=f"/{name}").geturl()
+    server.query(f"DROP DATABASE IF EXISTS {name} WITH (FORCE)")
 
 
 @pytest.fixture
