@@ -240,10 +240,15 @@ async def walked_queue(durable: PostgresDurable, plans: Plans, me: str, there: b
     plans.check("discard")
     await durable.deliver(f"{me}/last", "m")
     plans.check("deliver")
+    await asyncio.gather(*(durable.arrive(f"{me}/group/{n}", "input", 1) for n in range(2)))
+    plans.check("arrive, a group")
     turns = await durable.begin(NOW, LONG, limit=2)
     plans.check("begin, a batch")
-    for one in turns:
-        await durable.finish(one, 1)
+    await asyncio.gather(*(durable.finish(one, 1) for one in turns))
+    plans.check("finish, a group")
+    for _ in range(2):
+        for one in await durable.begin(NOW, LONG):
+            await durable.finish(one, 1)
     plans.check("finish")
     await sch.make_due(f"{me}/anew", ahead=LONG * 100)
     (turn,) = await durable.begin(NOW, LONG)
@@ -383,6 +388,29 @@ async def test_next_deep_plans_made_when_little_had_finished(
         operator.execute(many.encode())
         plans.pages = 2 * PAGES
         await walked(store, plans, "mine too", False)
+
+
+async def test_next_deep_plans_of_groups_made_while_the_tables_were_empty(
+    url, durable, operator
+) -> None:
+    """[SCH-NEXT-DEEP] They do not read the workflows that have come since."""
+
+    async def run_group(name: str) -> None:
+        await asyncio.gather(*(store.arrive(f"{name}/{n}", "input", 1) for n in range(2)))
+        turns = await store.begin(NOW, LONG, limit=2)
+        await asyncio.gather(*(store.checkpointer.record(one.holder, "k", 1) for one in turns))
+        await asyncio.gather(*(store.finish(one, 1) for one in turns))
+
+    operator.execute("VACUUM ANALYZE")
+    async with explained(url) as (store, plans):
+        await run_group("first")
+        later = {"at": "now() + interval '1 day'", "reason": "NULL", "count": 10_000}
+        operator.execute(RECORDS.format(key="'input'", count=10_000))
+        operator.execute(CLAIM.format(count=10_000))
+        operator.execute(QUEUE.format(taken="NULL::timestamptz, NULL, NULL, NULL", **later))
+        plans.seen.clear()
+        await run_group("second")
+        plans.check("groups")
 
 
 async def test_list_what_waits_is_found_without_what_has_finished(
