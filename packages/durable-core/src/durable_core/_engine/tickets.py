@@ -9,7 +9,8 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from enum import IntEnum
 from functools import cached_property
-from itertools import count, repeat
+from itertools import chain, compress, count, repeat
+from operator import eq
 from typing import Generic, NamedTuple
 
 from durable_core import keys
@@ -110,11 +111,11 @@ class Ranking(Generic[E_contra]):
         last = Rank(Source.LOADED, max(places))
         if min(places) >= 0 and not failed:
             return last
-        for part in parts:
-            if part not in positions or part in failed:
-                last = max(last, self.of(part))
-                if last is LIVE:
-                    break
+        without_record = compress(parts, map(eq, places, repeat(-1)))
+        for part in chain(without_record, filter(failed.__contains__, parts)):
+            last = max(last, self.of(part))
+            if last is LIVE:
+                break
         return last
 
     def of(self, key: str) -> Rank:
