@@ -70,6 +70,10 @@ CALLS = {
         "'input' of workflow 'w/3'",
         lambda to: start_many(to, {"w/2": "", "w/3": LARGE}),
     ),
+    "start_many, in several parts": (
+        "'input' of workflow 'w/3'",
+        lambda to: start_many(to, {f"w/{n}": "" for n in (2, *range(4, 600))} | {"w/3": LARGE}),
+    ),
     "answer": ("'go' of workflow 'w/1'", lambda to: answer(to, "w/1", "go", LARGE)),
     "signal": ("'later' of workflow 'w/1'", lambda to: signal(to, "w/1", "later", LARGE)),
     "signal with an id": (

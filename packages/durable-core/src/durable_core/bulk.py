@@ -11,7 +11,7 @@ from durable_core import keys
 from durable_core._starts import check_client, compare_input, write_starts
 from durable_core._store_calls import plain_form_in
 from durable_core._values.classes import is_sequence
-from durable_core.contract import Catalog, Client, Durable, Listed, Recorded, State
+from durable_core.contract import Catalog, Checkpointer, Client, Listed, Recorded, State
 from durable_core.deprecation import current_store
 from durable_core.errors import Misconfigured, shortened
 from durable_core.sealing import Sealer
@@ -53,10 +53,10 @@ async def start_many(
     """
     check_client(client, "start_many", "{'order/42': value}")
     starts = [describe_start(workflow, value, options) for workflow, value in _pairs(inputs)]
-    # a `Starter` checks one chunk itself, and a joined client does not show its codec
+    # a `Starter` checks one chunk itself, and a joined client need not show its codec
     is_one_call = len(starts) <= _CHUNK and hasattr(client, "start_many")
-    if not is_one_call and hasattr(client, "checkpointer"):
-        checkpointer = current_store(cast("Durable", client).checkpointer)
+    checkpointer = current_store(cast("Checkpointer", getattr(client, "checkpointer", client)))
+    if not is_one_call and hasattr(checkpointer, "roundtrip"):
         for one in starts:
             plain_form_in(checkpointer, one.workflow, keys.INPUT, one.value)
     recorded: list[Recorded] = []

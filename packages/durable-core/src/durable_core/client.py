@@ -77,7 +77,7 @@ _MINUTE = timedelta(minutes=1)
 _RECHECK = 2.0  # seconds between two checks for what a store does not announce
 _FEW_READERS = 50  # of streams; each further group of this size adds `_RECHECK` to their interval
 _SLOWEST = 30  # times `_RECHECK`
-_readers: WeakSet[asyncio.Future[object]] = WeakSet()  # a task of each open `told` in this process
+_readers: WeakSet[object] = WeakSet()  # a task of each open `told` in this process
 
 
 async def start(

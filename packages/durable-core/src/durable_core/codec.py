@@ -242,7 +242,7 @@ def first_by_value(store: object, value: object, recorded: Recorded) -> Recorded
     if recorded.first:
         return recorded
     checkpointer = getattr(store, "checkpointer", store)
-    # a joined client does not show its codec
+    # a joined client need not show its codec
     roundtrip: Callable[[object], object] = getattr(checkpointer, "roundtrip", plain)
     try:
         written = roundtrip(value)
