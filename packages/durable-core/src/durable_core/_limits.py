@@ -75,4 +75,4 @@ def count_unread(records: History) -> int:
 
 def count_unread_signals(records: History) -> int:
     """Returns how many signals have not become the answer of a wait."""
-    return len(unread_signals(records, records))
+    return len(unread_signals(records, read=set(records)))
