@@ -132,7 +132,7 @@ COMMANDS = {
     "answer refund/8841 approved true": "answered",
     "revive invoice/3": "",
     "fork invoice/6 invoice/copy --before written": "",
-    "cancel contract/lena": "",
+    "cancel contract/lena --yes": "",
     "queue pause other": "",
     "queue resume other": "",
 }
