@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import time
 from collections.abc import Sequence
 from datetime import timedelta
@@ -50,6 +51,8 @@ from durable_redis._readers import Readers
 from durable_redis._server import LISTENING, Client, Server, nonce
 from durable_redis.effect import LuaEffect
 from durable_redis.schema import OF_WORKFLOW, Layout
+
+_DECODED_AT_ONCE = 10_000  # records; other tasks run in between
 
 
 class RedisCheckpointer:
@@ -136,7 +139,12 @@ class RedisCheckpointer:
 
         Raises: `NotParsed`. [CKP-LOAD-ORDER] [CKP-LOAD-PREFIX] [CKP-LOAD-SKIP]
         """
-        return self._coding.values(workflow, await self._list(workflow, skip))
+        records = parts(await self._list(workflow, skip))
+        values = self._coding.values(workflow, records[:_DECODED_AT_ONCE])
+        for first in range(_DECODED_AT_ONCE, len(records), _DECODED_AT_ONCE):
+            await asyncio.sleep(0)
+            values |= self._coding.values(workflow, records[first : first + _DECODED_AT_ONCE])
+        return values
 
     async def history(self, workflow: str, /) -> dict[str, Written]:
         """Returns every record with its time and its writer.
