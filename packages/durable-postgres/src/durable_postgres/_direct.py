@@ -6,6 +6,7 @@ import hashlib
 from collections.abc import Sequence
 from contextlib import suppress
 
+from psycopg import abc
 from psycopg.adapt import Transformer
 from psycopg.errors import DuplicatePreparedStatement, InvalidSqlStatementName
 from psycopg.pq import Format
@@ -28,7 +29,7 @@ class DirectStatement:
         self._text = numbered.replace("{schema}", quoted(schema) + ".").encode()
         self._name = b"durable_" + hashlib.blake2b(self._text, digest_size=8).hexdigest().encode()
         # The connections that know the statement. Finding a connection's loaders takes long.
-        self._prepared: dict[Connection, Transformer] = {}
+        self._prepared: dict[Connection, abc.Transformer] = {}
 
     async def run(
         self, connection: Connection, params: Sequence[object], seconds: float, *, prepare: bool
@@ -58,7 +59,7 @@ class DirectStatement:
     async def _run_prepared(
         self,
         connection: Connection,
-        transformer: Transformer,
+        transformer: abc.Transformer,
         answers: Answers,
         values: Sequence[bytes | None],
     ) -> PGresult:

@@ -60,7 +60,7 @@ class TransactionalStep:
 
     def __init__(self, function: Callable[..., object]) -> None:
         kind: object = type(function)
-        if kind in (classmethod, staticmethod):
+        if kind is classmethod or kind is staticmethod:
             raise Misconfigured(
                 f"{function.__qualname__} has its decorators in the wrong order: put "
                 f"@{type(function).__name__} on top"
