@@ -257,6 +257,9 @@ def test_no_escape_sequence_gets_through_to_the_terminal(shop: str) -> None:
             "failed with OutcomeUnknown, and 'sent' of invoice/3 did not\n",
         ),
         (["answer", "contract/lena", "paid", "true"], "waits for"),
+        (["answer", "contract/lena", "sigend", "yes"], "and it waits for 'signed'\n"),
+        (["answer", "contract/lean", "signed", "yes"], "there is no workflow contract/lean\n"),
+        (["answer", "invoice/1", "signed", "yes"], "does not wait for 'signed'"),
         (
             ["delete", "contract/lena"],
             "not confirmed, and nothing was changed: pass --yes to skip the prompt\n",
@@ -415,3 +418,8 @@ def test_the_other_stores_answer_the_same(server: str, request: pytest.FixtureRe
     assert "retried 3 workflows" in durable(url, "revive", "--reason", "mailbox", "--yes").output
     assert durable(url, "answer", "contract/lena", "signed", "true").output == "answered\n"
     assert durable(url, "cancel", "subscription/ada", "--yes").exit_code == 0
+
+
+def test_the_console_refuses_a_port_out_of_range(shop: str) -> None:
+    result = durable(shop, "console", "--port", "99999")
+    assert (result.exit_code, "Invalid value for '--port'" in result.output) == (2, True)

@@ -80,6 +80,7 @@ def test_the_command_runs_all_targets_until_a_signal(folder, monkeypatch):
         ("command_flows:order -c 0", "--concurrency must be at least 1"),
         ("command_flows:order --grace nan", "--grace must be"),
         ("command_flows:order --option lease=long", "lease takes seconds"),
+        ("command_flows:order --option busy_timeout=long", "busy_timeout takes seconds"),
         ("command_flows:order --app command_flows:nothing", "--app is a list"),
         ("command_flows:order --store nowhere://", "no store for nowhere://"),
     ],

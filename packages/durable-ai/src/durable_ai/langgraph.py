@@ -191,7 +191,7 @@ class _Steps:
                 return cast("list[Any]", record[:-1] if _changes_in(record) else record)
 
     def _with_message_ids(self, command: Command[Any]) -> Command[Any]:
-        """Gives the messages of a hand-off their ids.
+        """Gives the messages of a handoff their ids.
 
         The parent graph would give them other ones on each pass.
         """

@@ -8,20 +8,24 @@ from contextlib import aclosing
 from functools import partial
 from typing import Any, cast  # noqa: TID251 # their signatures have `Any`
 
-from agents import (
-    Agent,
-    InputGuardrailTripwireTriggered,
-    MaxTurnsExceeded,
-    ModelBehaviorError,
-    OutputGuardrailTripwireTriggered,
-    Runner,
-    RunResult,
-    RunResultStreaming,
-    StreamEvent,
-    UserError,
-)
-from agents.run import AgentRunner, get_default_agent_runner, set_default_agent_runner
-from agents.tool_context import ToolContext
+try:
+    from agents import (
+        Agent,
+        InputGuardrailTripwireTriggered,
+        MaxTurnsExceeded,
+        ModelBehaviorError,
+        OutputGuardrailTripwireTriggered,
+        Runner,
+        RunResult,
+        RunResultStreaming,
+        StreamEvent,
+        UserError,
+    )
+    from agents.run import AgentRunner, get_default_agent_runner, set_default_agent_runner
+    from agents.tool_context import ToolContext
+except ModuleNotFoundError as _missing:
+    _missing.add_note("Install durable-ai with the extra openai-agents.")
+    raise
 
 from durable_ai._names import StepOptions, key_of_call
 from durable_ai._openai.config import Durability

@@ -16,11 +16,15 @@ from datetime import datetime, timedelta
 from hashlib import blake2b
 from typing import Final
 
-from opentelemetry import context, metrics, trace
-from opentelemetry.context import Context
-from opentelemetry.sdk.trace import Tracer
-from opentelemetry.sdk.trace.id_generator import RandomIdGenerator
-from opentelemetry.sdk.trace.sampling import Decision
+try:
+    from opentelemetry import context, metrics, trace
+    from opentelemetry.context import Context
+    from opentelemetry.sdk.trace import Tracer
+    from opentelemetry.sdk.trace.id_generator import RandomIdGenerator
+    from opentelemetry.sdk.trace.sampling import Decision
+except ModuleNotFoundError as _missing:
+    _missing.add_note("Install durable-console with the extra telemetry.")
+    raise
 
 from durable_console._metrics import Instruments, Reading
 from durable_console._service import queries, queues

@@ -236,7 +236,7 @@ def _parse_option(option: str) -> tuple[str, object]:
     value: object = text
     with suppress(ValueError):
         value = json.loads(text)
-    if name not in ("lease", "retention"):
+    if name not in ("lease", "busy_timeout", "retention"):
         return name, value
     try:
         return name, timedelta(seconds=_seconds(text))

@@ -24,7 +24,14 @@ _LOCAL = ("127.0.0.1", "localhost", "::1")
     show_default=True,
     help="An address other than loopback requires the printed token.",
 )
-@click.option("--port", default=8090, show_default=True, help="0 chooses a free port.")
+@click.option(
+    "--port",
+    type=click.IntRange(0, 65535),
+    metavar="INTEGER",
+    default=8090,
+    show_default=True,
+    help="0 chooses a free port.",
+)
 @click.option("--open", "opens", is_flag=True, help="Open it in the browser.")
 @takes_store
 def console_(

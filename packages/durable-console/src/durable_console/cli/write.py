@@ -69,11 +69,25 @@ async def answer(store: Store, workflow: str, key: str, value: str, is_text: boo
     for: yes, -5, plain text. The first answer is final."""
     await check_chosen_queue(store, workflow)
     handle = await WorkflowHandle.open(store, workflow)
-    parsed = value if is_text else await queries.answer_of(store, workflow, key, value)
+    parsed = value if is_text else await _read_answer(store, workflow, key, value)
     recorded = await handle.answer(key, parsed)
     if not recorded.first:
         raise Trouble(f"{workflow} had an answer to {key!r} already: {as_text(recorded.value)}")
     click.echo("answered")
+
+
+async def _read_answer(store: Store, workflow: str, key: str, text: str) -> object:
+    """Parses an answer. `yes` needs the type of its wait, so a wrong id or key is named first."""
+    try:
+        return await queries.answer_of(store, workflow, key, text)
+    except ValueError:
+        one = await known(store, workflow)
+        keys = tuple(wait.key for wait in one.waiting if wait.kind == "value")
+        # a workflow that was migrated from format 1 lists no waits, and accepts any key
+        are_waits_known = bool(one.waiting) or one.state in ("finished", "failed")
+        if are_waits_known and key not in keys:
+            raise durable_core.NotAsked(workflow, key, one.state, keys) from None
+        raise
 
 
 @click.command(cls=ValueCommand)
@@ -103,7 +117,7 @@ async def wake(store: Store, workflow: str) -> None:
     if one.state == "finished":
         raise Trouble(f"{workflow} has finished")
     if one.state == "failed":
-        raise Trouble(f"{workflow} has failed: use revive")
+        raise Trouble(f"{workflow} has failed: retry it with `durable revive`")
     await store.scheduler.make_due(workflow)
     click.echo("it runs as soon as a worker is free")
 
