@@ -261,9 +261,8 @@ def test_a_refusal_names_workflow_key_and_what_was_stored() -> None:
         True,
     )
     why = "it is of type str, and must be exactly int"
-    assert (
-        str(error)
-        == f"'total' of workflow 'shop/1' holds a value that is not what the body expects: {why}"
+    assert str(error) == (
+        f"'total' of workflow 'shop/1' holds a value that is not what the workflow expects: {why}"
     )
 
 

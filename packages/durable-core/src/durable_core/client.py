@@ -20,7 +20,7 @@
     has. With a store that cannot revive in another queue, `revive` raises an error that names the
     queue.
 [RUN-DELETE] A workflow that waits for the result of this one, because it started it, receives
-    `StepFailed`, with the kind "Deleted". `durable.delete` alone notifies nobody.
+    `StepFailed`, with the kind "Deleted". `store.delete` alone does not notify it.
 [RUN-TOLD] Every entry after that number is delivered once, in order, no matter why the reader asks
     again. It ends when the workflow has an outcome or has failed, and everything was read. A
     workflow that is yet to be started is waited for. If it is deleted after the reader has seen it,
@@ -478,7 +478,7 @@ async def delete(durable: Durable[E], workflow: str, /) -> int:
     """Stops a workflow immediately and deletes its records. To let it clean up, use `cancel`.
 
     A parent that waits for the workflow gets `StepFailed` with the kind "Deleted". The store's own
-    `delete` method notifies nobody.
+    `delete` method does not notify it.
 
     Args:
         durable: The store.

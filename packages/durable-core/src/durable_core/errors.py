@@ -293,7 +293,7 @@ class NotParsed(_AtKey, DurableError):
         what = "the result" if self.key == "outcome:" else repr(self.key)
         held = "None, which" if self.stored == "None" else "a value that"
         said = (
-            f"{what} of workflow {self.workflow!r} holds {held} is not what the body expects: "
+            f"{what} of workflow {self.workflow!r} holds {held} is not what the workflow expects: "
             f"{self.reason}"
         )
         advice = self.advice

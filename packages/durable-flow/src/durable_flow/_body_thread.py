@@ -1,8 +1,8 @@
 """Runs a plain workflow function in a thread of its own, for one pass.
 
-The thread and the body's task take turns. The thread posts a call and blocks; the task makes that
-call of the async `Run`, and hands back its value or its exception. So the engine sees an ordinary
-async body.
+The thread and the workflow's task take turns. The thread posts a call and blocks; the task makes
+that call of the async `Run`, and returns its value or its exception. So the engine sees an
+ordinary async workflow function.
 
 [RUN-BLOCKING] A synchronous workflow function leaves the records that the same function leaves when
     it is async. Its context variables reach its steps. Its thread is not one of those that run

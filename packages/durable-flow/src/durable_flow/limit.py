@@ -28,7 +28,7 @@ class Limit:
         running. Each attempt counts towards `per_minute`. The slots of a worker that dies end with
         its claim.
     [RUN-STEP-FIFO] On a store with a wait list, workflows get their slots in the order in which
-        they asked, and sleep until it is their turn. On others they poll.
+        they asked, and sleep until a slot is free. On others they poll.
 
     Args:
         name: Identifies the limit in the store; at most 900 bytes.

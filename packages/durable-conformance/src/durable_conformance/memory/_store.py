@@ -512,9 +512,9 @@ class Memory:
         inside = self._effect_thread == thread
         if inside or not self._effects.acquire(timeout=_EFFECT_PATIENCE):
             raise Misconfigured(
-                f"the effect {key!r} of workflow {workflow!r} cannot begin while another effect "
-                "of this memory is running: an effect must neither begin another one nor take "
-                "long"
+                f"the transactional step {key!r} of workflow {workflow!r} cannot begin while "
+                "another one of this memory is running: it must neither begin another one nor "
+                "take long"
             )
         self._effect_thread = thread
         try:
@@ -528,8 +528,9 @@ class Memory:
             return copy.deepcopy(self.data)
         except Exception as refused:
             raise Misconfigured(
-                f"the effect {key!r} of workflow {workflow!r} cannot begin: its dict holds what "
-                f"cannot be copied, so it could not be undone: {type(refused).__name__}: {refused}"
+                f"the transactional step {key!r} of workflow {workflow!r} cannot begin: its dict "
+                "holds what cannot be copied, so it could not be rolled back: "
+                f"{type(refused).__name__}: {refused}"
             ) from refused
 
 

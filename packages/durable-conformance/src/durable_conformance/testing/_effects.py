@@ -255,7 +255,7 @@ class RepeatedEffects(Effects):
 def failure_not_kept(key: str) -> str:
     """Describes the fault of an unrecorded failure that decides what the body does."""
     return (
-        f"the effect of step {key!r} failed, the body went on to something else, and on a later "
-        f"pass the effect ran again: declare what it raises, step({key!r}, …, failures=(…,)), or "
-        "do not go on"
+        f"step {key!r} failed, the workflow caught the exception and continued, and on a later "
+        f"pass the step ran again: declare what it raises, step({key!r}, …, failures=(…,)), or "
+        "do not catch it"
     )

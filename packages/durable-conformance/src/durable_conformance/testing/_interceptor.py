@@ -69,7 +69,8 @@ class InterceptedTransaction:
                 if error.obj is not data:
                     raise
         raise Misconfigured(
-            f"the effect {self.key!r} needs a database: write crash_everywhere(..., store=URL)"
+            f"the transactional step {self.key!r} needs a database: write "
+            "crash_everywhere(..., store=URL)"
         )
 
 

@@ -9,7 +9,7 @@ Clauses: [RUN-CANCEL] [RUN-CANCEL-FAILED]
 2. **Choose.** When all branches wait, the pass suspends. `choose_call` cancels the children, and
    once they have ended records `cancelled:`, which names the call that will raise.
 3. **Deliver.** Each later pass replays the history. `must_wait` sends the chosen call to the gate,
-   and all that had no result at the time of the choice. When the body is idle, `release` raises
+   and all that had no result at the time of the choice. When the workflow is idle, `release` raises
    `Cancelled` in the chosen call. The next time it is idle, the other calls continue.
 
 The first pass does not raise, because its branches may have got further than they will in a replay.

@@ -141,9 +141,9 @@ class Claim:
             worker then requeues the workflow, or counts a failed attempt if the store accepts all
             other requests.
 
-        Why not raise what the store raises: the body would mistake it for a failure of its step,
-        and what the effect did should not be done again. Errors of this library, `ValueError` and
-        `TypeError` are not retried: they would only come again.
+        Why not raise what the store raises: the workflow would mistake it for a failure of its
+        step, and what the effect did should not be done again. Errors of this library, `ValueError`
+        and `TypeError` are not retried: they would only come again.
         """
         failures = 0
         until = math.inf

@@ -1,7 +1,7 @@
 """Keeps a suspended workflow function (its *body*) in memory, so that it needs no replay.
 
-To the order of calls, a kept body is one long pass whose waits end late. So it records what such a
-pass would, and a replay takes the same path.
+To the order of calls, a kept workflow is one long pass whose waits end late. So it records what
+such a pass would, and a replay takes the same path.
 
 [RUN-CACHE-SAME] By default a workflow is cached only if its suspension would run none of its code:
     no `finally`, no `with` other than a `TaskGroup`, and no `except` that could catch it is around

@@ -108,7 +108,7 @@ class ActivePass(Generic[E_contra]):
 
     @property
     def called(self) -> Collection[str]:
-        """The names of the calls that the body has made, in that order."""
+        """The names of the calls that the workflow has made, in that order."""
         return self.replay.called
 
     @property
@@ -140,7 +140,7 @@ class ActivePass(Generic[E_contra]):
 
     @property
     def may_be_outdated(self) -> bool:
-        """Whether another version of the body got further, and knows better what to undo."""
+        """Whether another version of the workflow got further, and knows better what to undo."""
         return self.waits_for_other_code and bool(self.replay.unasked)
 
     def argument_holders(self) -> list[object]:
@@ -170,7 +170,7 @@ class ActivePass(Generic[E_contra]):
 
     @property
     def is_kept(self) -> bool:
-        """Whether the body is still there after its turn. Then `go_on` or `evict` has to follow."""
+        """Whether the workflow is cached after its turn. Then `go_on` or `evict` has to follow."""
         return self._kept is not None
 
     @property
@@ -195,7 +195,7 @@ class ActivePass(Generic[E_contra]):
         return self._result_of(await self._run_body(self._take_kept()))
 
     async def evict(self) -> None:
-        """Ends a kept pass. What the body does with its suspension is ignored."""
+        """Ends a kept pass. What the workflow does with its suspension is ignored."""
         task = self._take_kept()
         self.calls.unwind()
         try:
@@ -231,9 +231,9 @@ class ActivePass(Generic[E_contra]):
     # One turn
 
     async def _run_body(self, task: asyncio.Task[T]) -> Finished[T] | tuple[Wait, ...]:
-        """Waits for the body and returns how the pass ended.
+        """Waits for the workflow and returns how the pass ended.
 
-        Cancelling this cancels the body, and waits for its calls.
+        Cancelling this cancels the workflow, and waits for its calls.
 
         [RUN-RESUME-OUTCOME] It returns the workflow's result, as it would come back from the store,
             or all that the pass waits for, the same on every pass. A lost claim wins over
@@ -248,7 +248,7 @@ class ActivePass(Generic[E_contra]):
             ignored, and the next pass calls it again. If it returns after the workflow was lost,
             `Fenced` is raised.
 
-        Raises: `Fenced`, `NotEncodable` for the body's value, and whatever the body raises.
+        Raises: `Fenced`, `NotEncodable` for the workflow's value, and whatever the workflow raises.
         """
         calls = self.calls
         order = self.replay.order

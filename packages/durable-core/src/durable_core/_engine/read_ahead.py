@@ -20,7 +20,7 @@ _BATCH = 256  # records that are decoded in one turn of the event loop
 
 
 class ReadAhead(Generic[E_contra]):
-    """Replays steps for a thread that takes turns with the body's task.
+    """Replays steps for a thread that takes turns with the workflow's task.
 
     `take` is for that thread, while the task waits for it. The other methods are for the task.
     """

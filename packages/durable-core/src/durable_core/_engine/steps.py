@@ -331,9 +331,9 @@ def _rank_error(error: BaseException) -> int:
 class StepAttempt(Generic[E_contra]):
     """Runs an effect once, then records what came of it.
 
-    Both happen in a task of their own, not in the body's: the record has to outlive a cancellation
-    of the step, and what an effect does to its context variables must not reach the body, which
-    would see it on the first pass only.
+    Both happen in a task of their own, not in the workflow's: the record has to outlive a
+    cancellation of the step, and what a step does to its context variables must not reach the
+    workflow, which would see it on the first pass only.
 
     [RUN-STEP-KEPT] Once the step function has returned, its record is written, even if the step is
         cancelled meanwhile, any number of times. If the store refuses the write, it is retried for
