@@ -18,12 +18,10 @@ async def test_it_tells_which_versions_of_a_program_work() -> None:
     clock.advance(timedelta(minutes=2))
     for name in ("web-1@2.4", "web-2@2.4", "nameless"):
         await store.begin(NOW, LONG, worker=name)
-    assert Finding("good", "2 workers of version 2.4, seen in the last minutes") in await examined(
-        store
-    )
+    assert Finding("good", "2 workers of version 2.4, seen recently") in await examined(store)
     await store.begin(NOW, LONG, worker="web-3@2.3")
     assert Finding(
-        "note", "1 worker of version 2.3, 2 workers of version 2.4, seen in the last minutes"
+        "note", "1 worker of version 2.3, 2 workers of version 2.4, seen recently"
     ) in await examined(store)
 
 

@@ -200,7 +200,7 @@ def _check_versions(workers: Sequence[WorkerSeen], now: datetime) -> list[Findin
     )
     if not found:
         return []
-    return [Finding("note" if len(found) > 1 else "good", f"{said}, seen in the last minutes")]
+    return [Finding("note" if len(found) > 1 else "good", f"{said}, seen recently")]
 
 
 def _check_durability(word: Word, what: str, remedy: str, *, lost: Verdict = "bad") -> Finding:

@@ -46,8 +46,8 @@ _COMMANDS: list[click.Command] = [
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
 )
 @click.version_option(package_name="durable-console")
-@click.option("--store", "url", metavar="URL", help="The same as after the command.")
-@click.option("--app", metavar="MODULE:ATTRIBUTE", help="The same as after the command.")
+@click.option("--store", "url", metavar="URL", help="The store's URL.")
+@click.option("--app", metavar="MODULE:ATTRIBUTE", help="The application's codec or store.")
 def main(url: str | None, app: str | None) -> None:
     """Inspect and manage the workflows of a durable store.
 

@@ -181,9 +181,9 @@ async def delete(store: Store, workflow: str | None, **options: Unpack[_Selectin
 @takes_url_as("workflow")
 @with_store
 async def revive(store: Store, workflow: str | None, **options: Unpack[_Selecting]) -> None:
-    """Retry a failed or retrying workflow now, or all that match the filters.
+    """Retry a failed workflow, or all that match the filters.
 
-    A workflow keeps its records, and resumes where it stopped.
+    A workflow keeps its history, and resumes where it stopped. A retrying one runs immediately.
     """
     request = _Request("retry", workflow, options)
     if workflow is None:
@@ -202,7 +202,7 @@ async def revive(store: Store, workflow: str | None, **options: Unpack[_Selectin
 
 retry: click.Command = copy.copy(revive)
 retry.name = "retry"
-retry.help = "Another name for `revive`."
+retry.help = "Retry failed workflows: an alias of `revive`."
 
 
 @click.command()

@@ -33,7 +33,7 @@ from durable_core.contract import LimitSeen
 @takes_url
 @with_store
 async def limits(store: Store, limit: int, as_json: bool) -> None:
-    """List concurrency and rate limits: who holds a slot, and who waits."""
+    """List concurrency and rate limits, with holders and waiters."""
     refuse_queue("all queues share a limit")
     found = await in_use(store, limit)
     if as_json:

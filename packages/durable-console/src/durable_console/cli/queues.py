@@ -24,7 +24,7 @@ from durable_core import Store
 @takes_url
 @with_store
 async def queues(store: Store, as_json: bool) -> None:
-    """List the queues that are paused, have a backlog or have a worker."""
+    """List the queues with a worker, a backlog or a pause."""
     found = [one for one in await reports(store) if chosen_queue() in ("", one.queue)]
     if as_json:
         for one in found:

@@ -81,7 +81,7 @@ async def show(store: Store, workflow: str, values: bool, as_json: bool) -> None
 @JSON_LINES
 @with_store
 async def tree(store: Store, workflow: str, limit: int, as_json: bool) -> None:
-    """Show a workflow and all its descendants, with the state of each."""
+    """Show a workflow and its descendants, with their states."""
     await known(store, workflow)
     found = await read_tree(store, workflow, limit)
     if as_json:

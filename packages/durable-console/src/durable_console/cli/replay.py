@@ -56,7 +56,7 @@ class Functions:
 async def replay(
     store: Store, code: str, prefix: str, finished: bool, limit: int | None, as_json: bool
 ) -> None:
-    """Check new code against the workflows in flight, without running a step.
+    """Check new code against workflows in flight; no step runs.
 
     MODULE:ATTRIBUTE is a workflow function, or the dict of functions that the worker gets. PREFIX
     is the id of one workflow, or the beginning of several. The exit status is 1 if the code is

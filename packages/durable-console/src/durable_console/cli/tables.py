@@ -184,7 +184,8 @@ def _summary(one: Listed, timeline: Timeline, now: datetime) -> list[str]:
         status = f"cancelled {reason}"
     else:
         details = one_line(doing(one, now, timeline.children))
-        status = f"{one.state} {details.removeprefix(f'{one.state} ')}"
+        state = "failed:" if one.state == "failed" and details else one.state
+        status = f"{state} {details.removeprefix(f'{one.state} ')}"
     lines = [f"{one_line(one.workflow)} {status}".rstrip()]
     if request is not None and not timeline.was_cancelled:
         lines.append(_with_detail(f"cancellation requested {relative(request.at, now)}", reason))
