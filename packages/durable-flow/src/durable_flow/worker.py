@@ -37,6 +37,8 @@ __all__ = ["add_arguments", "main", "run"]
 
 _CONCURRENCY = 50
 _GRACE = 30.0
+# The log uses the names of the states, and a workflow whose pass failed may still be retried.
+_ENDINGS = {"completed": "finished", "began again": "continued as new", "failed": "pass failed"}
 _LEVELS = ("debug", "info", "warning", "error")
 _SETTINGS = "DJANGO_SETTINGS_MODULE"
 _INTERRUPTED = 128 + signal.SIGINT
@@ -85,7 +87,7 @@ def add_arguments(parser: argparse.ArgumentParser, *, needs_targets: bool = True
         type=_seconds,
         default=_GRACE,
         metavar="DURATION",
-        help="the grace period for running steps after SIGTERM or Ctrl+C (default: %(default)s)",
+        help="the grace period for running steps after SIGTERM or Ctrl+C (default: %(default)gs)",
     )
     add("--name", help="the worker name that operators see (default: host, process id and version)")
     add("-l", "--log-level", type=str.lower, choices=_LEVELS, default="info")
@@ -189,7 +191,7 @@ async def _work(worker: Worker[Never], workflows: Mapping[str, Body]) -> None:
 
 def _log_pass(event: object) -> None:
     if isinstance(event, PassEnded):
-        log.info("%s: %s", event.workflow, event.ending)
+        log.info("%s: %s", event.workflow, _ENDINGS.get(event.ending, event.ending))
 
 
 def _configure_logging(level: str) -> None:

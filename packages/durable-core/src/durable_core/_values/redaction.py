@@ -50,7 +50,8 @@ def safe_cause(error: Exception, stored: object) -> Exception:
     if not _shows_value(error, stored):
         return error
     kind = next((kind for kind in _STAND_INS if isinstance(error, kind)), Exception)
-    return kind(explain(error, stored)).with_traceback(error.__traceback__)
+    message = explain(error, stored).removeprefix(f"{kind.__name__}: ")
+    return kind(message).with_traceback(error.__traceback__)
 
 
 def _shows_value(error: Exception, stored: object) -> bool:
