@@ -40,7 +40,7 @@ def command(monkeypatch):
 
 def test_show_tells_what_the_records_know(command):
     assert command("show", "done").output.startswith("done finished\n")
-    assert command("show", "broken").output.startswith("broken failed no water\n")
+    assert command("show", "broken").output.startswith("broken failed: no water\n")
     busy = command("show", "busy", "--values").output
     assert busy.startswith("busy unfinished")
     assert "a pot" in busy
