@@ -50,6 +50,14 @@ def test_a_function_on_a_node_locks_its_workflow_through_the_shard():
         assert "advisory" not in BODIES[name] or name.endswith("_lock_v1"), name
 
 
+def test_no_update_of_a_distributed_table_reads_the_clock():
+    """Citus refuses such a statement, and so it does a DELETE."""
+    tables = "|".join(listed("tables", "distributed"))
+    change = rf"(?:UPDATE|DELETE FROM) @schema@\.(?:{tables})\b[^;]*"
+    for name, body in BODIES.items():
+        assert "clock_timestamp" not in "".join(re.findall(change, body)), name
+
+
 @pytest.mark.parametrize(
     ("query", "options"),
     [("?layout=sharded", {}), ("?layout=citus", {"layout": "plain"}), ("?single_node=1", {})],

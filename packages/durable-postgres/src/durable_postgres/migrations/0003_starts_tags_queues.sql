@@ -221,6 +221,7 @@ DECLARE
     is_anew boolean;
     is_running boolean := false;
     last_token bigint;
+    moment timestamptz;
 BEGIN
     PERFORM @schema@.workflow_check_v1(alone);
     PERFORM 1 FROM @schema@.workflow_queue r WHERE r.workflow = w FOR UPDATE;
@@ -246,7 +247,8 @@ BEGIN
     END IF;
     IF NOT is_repeat THEN
         is_running := @schema@.workflow_start_v1(w, q, val, note, delay, ahead_, tags, alone) IS NOT NULL;
-        UPDATE @schema@.workflow_claim c SET held = false, moved = clock_timestamp()
+        moment := clock_timestamp();
+        UPDATE @schema@.workflow_claim c SET held = false, moved = moment
         WHERE c.workflow = w AND c.held
             AND EXISTS (SELECT FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.key = 'life:ending:' || c.token);
     END IF;
