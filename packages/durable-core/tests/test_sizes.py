@@ -110,6 +110,7 @@ async def test_a_step_that_publishes_too_much_is_a_recorded_failure():
     store = limited(value=20)
     failed = await ended(store, lambda run: run.tell("large", "x" * 100))
     assert "102 bytes, and the limit is 20" in failed.reason
+    assert "fork the workflow before this step" in failed.reason
     assert "failed:large" in await store.checkpointer.load("w/1")
 
 
@@ -170,7 +171,7 @@ async def test_a_full_inbox_takes_messages_again_once_they_are_read():
     await start(store, "w/1")
     for number in range(2):
         await send(store, "w/1", number)
-    with pytest.raises(TooLarge, match="2 unread messages, and the limit is 2"):
+    with pytest.raises(TooLarge, match=r"a message of .*2 unread messages, and the limit is 2"):
         await send(store, "w/1", 2)
     await ended(store, body)
     await send(store, "w/1", 2)
@@ -190,6 +191,20 @@ async def test_large_things_get_one_warning_each(monkeypatch, caplog):
     )
     for remedy in sizes.VALUE_REMEDY, sizes.HISTORY_REMEDY, sizes.INBOX_REMEDY:
         assert caplog.text.count(remedy) == 1
+
+
+@pytest.mark.parametrize(("key", "name"), [("outcome:", "the result"), ("inbox:1", "a message")])
+def test_a_warning_names_no_reserved_key(monkeypatch, caplog, key, name):
+    monkeypatch.setattr(sizes, "LARGE_VALUE", 50)
+    monkeypatch.setattr(sizes, "_warned", set())
+    Coding(None, str).encode("w/1", key, "x" * 60)
+    assert f"w/1: {name} has 62 bytes" in caplog.text
+
+
+async def test_serve_says_where_the_limit_of_a_worker_belongs(tmp_path):
+    with pytest.raises(TypeError, match=r"Worker\(store, limit=\.\.\.\)"):
+        async with durable_core.serve(f"sqlite:///{tmp_path}/w.db", same, limit=5):
+            pass
 
 
 @pytest.mark.parametrize("limits", [{"value": 0}, {"items": None}, {"records": "9"}])

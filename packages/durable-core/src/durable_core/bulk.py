@@ -44,6 +44,7 @@ async def start_many(
 
     Raises:
         NotEncodable: The store's codec cannot encode an input.
+        TooLarge: An input exceeds the size limit.
         Misconfigured: `client` is not a store, or does not support an option.
 
     Example:

@@ -587,7 +587,7 @@ def joined(durable: Durable[E], connection: object, /) -> Client:
             of psycopg, psycopg2, asyncpg, sqlite3 or aiosqlite.
 
     Returns:
-        A client for `start`, `answer`, `signal`, `send` and `cancel`.
+        A client for `start`, `start_many`, `answer`, `signal`, `send` and `cancel`.
 
     Raises:
         Misconfigured: The store cannot join a transaction, as on Redis.

@@ -14,7 +14,7 @@ from durable_core._values.redaction import redacted, safe_cause
 from durable_core._values.verification import verify
 from durable_core.contract import CheckpointCodec, Checkpointer, Encoded, Recorded
 from durable_core.deprecation import former_names
-from durable_core.errors import NotEncodable, NotParsed, TooLarge, shortened
+from durable_core.errors import NotEncodable, NotParsed, TooLarge, describe_key, shortened
 
 __all__ = [
     "Coding",
@@ -138,7 +138,7 @@ class Coding(Generic[Encoded]):
             and workflow is not None
             and not sizes.is_bookkeeping(workflow, key)
         ):
-            found = f"{key!r} has {size:,} bytes, which each replay has to load"
+            found = f"{describe_key(key)} has {size:,} bytes, which each replay has to load"
             sizes.warn_once(workflow, "value", found, sizes.VALUE_REMEDY)
 
     def _check_size(

@@ -254,6 +254,16 @@ class ReservedKey(_AtKey, DurableError, ValueError):
         return f"{self.key!r} of workflow {self.workflow!r} is reserved: {why}. Use another name"
 
 
+def describe_key(key: str | None) -> str:
+    """Returns what a message calls the value under a key."""
+    # these are `keys.OUTCOME` and `keys.INBOX`, and `keys` imports this module
+    if key == "outcome:":
+        return "the result"
+    if key is not None and key.startswith("inbox:"):
+        return "a message"
+    return repr(key)
+
+
 class NotEncodable(_WithAttributes, DurableError):
     """The codec cannot encode a value; nothing was written. [CDC-REFUSE] [CKP-RECORD-REFUSED]"""
 
@@ -264,8 +274,7 @@ class NotEncodable(_WithAttributes, DurableError):
     def __str__(self) -> str:
         if self.key is None:
             return self.reason
-        # it is `keys.OUTCOME`, and `keys` imports this module
-        what = "the result" if self.key == "outcome:" else repr(self.key)
+        what = describe_key(self.key)
         return f"{what} of workflow {self.workflow!r} cannot be stored: {self.reason}"
 
 

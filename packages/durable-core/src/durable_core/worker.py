@@ -9,6 +9,7 @@
 """
 
 import asyncio
+import inspect
 from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import KW_ONLY, dataclass, field
@@ -231,7 +232,7 @@ async def serve(url: str, /, *bodies: Bodies[Never], **options: object) -> Async
         *bodies: The workflow functions. Each runs the ids that begin with its name, such as
             `order/42`. A single one also runs every id without a slash, such as a UUID. One
             list or dict of functions works too, as for `Worker.run`.
-        **options: As for `open`.
+        **options: As for `open`. For those of the worker, use `Worker.running`.
 
     Yields:
         The store.
@@ -260,8 +261,17 @@ async def serve(url: str, /, *bodies: Bodies[Never], **options: object) -> Async
         names = by_name(functions)
         if len(functions) == 1:
             names = {**names, "": functions[0]}
+    try:
+        opening = open(url, **options)
+    except TypeError as error:
+        for name in sorted(options.keys() & inspect.signature(Worker).parameters.keys()):
+            error.add_note(
+                f"{name}= is an option of Worker, and serve() takes only those of the store: write "
+                f"`async with open(url) as store, Worker(store, {name}=...).running(functions):`"
+            )
+        raise
     with quiet_interrupt():
-        async with open(url, **options) as durable, Worker(durable).running(names):
+        async with opening as durable, Worker(durable).running(names):
             yield durable
 
 

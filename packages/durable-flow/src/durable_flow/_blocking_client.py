@@ -108,7 +108,7 @@ class BlockingClient(BlockingWrites):
                 connection inside `atomic`, or a connection of psycopg, psycopg2 or sqlite3.
 
         Returns:
-            A client with `start`, `answer`, `signal`, `send` and `cancel`.
+            A client with `start`, `start_many`, `answer`, `signal`, `send` and `cancel`.
 
         Raises:
             Misconfigured: The store cannot join a transaction, as on Redis. Also from the client's

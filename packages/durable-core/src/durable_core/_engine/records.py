@@ -298,7 +298,7 @@ class Records(Generic[E_contra]):
 
     async def record_too_large(self, key: str, refused: TooLarge) -> StepFailed:
         """Records a refused result as the failure of its step, and returns that. [RUN-SIZE-STEP]"""
-        failure = history.RecordedFailure("TooLarge", refused.reason)
+        failure = history.RecordedFailure("TooLarge", f"{refused.reason}. {sizes.STEP_REMEDY}")
         await self.record(FAILED + key, failure.as_record())
         return StepFailed(self.claim.holder.workflow, key, failure.kind, failure.message)
 

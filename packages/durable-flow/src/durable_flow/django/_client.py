@@ -55,8 +55,8 @@ class _Transaction(threading.local):
 class DjangoClient(BlockingClient):
     """The type of `client`: a `BlockingClient` for the store in Django's database.
 
-    Inside `transaction.atomic`, its `start`, `answer`, `signal`, `send` and `cancel` are part of
-    that transaction. Its other methods see and change only what is committed.
+    Inside `transaction.atomic`, its `start`, `start_many`, `answer`, `signal`, `send` and `cancel`
+    are part of that transaction. Its other methods see and change only what is committed.
     """
 
     def __init__(self) -> None:
