@@ -240,16 +240,7 @@ async def walked_queue(durable: PostgresDurable, plans: Plans, me: str, there: b
     plans.check("discard")
     await durable.deliver(f"{me}/last", "m")
     plans.check("deliver")
-    await asyncio.gather(*(durable.arrive(f"{me}/group/{n}", "input", 1) for n in range(2)))
-    plans.check("arrive, a group")
-    turns = await durable.begin(NOW, LONG, limit=2)
-    plans.check("begin, a batch")
-    await asyncio.gather(*(durable.finish(one, 1) for one in turns))
-    plans.check("finish, a group")
-    for _ in range(2):
-        for one in await durable.begin(NOW, LONG):
-            await durable.finish(one, 1)
-    plans.check("finish")
+    await walked_groups(durable, plans, me)
     await sch.make_due(f"{me}/anew", ahead=LONG * 100)
     (turn,) = await durable.begin(NOW, LONG)
     await durable.restart(turn, 1)
@@ -266,6 +257,20 @@ async def walked_queue(durable: PostgresDurable, plans: Plans, me: str, there: b
     assert await durable.begin(NOW, LONG) == [] or there
     plans.check("begin, nothing there")
     await walked_catalog(durable, plans)
+
+
+async def walked_groups(durable: PostgresDurable, plans: Plans, me: str) -> None:
+    """Concurrent calls, which share their statements."""
+    await asyncio.gather(*(durable.arrive(f"{me}/group/{n}", "input", 1) for n in range(2)))
+    plans.check("arrive, a group")
+    turns = await durable.begin(NOW, LONG, limit=2)
+    plans.check("begin, a batch")
+    await asyncio.gather(*(durable.finish(one, 1) for one in turns))
+    plans.check("finish, a group")
+    for _ in range(2):
+        for one in await durable.begin(NOW, LONG):
+            await durable.finish(one, 1)
+    plans.check("finish")
 
 
 async def walked_options(durable: PostgresDurable, plans: Plans, me: str) -> None:
