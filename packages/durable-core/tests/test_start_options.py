@@ -1,5 +1,6 @@
 """Starts with a delay, a deadline, a queue, a priority and tags; many starts at once."""
 
+from dataclasses import dataclass
 from datetime import datetime, timedelta
 from enum import StrEnum
 from uuid import UUID
@@ -222,6 +223,30 @@ async def test_start_many_is_all_or_nothing_for_bad_input():
     await start(shop.store, "w/500", "another")
     recorded = await start_many(shop.store, inputs)
     assert [one.first for one in recorded] == [True] * 500 + [False]
+
+
+@dataclass
+class Item:
+    name: str
+
+
+@dataclass
+class Book(Item):
+    pages: int
+
+
+@dataclass
+class Parcel:
+    item: Item
+
+
+async def test_start_many_starts_none_if_a_late_input_would_come_back_changed():
+    """RUN-START-MANY"""
+    shop = Shop()
+    inputs = {f"w/{number}": number for number in range(500)}
+    with pytest.raises(NotEncodable, match=r"w/last.*would come back as Item"):
+        await start_many(shop.store, {**inputs, "w/last": Parcel(Book("Emma", 1))})
+    assert await workflows(shop.store) == []
 
 
 class Stage(StrEnum):

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import sqlite3
 import subprocess
 import sys
+from contextlib import closing
 from dataclasses import dataclass
 from datetime import date, timedelta
 from functools import partial, wraps
@@ -69,6 +71,23 @@ async def test_a_wrong_input_is_refused_before_anything_is_written():
         with pytest.raises(Misconfigured, match=r"'order/\d' cannot be started with this input"):
             await call
     assert not await store.workflows()
+
+
+@pytest.mark.parametrize("inputs", [["US", "DE"], [{"id": 1, "days": 2}], [{1, 2}], [7], "US", ""])
+async def test_start_many_takes_nothing_else_for_a_pair(inputs):
+    store = MemoryDurable()
+    with pytest.raises(TypeError, match="or pairs of both"):
+        await delay.start_many(store, inputs)
+    assert not await store.workflows()
+
+
+async def test_start_many_takes_the_rows_of_a_query():
+    with closing(sqlite3.connect(":memory:")) as database:
+        database.row_factory = sqlite3.Row
+        recorded = await delay.start_many(
+            MemoryDurable(), database.execute("VALUES (1, 5), (2, 6)")
+        )
+    assert [one.value for one in recorded] == [5, 6]
 
 
 async def test_a_missing_input_is_called_missing():

@@ -9,13 +9,12 @@ from typing import Unpack, cast
 
 from durable_core import keys
 from durable_core._starts import check_client, compare_input, write_starts
-from durable_core._store_calls import plain_form_in
-from durable_core._values.classes import is_sequence
+from durable_core._store_calls import as_stored
 from durable_core.contract import Catalog, Checkpointer, Client, Listed, Recorded, State
 from durable_core.deprecation import current_store
-from durable_core.errors import Misconfigured, shortened
+from durable_core.errors import Misconfigured
 from durable_core.sealing import Sealer
-from durable_core.starting import StartOptions, describe_start
+from durable_core.starting import StartOptions, describe_start, pairs_in
 from durable_core.tagging import TagValue, tags_as_text, tags_in
 
 __all__ = ["start_many", "workflows"]
@@ -53,33 +52,19 @@ async def start_many(
         ```
     """
     check_client(client, "start_many", "{'order/42': value}")
-    starts = [describe_start(workflow, value, options) for workflow, value in _pairs(inputs)]
+    starts = [describe_start(workflow, value, options) for workflow, value in pairs_in(inputs)]
     # a `Starter` checks one chunk itself, and a joined client need not show its codec
     is_one_call = len(starts) <= _CHUNK and hasattr(client, "start_many")
     checkpointer = current_store(cast("Checkpointer", getattr(client, "checkpointer", client)))
     if not is_one_call and hasattr(checkpointer, "roundtrip"):
         for one in starts:
-            plain_form_in(checkpointer, one.workflow, keys.INPUT, one.value)
+            as_stored(checkpointer, one.workflow, keys.INPUT, one.value)
     recorded: list[Recorded] = []
     for first in range(0, len(starts), _CHUNK):
         chunk = starts[first : first + _CHUNK]
         for one, written in zip(chunk, await write_starts(client, chunk, options), strict=True):
             recorded.append(compare_input(client, one.workflow, one.value, written))
     return recorded
-
-
-def _pairs(inputs: object) -> Iterable[tuple[str, object]]:
-    if isinstance(inputs, Mapping):
-        yield from cast("Mapping[str, object]", inputs).items()  # the ids are checked later
-        return
-    for pair in cast("Iterable[object]", inputs) if isinstance(inputs, Iterable) else [inputs]:
-        if not is_sequence(pair) or len(pair) != 2:
-            raise TypeError(
-                "start_many() takes a mapping from id to input, or pairs of both, and was given "
-                f"{shortened(pair)}"
-            )
-        workflow, value = pair
-        yield cast("str", workflow), value
 
 
 async def workflows(

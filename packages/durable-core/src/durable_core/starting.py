@@ -6,18 +6,21 @@
 [RUN-START-AHEAD] A child has the priority of its parent.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
-from typing import TypedDict
+from typing import TypedDict, TypeVar, cast
 
 from durable_core import keys
 from durable_core._plain_form import is_dict
 from durable_core.contract import Start, Starter, Value
-from durable_core.errors import Misconfigured
+from durable_core.errors import Misconfigured, shortened
 from durable_core.history import History
 from durable_core.tagging import TagValue, tags_as_text
 
-__all__ = ["StartNote", "StartOptions", "describe_start", "start_note", "starter_of"]
+__all__ = ["StartNote", "StartOptions", "describe_start", "pairs_in", "start_note", "starter_of"]
+
+K = TypeVar("K")
+V = TypeVar("V")
 
 _ZERO = timedelta(0)
 
@@ -138,6 +141,33 @@ def _checked_deadline(workflow: str, deadline: object) -> timedelta | datetime |
         return deadline.astimezone(UTC)
     except OverflowError:
         raise ValueError(f"{what} is outside the years 1 to 9999") from None
+
+
+def pairs_in(inputs: Mapping[K, V] | Iterable[tuple[K, V]]) -> Iterator[tuple[K, V]]:
+    """Yields the id and the input of each workflow that `start_many` was given.
+
+    Raises:
+        TypeError: An item is no pair. A text of two characters is none, nor a dict of two keys.
+    """
+    given = cast("object", inputs)
+    if isinstance(given, Mapping):
+        yield from cast("Mapping[K, V]", given).items()
+        return
+    is_many = isinstance(given, Iterable) and not isinstance(given, (str, bytes))
+    for item in cast("Iterable[object]", inputs) if is_many else [inputs]:
+        if not _is_pair(item):
+            raise TypeError(
+                "start_many() takes a mapping from id to input, or pairs of both, and was given "
+                f"{shortened(item)}"
+            )
+        workflow, value = cast("tuple[K, V]", item)
+        yield workflow, value
+
+
+def _is_pair(item: object) -> bool:
+    if isinstance(item, (str, bytes)) or not isinstance(item, Sequence):
+        return False
+    return len(cast("Sequence[object]", item)) == 2
 
 
 def starter_of(store: object, what: str) -> Starter:

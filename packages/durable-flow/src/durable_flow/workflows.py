@@ -35,7 +35,7 @@ from durable_core.errors import Misconfigured, NotEncodable, NotParsed, shortene
 from durable_core.messages import NO_START
 from durable_core.parsing import Parser, annotation_of, check_parser, optional, parsed
 from durable_core.run import Again, Run
-from durable_core.starting import StartOptions
+from durable_core.starting import StartOptions, pairs_in
 from durable_flow._blocking_run import BlockingRun
 from durable_flow._body_thread import BodyThread
 
@@ -224,12 +224,7 @@ class Workflow(Generic[Input_contra, Result_co]):
         **options: Unpack[StartOptions],
     ) -> list[Recorded]:
         """Starts a workflow for each key and input. See `durable_core.start_many`."""
-        is_mapping = isinstance(inputs, Mapping)
-        pairs = cast("Mapping[K, Input_contra]", inputs).items() if is_mapping else inputs
-        by_id = [
-            (self.id(key), value)
-            for key, value in cast("Iterable[tuple[K, Input_contra]]", pairs)  # by that test
-        ]
+        by_id = [(self.id(key), value) for key, value in pairs_in(inputs)]
         for workflow, value in by_id:
             self.check_input(workflow, value)
         return await start_many(store, by_id, **options)
