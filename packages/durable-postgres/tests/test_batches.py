@@ -145,6 +145,12 @@ async def test_each_start_of_a_group_gets_its_own_answer(durable, sent) -> None:
     }
 
 
+async def test_many_starts_are_queued_in_the_given_order(durable) -> None:
+    names = [f"job/{number}" for number in range(8, 13)]
+    await durable.start_many([Start(name) for name in names])
+    assert [turn.holder.workflow for turn in await durable.begin(NOW, LONG, limit=5)] == names
+
+
 async def test_each_finish_of_a_group_gets_its_own_answer(durable, sent, operator) -> None:
     """[DUR-FINISH] The usual ones share their statements, and the others do not."""
     names = ["ended", "new", "read", "twice", "twice", "waited"]

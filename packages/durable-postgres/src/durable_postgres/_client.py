@@ -82,6 +82,10 @@ class PostgresClient:
         coding = self._checkpointer.coding
         encoded = [EncodedStart.of(start, coding, self._queue) for start in starts]
         firsts = first_of_each(encoded)
+        # Workflows are queued in this order. But two transactions of the application must take
+        # their locks in the same order: unlike the store's own, they cannot back off and retry.
+        if not self._alone:
+            firsts.sort(key=lambda start: start.workflow)
         rows: Rows = []
         for group in in_groups([(*start.params, self._alone) for start in firsts]):
             rows += await self._call(*together(sql.START, group), locks=False)

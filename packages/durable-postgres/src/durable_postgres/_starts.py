@@ -38,11 +38,8 @@ class EncodedStart:
 
 
 def first_of_each(starts: Sequence[EncodedStart]) -> list[EncodedStart]:
-    """Returns the first start of each workflow. The others could not win, and are not sent.
-
-    They are sorted, so that two calls take their locks in the same order.
-    """
+    """Returns the first start of each workflow. The others could not win, and are not sent."""
     firsts: dict[str, EncodedStart] = {}
     for start in starts:
         firsts.setdefault(start.workflow, start)
-    return [firsts[workflow] for workflow in sorted(firsts)]
+    return list(firsts.values())
