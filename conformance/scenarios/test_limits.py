@@ -49,3 +49,20 @@ async def test_waiters_are_served_in_order_and_seldom_woken(durable, count):
     assert last == Finished(None)
     assert served == list(range(count))
     assert len(passes) <= 3 * count
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("most", [100 / 2, 5 / 2, 2**63 - 1, float("inf")])
+async def test_a_limit_may_be_a_quotient_or_infinite(durable, most):
+    """RUN-STEP-LIMIT"""
+
+    async def serve() -> int:
+        return 1
+
+    async def call(run: Run) -> int:
+        return await run.step("serve", serve, limit=Limit("api", at_once=most, per_minute=most))
+
+    await start(durable, "call/1")
+    async with asyncio.timeout(30):
+        await Worker(durable).settle(call)
+    assert await result(durable, "call/1") == Finished(1)

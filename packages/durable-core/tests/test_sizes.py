@@ -149,6 +149,11 @@ async def test_an_each_that_has_begun_goes_on_under_a_lower_limit():
     assert await ended(store, body) == Finished([[0, 1, 2], True])
 
 
+async def test_the_largest_number_is_no_limit():
+    store = limited(value=sys.maxsize, items=sys.maxsize, records=sys.maxsize)
+    assert await ended(store, lambda run: run.each("page", same, range(2))) == Finished([0, 1])
+
+
 async def test_a_history_at_its_limit_begins_no_step():
     effect = Effect(1)
 
@@ -237,6 +242,14 @@ async def test_only_some_items_have_a_task(narrow):
     assert done == Finished(list(range(60)))
     assert max(tasks) < 30
     assert max(most) == 3
+
+
+@pytest.mark.parametrize("at_once", [9 / 2, float("inf")])
+async def test_at_once_may_be_a_float(narrow, at_once):
+    def body(run):
+        return run.each("page", same, range(12), at_once=at_once)
+
+    assert await ended(MemoryDurable(), body) == Finished(list(range(12)))
 
 
 async def test_items_that_wait_for_a_retry_hold_up_no_others(narrow):

@@ -307,3 +307,8 @@ async def test_a_step_beside_a_running_one_notices_a_free_slot() -> None:
     async with asyncio.timeout(30):
         await Worker(durable).settle(body)
     assert await result(durable, "doc/1") == Finished(None)
+
+
+def test_nan_is_no_limit():
+    with pytest.raises(ValueError, match="per_minute must be at least 1, got nan"):
+        Limit("api", per_minute=float("nan"))

@@ -19,6 +19,7 @@ _FIRST_POLL = 0.02  # seconds; a pass that is running notices no wakeup, so its 
 _LONGEST_POLL = 1.0
 _LONGEST_EFFECT = 10.0  # seconds; for `Pace`, a longer effect counts as this long
 _LONGEST_WAIT = 60.0  # seconds, however many are waiting
+_MOST_SLOTS = 2**31 - 1  # what every store can count
 _MOST_PACES = 10_000  # how many are remembered for each store
 
 # numbers the slots of rate limits; global, because unequal `Limit` objects may share one name
@@ -35,15 +36,21 @@ class Needs:
     @classmethod
     def of(cls, name: str, at_once: int | None, per_minute: int | None, step: str) -> Needs:
         """Returns them for a new attempt, which counts towards the rate once more."""
-        concurrency = None if at_once is None else Slot(f"{name}, at once", step, at_once)
+        concurrency = None if at_once is None else Slot(f"{name}, at once", step, _whole(at_once))
         if per_minute is None:
             return cls(concurrency, None)
-        return cls(concurrency, Slot(f"{name}, a minute", str(next(_numbers)), per_minute, MINUTE))
+        rate = Slot(f"{name}, a minute", str(next(_numbers)), _whole(per_minute), MINUTE)
+        return cls(concurrency, rate)
 
     @property
     def slots(self) -> list[Slot]:
         """Those that there are."""
         return [slot for slot in (self.concurrency, self.rate) if slot is not None]
+
+
+def _whole(most: float) -> int:
+    """Returns a limit, which may be a quotient or infinite, as a number of slots."""
+    return int(min(most, _MOST_SLOTS))
 
 
 class Source(Protocol):

@@ -5,6 +5,7 @@
 """
 
 import asyncio
+import sys
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence, Sized
 from contextvars import Context, copy_context
 from itertools import islice
@@ -32,7 +33,7 @@ def items_of(records: Records[E], key: str, items: Iterable[A]) -> list[A]:
         )
     limit = records.limits.items
     rest = iter(items)
-    listed = list(islice(rest, limit + 1))  # an iterator may never end
+    listed = list(islice(rest, min(limit + 1, sys.maxsize)))  # an iterator may never end
     if len(listed) <= limit:
         return listed
     prefixes = (key, f"{key}, group")  # of its steps or children, and of its groups of children
@@ -56,7 +57,7 @@ class Window(Generic[A]):
         self._step = step
         self._names = names
         self._items = items
-        self._size = max(_WINDOW, 2 * at_once)
+        self._size = max(_WINDOW, int(min(2 * at_once, len(names))))  # `at_once` may be a float
         self._upcoming: Iterator[int] = iter(range(len(names)))
         self._begun: set[str] = set()
         self._ended: list[object] = []
