@@ -8,6 +8,7 @@ import pytest
 import durable_core
 import durable_postgres
 from conformance.settings.citus.shop import MINUTE, begun, every_call, orm_step
+from durable_conformance.servers import QueryError
 from durable_core import start
 from durable_core.errors import Misconfigured, SchemaMismatch
 from durable_postgres.schema import printed, printed_for_coordinator
@@ -48,13 +49,51 @@ async def test_tables_that_are_not_co_located_are_refused(empty):
             pass
 
 
-async def test_a_plain_schema_with_distributed_tables_is_refused(empty):
-    empty.query(printed(empty.schema))
-    table = f"{empty.schema}.workflow_stream"
-    empty.query(f"SELECT create_distributed_table('{table}', 'workflow', colocate_with => 'none')")
-    with pytest.raises(SchemaMismatch, match="Citus has distributed workflow_stream"):
+async def test_the_command_restores_what_citus_drops_with_a_rewritten_table(empty):
+    name = empty.schema
+    empty.query(printed(name, layout="citus"))
+    empty.query(f"SELECT update_distributed_table_colocation('{name}.workflow_claim', 'none')")
+    empty.query(f"""
+        SELECT alter_distributed_table(
+            '{name}.workflow_claim', colocate_with => '{name}.workflow_checkpoint')
+    """)
+    with pytest.raises(SchemaMismatch, match=r"has lost functions.*--layout=citus"):
         async with empty.open():
             pass
+    empty.query(printed(name, layout="citus"))
+    async with empty.open(create=False) as store:
+        await run_one_workflow(store)
+        assert len(await store.recent()) == len(await store.workflows(contains="w")) == 1
+
+
+async def test_the_command_for_a_missing_schema_has_the_wanted_layout(empty):
+    with pytest.raises(SchemaMismatch, match=f"schema {empty.schema} --layout=citus"):
+        async with empty.open(layout="citus", create=False):
+            pass
+
+
+async def test_a_keyword_cannot_name_a_distributed_schema(empty):
+    empty.schema = "order"
+    with pytest.raises(Misconfigured, match="no keyword of SQL, not 'order'"):
+        async with empty.open(layout="citus"):
+            pass
+    with pytest.raises(QueryError, match="no keyword of SQL"):
+        empty.query(printed("order", layout="citus"))
+
+
+@pytest.mark.parametrize("is_undone", [False, True])
+async def test_a_plain_schema_with_distributed_tables_is_refused_until_it_moves(empty, is_undone):
+    empty.query(printed(empty.schema))
+    table = f"{empty.schema}.workflow_checkpoint"
+    empty.query(f"SELECT create_distributed_table('{table}', 'workflow', colocate_with => 'none')")
+    with pytest.raises(SchemaMismatch, match="Citus has distributed workflow_checkpoint: run"):
+        async with empty.open():
+            pass
+    if is_undone:
+        empty.query(f"SELECT undistribute_table('{table}')")
+    empty.query(printed(empty.schema, layout="citus"))
+    async with empty.open() as store:
+        await run_one_workflow(store)
 
 
 async def two_phases_of_each_effect(shop, store):
@@ -105,12 +144,14 @@ async def test_an_undistributed_store_refuses_effects_until_it_is_atomic(empty):
 
 
 async def test_diagnose_names_other_groups_and_two_phase_commits(shop):
+    shop.query(printed("a_store_apart", layout="citus"))
     table = f"{shop.schema}.a_table_apart"
     shop.query(f"CREATE TABLE {table} (id text)")
     shop.query(f"SELECT create_distributed_table('{table}', 'id', colocate_with => 'none')")
     async with shop.open() as store:
         warnings = [said for verdict, said in await store.diagnose() if verdict == "warning"]
         assert ["not co-located" in warnings[0], "two-phase" in warnings[1]] == [True, True]
+        assert "a_store_apart" not in warnings[0]
         shop.query("SELECT recover_prepared_transactions()")
         assert ("good", "the coordinator has no record of a recent two-phase commit") in (
             await store.diagnose()

@@ -60,7 +60,12 @@ def test_no_update_of_a_distributed_table_reads_the_clock():
 
 @pytest.mark.parametrize(
     ("query", "options"),
-    [("?layout=sharded", {}), ("?layout=citus", {"layout": "plain"}), ("?single_node=1", {})],
+    [
+        ("?layout=sharded", {}),
+        ("?layout=citus", {"layout": "plain"}),
+        ("?single_node=1", {}),
+        ("", {"single_node": "False"}),
+    ],
 )
 async def test_a_wrong_option_is_refused(url, query, options):
     with pytest.raises(Misconfigured, match=r"layout|single_node"):

@@ -6,7 +6,7 @@ from typing import Literal, TypeAlias
 
 from durable_postgres._citus_nodes import durability_of_workers
 from durable_postgres._coding import number, text
-from durable_postgres._layout import Fetch, Layout
+from durable_postgres._layout import Fetch, Layout, tables
 from durable_postgres._statements import quoted
 
 Finding: TypeAlias = tuple[Literal["good", "warning", "bad", "unknown"], str]
@@ -17,6 +17,7 @@ SELECT d.logicalrelid::text FROM pg_dist_partition d, pg_dist_partition own
 WHERE own.logicalrelid = to_regclass(%s) AND d.partmethod = 'h'
     AND d.colocationid <> own.colocationid
     AND NOT EXISTS (SELECT FROM pg_inherits WHERE inhrelid = d.logicalrelid)
+    AND (SELECT relname FROM pg_class WHERE oid = d.logicalrelid) <> ALL (%s)
 ORDER BY 1
 """
 _UNSYNCED = """
@@ -68,7 +69,8 @@ async def _check_workers(fetch: Fetch) -> Finding:
 
 async def _check_colocation(fetch: Fetch, layout: Layout) -> Finding:
     own = f"{quoted(layout.schema)}.workflow_checkpoint"
-    names = [text(name) for (name,) in await fetch(_ELSEWHERE, (own,))]
+    of_other_stores = tables("distributed")
+    names = [text(name) for (name,) in await fetch(_ELSEWHERE, (own, of_other_stores))]
     if not names:
         return "good", "every distributed table is co-located with the workflows"
     shown = ", ".join(names[:_SHOWN]) + (", …" if len(names) > _SHOWN else "")

@@ -23,6 +23,8 @@ SELECT to_regclass('pg_catalog.pg_dist_partition') IS NOT NULL, EXISTS (
     SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
     WHERE n.nspname = %s AND c.relname = 'workflow_layout')
 """
+_IS_KEYWORD = "SELECT EXISTS (SELECT FROM pg_get_keywords() WHERE word = %s AND catcode <> 'U')"
+_HAS_LISTING = "SELECT to_regproc(%s) IS NOT NULL"
 _IS_WORKER = "SELECT groupid <> 0 FROM pg_dist_local_group"
 _IS_EXPOSED = """
 SELECT EXISTS (SELECT FROM pg_dist_node WHERE groupid <> 0) AND NOT EXISTS (
@@ -108,7 +110,7 @@ class Layout:
                 "does not have: add layout='citus'"
             )
 
-    def check_wanted(self, wanted: LayoutName | None, *, exists: bool) -> None:
+    async def check_wanted(self, fetch: Fetch, wanted: LayoutName | None, *, exists: bool) -> None:
         """Raises `SchemaMismatch` if the schema has another layout, or cannot get this one."""
         where = f"schema {self.schema!r}"
         if (wanted == "citus" or self.is_distributed) and not self.has_citus:
@@ -118,6 +120,11 @@ class Layout:
             )
         if wanted == "citus":
             check_schema_name(self.schema)
+            if await fetch(_IS_KEYWORD, (self.schema,)) == [(True,)]:
+                raise Misconfigured(
+                    "the Citus layout needs a schema name that is no keyword of SQL, not "
+                    f"{self.schema!r}"
+                )
         if wanted == "plain" and self.is_distributed:
             raise SchemaMismatch(f"{where} has the Citus layout: omit layout='plain'")
         if wanted == "citus" and exists and not self.is_distributed:
@@ -141,10 +148,21 @@ class Layout:
     async def verify_plain(self, fetch: Fetch) -> None:
         """Raises `SchemaMismatch` if tables of the plain layout were distributed by hand."""
         if self.has_citus and not self.is_distributed and (spread := await self._spread(fetch)):
+            by_workflow = [name for name, (_, column) in spread.items() if column == "workflow"]
+            can_stay = set(spread) <= {*by_workflow} & {*tables("distributed")}
+            undo = "" if can_stay else "undistribute them, and "
             raise SchemaMismatch(
                 f"schema {self.schema!r} has the plain layout, and Citus has distributed "
-                f"{', '.join(spread)}: call undistribute_table() for each, and run "
-                f"{self.command('--layout=citus')}"
+                f"{', '.join(spread)}: {undo}run {self.command('--layout=citus')}"
+            )
+
+    async def verify_functions(self, fetch: Fetch) -> None:
+        """Raises `SchemaMismatch` if Citus has dropped functions while it rewrote a table."""
+        listing = f"{quoted(self.schema)}.workflow_page_v1"
+        if self.has_citus and await fetch(_HAS_LISTING, (listing,)) == [(False,)]:
+            raise SchemaMismatch(
+                f"schema {self.schema!r} has lost functions, as after alter_distributed_table() or "
+                f"undistribute_table(): run {self.command('--layout=citus')}"
             )
 
     async def verify_distributed(self, fetch: Fetch, version: int) -> None:
@@ -189,6 +207,12 @@ def check_layout(name: str | None) -> None:
     """Raises `Misconfigured` for a name that is no layout's."""
     if name is not None and name not in get_args(LayoutName):
         raise Misconfigured(f"layout must be 'plain' or 'citus', not {name!r}")
+
+
+def check_single_node_option(value: object) -> None:
+    """Raises `Misconfigured` for a value such as the text "False", which would count as true."""
+    if value not in (True, False):
+        raise Misconfigured(f"single_node must be true or false, not {value!r}")
 
 
 def check_schema_name(schema: str) -> None:

@@ -10,8 +10,11 @@ END IF;
 
 -- Citus commits an ordinary table of the coordinator and one shard one after the other, so a crash can keep only the shard's rows. A write to
 -- a table of the coordinator that is in its metadata makes that a two-phase commit.
+-- The function stays off the worker nodes: there, a GRANT on it would fail for a schema name that needs quotes.
+PERFORM set_config('citus.enable_ddl_propagation', 'off', true);
 CREATE OR REPLACE FUNCTION @schema@.workflow_anchor_v1() RETURNS text LANGUAGE plpgsql AS $durable$
 BEGIN
     DELETE FROM @schema@.workflow_anchor;
     RETURN '';
 END $durable$;
+PERFORM set_config('citus.enable_ddl_propagation', 'on', true);

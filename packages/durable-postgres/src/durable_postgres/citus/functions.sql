@@ -2,6 +2,8 @@
 --
 -- Citus delegates a call to the node of its workflow if the call is a whole transaction. Inside a transaction block it runs on the coordinator.
 
+-- When Citus rewrites a table, as in `alter_distributed_table`, it drops the functions that return rows of a view. They are created again here.
+@dropped@
 -- ---------------------------------------------------------------------------------------------------------------------------------------- locks
 
 -- An advisory lock exists on one node. These take it on the workflow's, whether or not the call was delegated. The DELETE finds no row: like

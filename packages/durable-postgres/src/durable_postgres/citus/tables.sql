@@ -1,12 +1,17 @@
 -- The tables and views of the Citus layout. The files of this folder run after the migrations, in their transaction, and again after each
 -- later one. So every statement here must be safe to repeat.
 
+IF '@literal@'::regnamespace::text LIKE '"%' THEN
+    RAISE EXCEPTION 'the Citus layout needs a schema name that is no keyword of SQL, not %', '@literal@';
+END IF;
 IF to_regclass('@literal@.workflow_layout') IS NULL THEN
     CREATE TABLE @schema@.workflow_layout (version integer NOT NULL);
     COMMENT ON TABLE @schema@.workflow_layout IS 'The schema has the Citus layout, which was last applied to this version.';
     INSERT INTO @schema@.workflow_layout (version) VALUES (0);
 END IF;
-IF (SELECT version FROM @schema@.workflow_layout) = (SELECT max(version) FROM @schema@.workflow_schema) THEN
+IF (SELECT version FROM @schema@.workflow_layout) = (SELECT max(version) FROM @schema@.workflow_schema)
+    AND to_regproc('@literal@.workflow_page_v1') IS NOT NULL
+THEN
     RETURN;
 END IF;
 UPDATE @schema@.workflow_layout SET version = (SELECT max(version) FROM @schema@.workflow_schema);
