@@ -74,8 +74,9 @@ def cluster():
 
 @pytest.fixture
 def reader(cluster):
+    cluster.coordinator.query("CREATE TABLE invoices (workflow varchar(80) PRIMARY KEY)")
     yield Reader(cluster.coordinator)
-    cluster.coordinator.query("DROP TABLE IF EXISTS orders, customers")
+    cluster.coordinator.query("DROP TABLE IF EXISTS orders, invoices, customers")
     cluster.coordinator.query("DROP SCHEMA IF EXISTS workflows CASCADE")
 
 
