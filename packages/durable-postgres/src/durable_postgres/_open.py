@@ -109,7 +109,8 @@ async def open(
         conninfo_to_dict(url)
     except ProgrammingError:  # its text repeats the address, and with it the password
         raise Misconfigured(
-            "the database URL cannot be parsed: write postgresql://user:password@host/name"
+            "the database URL cannot be parsed: write postgresql://user:password@host/name, "
+            "and pass options of the store, such as schema, separately"
         ) from None
     pool = WarmPool(
         url,
