@@ -13,6 +13,21 @@ from durable_console.cli.options import F, chosen_queue
 from durable_core import Store
 
 
+# click 8.1 takes no type argument here
+class _State(click.ParamType):  # type: ignore[type-arg] # pyright: ignore[reportMissingTypeArgument]
+    """The name of a state, as people type it."""
+
+    name = "state"
+    choices = STATE_NAMES
+
+    def convert(self, value: str, param: click.Parameter | None, ctx: click.Context | None) -> str:
+        """Returns the usual spelling."""
+        try:
+            return state_name(value)
+        except ValueError as refused:
+            self.fail(str(refused), param, ctx)
+
+
 class Filters(TypedDict):
     """The values of the options that `takes_filters` adds."""
 
@@ -37,7 +52,7 @@ def takes_filters(*error_flags: str) -> Callable[[F], F]:
         ),
         click.option(
             "--state",
-            type=state_name,
+            type=_State(),
             metavar="STATE",
             help=f"It is in this state: {', '.join(STATE_NAMES)}.",
         ),
