@@ -2,13 +2,14 @@
 
 import re
 
+import psycopg
 import pytest
 
 import durable_postgres
 from durable_core.errors import Misconfigured, SchemaMismatch
 from durable_postgres.__main__ import main
 from durable_postgres._layout import listed, script
-from durable_postgres.schema import made, migrations
+from durable_postgres.schema import made, migrations, printed
 
 LAYOUT = "".join(script(name) for name in ("tables", "anchor", "functions"))
 MIGRATIONS = "".join(body for _, _, body in migrations())
@@ -78,6 +79,9 @@ async def test_the_layout_needs_citus_and_single_node_does_not(url):
     with pytest.raises(SchemaMismatch, match="needs the extension citus"):
         async with durable_postgres.open(f"{url}?layout=citus"):
             pass
+    async with await psycopg.AsyncConnection.connect(url) as connection:
+        with pytest.raises(psycopg.Error, match="needs the extension citus"):
+            await connection.execute(printed("other", layout="citus"))
     async with durable_postgres.open(f"{url}?single_node=true&connect_timeout=9") as store:
         assert await store.workflows() == []
 

@@ -54,6 +54,11 @@ def _warn_of_coordinator(layout: Layout) -> Finding:
 
 async def _check_workers(fetch: Fetch) -> Finding:
     workers = await durability_of_workers(fetch)
+    if not workers:
+        return "warning", (
+            "the Citus cluster has no worker node, so every shard is on the coordinator: call "
+            "citus_add_node() in this database, and then citus_rebalance_start()"
+        )
     if silent := [node for node, settings in workers.items() if settings is None]:
         return "bad", (
             f"no answer from the Citus worker node {', '.join(silent)}: no worker can take a "
