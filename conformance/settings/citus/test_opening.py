@@ -158,17 +158,6 @@ async def test_diagnose_names_other_groups_and_two_phase_commits(shop):
         )
 
 
-async def test_diagnose_warns_of_a_cluster_without_workers(cluster):
-    """Each database has its own list of nodes."""
-    cluster.coordinator.query("CREATE DATABASE alone")
-    url = cluster.url.rpartition("/")[0] + "/alone"
-    async with await psycopg.AsyncConnection.connect(url) as connection:
-        await connection.execute("CREATE EXTENSION citus")
-    async with durable_postgres.open(url, layout="citus") as store:
-        warnings = [said for verdict, said in await store.diagnose() if verdict == "warning"]
-    assert any("has no worker node" in said for said in warnings)
-
-
 async def test_a_role_needs_the_documented_grants(shop):
     role, url = shop.add_role()
     with pytest.raises(SchemaMismatch, match="grant INSERT, UPDATE and DELETE on workflow_"):
@@ -236,6 +225,8 @@ async def test_the_layout_runs_on_a_coordinator_without_workers(cluster):
         connection.execute("CREATE EXTENSION citus")
     async with durable_postgres.open(url, layout="citus") as store:
         await run_one_workflow(store)
+        warnings = [said for verdict, said in await store.diagnose() if verdict == "warning"]
+    assert any("has no worker node" in said for said in warnings)
 
 
 async def test_a_worker_node_is_refused(shop):
