@@ -8,7 +8,7 @@ from json.scanner import make_scanner
 from typing import TYPE_CHECKING, Generic, NoReturn, cast
 
 from durable_core import sizes
-from durable_core._plain_form import is_plain, is_same_value, plain
+from durable_core._plain_form import is_dict, is_flat, is_plain, is_same_value, plain
 from durable_core._values.notes import Noted, read_notes, write_notes
 from durable_core._values.redaction import redacted, safe_cause
 from durable_core._values.verification import verify
@@ -96,6 +96,10 @@ class Coding(Generic[Encoded]):
         dataclass or struct would come back as something else. [CKP-RECORD-REFUSED] [RUN-VALUE]
         Past a size limit it is `TooLarge`. [RUN-SIZE]
         """
+        if self.is_json and is_flat(value):  # as most are: only its size can be wrong
+            text = _encode(value)
+            if len(text) <= min(self.limits.value, sizes.LARGE_VALUE, self.capacity or len(text)):
+                return cast("Encoded", text), value.copy() if is_dict(value) else value
         converted: list[object] = []
         try:
             self._estimate(workflow, key, value)
