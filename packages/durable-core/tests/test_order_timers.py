@@ -85,6 +85,36 @@ async def test_a_timeout_that_fired_fires_again_without_the_wait(probe, limited)
     assert quick.runs == 0
 
 
+@pytest.mark.parametrize("limited", [by_timeout, by_wait])
+async def test_a_timeout_that_fired_as_the_step_began_fires_again(probe, limited):
+    """RUN-ORDER-TIMER: as on a busy event loop, the timer is due before the pass is quiet."""
+    assert isinstance(await probe.advance(quoting(limited, 0, Held("quote"))), Sleeping)
+    probe.clock.advance(HOUR)
+    quick = Effect("quote")
+    assert await probe.advance(quoting(limited, NEVER, quick)) == Completed("list price")
+    assert quick.runs == 0
+
+
+async def test_a_timeout_that_fired_as_two_steps_began_fires_again(probe):
+    """RUN-ORDER-TIMER: also if the workflow leaves them running."""
+
+    def racing(seconds, quote):
+        async def body(run):
+            tasks = [asyncio.ensure_future(run.step(key, quote, returns=str)) for key in "ab"]
+            done, _ = await asyncio.wait(tasks, timeout=seconds)
+            price = "quote" if done else await run.step("list", Effect("list price"), returns=str)
+            for task in tasks:
+                task.cancel()
+            await run.sleep("end", HOUR)
+            return price
+
+        return body
+
+    assert isinstance(await probe.advance(racing(0, Held("quote"))), Sleeping)
+    probe.clock.advance(HOUR)
+    assert await probe.advance(racing(NEVER, Effect("quote"))) == Completed("list price")
+
+
 async def test_a_sleep_of_asyncio_that_won_wins_again(probe, caplog):
     """RUN-ORDER-TIMER: the pass waits for it, and the log says what to write instead."""
     probe.workflow = f"sleep that won {uuid.uuid4()}"  # it is logged once for each function

@@ -120,6 +120,13 @@ context_of_callback: Callable[[asyncio.Handle], Context] = attrgetter("_context"
 """Returns the context of one of the `ready_callbacks`. Python 3.11 has no `get_context`."""
 
 
+def is_timeout_of_wait(handle: asyncio.Handle) -> bool:
+    """Says whether one of the `ready_callbacks` ends an `asyncio.wait`; no, if it cannot tell."""
+    if not isinstance(handle, asyncio.TimerHandle):
+        return False
+    return getattr(getattr(handle, "_callback", None), "__name__", "") == "_release_waiter"
+
+
 def contexts_of_timers(loop: asyncio.AbstractEventLoop) -> list[Context]:
     """Returns the contexts of the pending timers; none if the loop does not show them."""
     timers: list[asyncio.TimerHandle] = getattr(loop, "_scheduled", [])

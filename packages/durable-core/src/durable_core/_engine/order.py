@@ -147,6 +147,8 @@ class Order(Generic[E_contra]):
             self.move()
             if rank is LIVE:
                 self._notice_runnable(task)
+            if self._quiet.has_due_timeout():  # or its effect would seem to follow from this call
+                self._loop.call_soon(self._outside.notice, context=Context())
         self._open.add(ticket)
         self._by_key[key] = ticket
         if is_wait and rank is LIVE:

@@ -9,7 +9,12 @@ from typing import Protocol
 from weakref import ref
 
 from durable_core._engine.branches import Task, scope
-from durable_core._engine.introspection import context_of_callback, ready_callbacks, reference_count
+from durable_core._engine.introspection import (
+    context_of_callback,
+    is_timeout_of_wait,
+    ready_callbacks,
+    reference_count,
+)
 from durable_core._engine.streams import current
 
 # how long to wait on an event loop that does not show what it is about to run, such as uvloop
@@ -78,6 +83,12 @@ class Quiet:
         if self._ready is None:
             return turns >= _BLIND_TURNS
         return turns >= _MOST_TURNS or self._has_no_callback(self._ready)
+
+    def has_due_timeout(self) -> bool:
+        """Says whether an `asyncio.wait` of the pass times out in this turn of the event loop."""
+        due = filter(is_timeout_of_wait, list(self._ready or ()))
+        contexts = map(context_of_callback, due)
+        return any(one.get(current) is self._stream and not one.get(_is_effect) for one in contexts)
 
     def _has_no_callback(self, ready: deque[asyncio.Handle]) -> bool:
         handle = None
