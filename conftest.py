@@ -56,6 +56,19 @@ SLOW = [
 ]
 SLOW_FILE = re.compile(r"^pytestmark = \[?pytest\.mark\.slow\b", re.MULTILINE)
 
+# Tests of the test tools, and of what the contract cases of a store reach as well. They are slow
+# only in this repository, whose default run is to take under four minutes.
+LONG_FILES = {
+    ROOT / f"packages/durable-{package}/tests/test_{name}.py"
+    for package, names in {
+        "conformance": ("servers_postgres", "kit_mutants", "kit_watchdog"),
+        "core": ("engine_mutants",),
+        "flow": ("flow_mutants",),
+        "postgres": ("cases", "faults", "libpq", "plans", "pool"),
+    }.items()
+    for name in names
+}
+
 # Random programs, histories, deep queues and cases with several processes run by default on
 # SQLite, and are slow on the other stores.
 LONG_CASES = re.compile(r"_as_the_reference_has_them$|_histories_of_|process|_DEEP_|_OLDEST_")
@@ -110,7 +123,7 @@ pytest_collect_file = Sybil(
 
 def _is_slow(path: Path) -> bool:
     """Whether a folder or a file has only slow tests, so that no process needs to import it."""
-    if path in SLOW:
+    if path in SLOW or path in LONG_FILES:
         return True
     is_test_file = path.name.startswith("test_") and path.suffix == ".py"
     return is_test_file and SLOW_FILE.search(path.read_text(encoding="utf-8")) is not None
@@ -159,7 +172,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
             "test_postgres.py",
             "test_redis.py",
         )
-        if is_of_other_store and LONG_CASES.search(item.name):
+        is_long = item.path in LONG_FILES
+        if is_long or (is_of_other_store and LONG_CASES.search(item.name)):
             item.add_marker(pytest.mark.slow)
         if " at 0x" in item.nodeid:
             raise pytest.UsageError(
