@@ -87,7 +87,7 @@ class Finalizer(Generic[E]):
     async def _load_late_messages(self, records: Records[E]) -> None:
         """Loads the messages for which the store has refused the finish.
 
-        A steady sender could have it refused for ever. So after a few refusals the pass notes that
+        A steady sender could have it refused endlessly. So after a few refusals the pass notes that
         it is ending, and from then on only a message with `start=` stops it. [STA-ENDING]
         """
         self._late_messages += 1

@@ -154,7 +154,7 @@ POSTGRES_WRITES = {
     "function": lambda cursor: cursor.execute("SELECT nextval('ledger_entry_id_seq')"),
     "callproc": lambda cursor: cursor.callproc("nextval", ["ledger_entry_id_seq"]),
 }
-on_postgres = pytest.mark.skipif(connection.vendor != "postgresql", reason="Postgres has these")
+on_postgres = pytest.mark.skipif(connection.vendor != "postgresql", reason="needs Postgres")
 
 
 @on_postgres
