@@ -49,7 +49,8 @@ __all__ = [
 _HOMES = {"Conformance": "_runner.pytest_class", "Report": "_runner.report", "check": "_runner.run"}
 
 # The former paths of modules, such as `durable_conformance.bench`.
-__path__.append(os.path.join(os.path.dirname(__file__), "_compat", "modules"))
+_FORMER_MODULES = os.path.join(os.path.dirname(__file__), "_compat", "modules")
+__path__.append(_FORMER_MODULES)
 
 
 def __getattr__(name: str) -> object:
@@ -57,6 +58,8 @@ def __getattr__(name: str) -> object:
         from durable_core.deprecation import former_names
 
         return former_names(__name__, "durable_conformance._compat.names")(name)
-    if name not in __all__:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return getattr(importlib.import_module(f"{__name__}.{_HOMES.get(name, 'harness')}"), name)
+    if name in __all__:
+        return getattr(importlib.import_module(f"{__name__}.{_HOMES.get(name, 'harness')}"), name)
+    if os.path.isfile(os.path.join(_FORMER_MODULES, f"{name}.py")):
+        return importlib.import_module(f"{__name__}.{name}")
+    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

@@ -4,16 +4,24 @@ import importlib
 import pkgutil
 from collections.abc import Sequence
 from functools import cache
+from types import ModuleType
 
-from durable_conformance import suite
+from durable_conformance import _suite
 from durable_conformance._support.case import Case, registered
 from durable_conformance.clauses import clauses
+
+
+def suite_modules() -> dict[str, ModuleType]:
+    """Imports the modules of the suite, which registers their cases, and returns them by name."""
+    return {
+        module.name: importlib.import_module(f"{_suite.__name__}.{module.name}")
+        for module in pkgutil.iter_modules(_suite.__path__)
+    }
 
 
 @cache
 def cases() -> Sequence[Case]:
     """Returns all cases, in the order of the contract's clauses."""
-    for module in pkgutil.iter_modules(suite.__path__, f"{suite.__name__}."):
-        importlib.import_module(module.name)
+    suite_modules()
     order = {name: place for place, name in enumerate(clauses())}
     return sorted(registered(), key=lambda case: order[case.clause.id])

@@ -1,0 +1,27 @@
+"""The former path of `_suite` and of its modules.
+
+They all get their former names now, before Python looks for one. It would otherwise run the file
+a second time under that name, and register its cases twice.
+"""
+
+import sys
+from types import ModuleType
+
+from durable_conformance import _suite
+from durable_conformance._runner.discovery import suite_modules
+
+_current = suite_modules()
+
+# The first release had one module for the cases of these.
+_durable = ModuleType(f"{__name__}.durable")
+for _part in ("begin", "client", "co_commit", "ends", "turns"):
+    vars(_durable).update(vars(_current[_part]) | vars(_durable))
+
+_former = {
+    **_current,
+    "durable": _durable,
+}
+for _name, _module in _former.items():
+    sys.modules[f"{__name__}.{_name}"] = _module
+    setattr(_suite, _name, _module)
+sys.modules[__name__] = _suite

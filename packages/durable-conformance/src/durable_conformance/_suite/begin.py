@@ -1,0 +1,272 @@
+"""begin: which workflows a worker gets, and when."""
+
+from __future__ import annotations
+
+import asyncio
+from datetime import timedelta
+
+from durable_conformance._suite._common import (
+    SECOND,
+    begun,
+    co_commits,
+    free,
+    held,
+    lapse,
+    splits,
+    started,
+    together,
+)
+from durable_conformance._support.case import shows
+from durable_conformance._support.context import LONG, NOW, Bench
+from durable_conformance._support.expect import answers, holds, same
+from durable_core.contract import Durable, Recorded, Turn
+
+
+@shows("DUR-BEGIN")
+async def it_takes_claims_and_loads(bench: Bench) -> None:
+    """A turn has a pass that writes, a delivery that nobody else gets, and the records."""
+    workflow = await started(bench)
+    turn = await bench.turn(workflow)
+    same(
+        (turn.delivery.workflow, turn.delivery.attempt, turn.delivery.lapses),
+        (workflow, 1, 0),
+        "workflow, attempt and lapses",
+    )
+    same(
+        dict(turn.records or await bench.checkpointer.load(workflow)),
+        {"input": 1},
+        "the records of the turn",
+    )
+    same(
+        await answers(
+            bench.checkpointer.record(turn.holder, "k", 1), "a record by the turn's pass"
+        ),
+        Recorded(1, True),
+        "what it gets",
+    )
+    await held(bench, workflow, "a turn is out")
+    await bench.no_turn("the one turn is out")
+    await bench.nothing_due("the one delivery is out")
+
+
+@shows("DUR-BEGIN")
+async def up_to_the_limit_and_each_once(bench: Bench) -> None:
+    """With a limit of four, seven that are due come as at most four, then the rest, each once, the
+    longest due first.
+    """
+    workflows = [await started(bench) for _ in range(7)]
+    seen: list[str] = []
+    while len(seen) < 7:
+        turns = await answers(bench.durable.begin(NOW, LONG, limit=4), "begin with a limit of four")
+        holds(1 <= len(turns) <= 4, "between one and four turns", turns)
+        seen += [turn.holder.workflow for turn in turns]
+    same(sorted(seen), sorted(workflows), "the workflows of the turns")
+    same(list(await bench.durable.begin(NOW, LONG, limit=4)), [], "begin when all are out")
+
+
+@shows("DUR-BEGIN", short=True)
+async def it_claims_with_the_lease_and_the_budget(bench: Bench) -> None:
+    """Without a renewal the turn is over with the scheduler's lease; and it is over with its
+    budget.
+    """
+    workflow = await started(bench)
+    await bench.turn(workflow)
+    await lapse(bench)
+    await free(bench, workflow, "the lease is over")
+    short = await started(bench)
+    turn = await bench.turn(short, budget=bench.window / 2)
+    await bench.checkpointer.renew(turn.holder, LONG)
+    await bench.elapse(bench.window / 2)
+    await free(bench, short, "the budget is over")
+
+
+@shows("DUR-BEGIN", real=True)
+async def it_sleeps_until_something_is_due(bench: Bench) -> None:
+    """It ends its wait when something is made due, and by itself when a sleeper is due; with
+    nothing due it returns nothing.
+    """
+    same(
+        list(
+            await answers(
+                bench.durable.begin(timedelta(milliseconds=40), LONG), "begin with nothing due"
+            )
+        ),
+        [],
+        "what it gives",
+    )
+    waiting = asyncio.create_task(_begin(bench.durable))
+    await asyncio.sleep(0.03)
+    holds(not waiting.done(), "begin waits while nothing is due", waiting)
+    workflow = await started(bench)
+    turn = await answers(waiting, "begin, when something was made due during its wait")
+    same(turn.holder.workflow, workflow, "the workflow of the turn")
+    await bench.durable.pause(turn, await bench.scheduler.now() + timedelta(milliseconds=80))
+    again = await answers(_begin(bench.durable), "begin, with a sleeper due during its wait")
+    same(again.holder.workflow, workflow, "the workflow of the turn")
+
+
+@shows("DUR-BEGIN", real=True)
+async def it_waits_for_the_first_only(bench: Bench) -> None:
+    """With a limit of ten it returns one workflow that becomes due, and does not wait for more."""
+    waiting = asyncio.create_task(_begin(bench.durable, limit=10))
+    await asyncio.sleep(0.03)
+    workflow = await started(bench)
+    turn = await answers(waiting, "begin with a limit of ten, when one workflow was made due")
+    same(turn.holder.workflow, workflow, "the workflow of the turn")
+
+
+async def _begin(durable: Durable[object], limit: int = 1) -> Turn:
+    while True:
+        for turn in await durable.begin(LONG, LONG, limit=limit):
+            return turn
+        # a store that does not wait would keep everybody else from their turn
+        await asyncio.sleep(0.001)
+
+
+@shows("DUR-BEGIN", short=True)
+async def a_finished_workflow_gets_no_turn(bench: Bench) -> None:
+    """Its wakeup is acknowledged: it is not delivered, not after the lease either, and the next one
+    is begun instead.
+    """
+    turn = await begun(bench)
+    await bench.durable.finish(turn, "done")
+    for _ in range(2):
+        await bench.durable.arrive(turn.holder.workflow, "late", 1)
+        await bench.no_turn("the workflow is finished")
+        await bench.nothing_due("the wakeup of a finished workflow was acknowledged")
+    await lapse(bench)
+    await bench.no_turn("the workflow is finished, and the lease is over")
+
+
+@shows("DUR-BEGIN", short=True)
+async def a_held_workflow_comes_back_uncounted(bench: Bench) -> None:
+    """While its claim is held it gets no turn; when the claim is released, or expires, it does,
+    with its counts unchanged.
+    """
+    for ending in ("released", "lapsed"):
+        workflow = bench.workflow(ending)
+        window = LONG if ending == "released" else bench.window
+        await bench.scheduler.make_due(workflow)
+        holder = await bench.claim(workflow, LONG, window)
+        if ending == "released":
+            await bench.no_turn("its claim is held")
+            await bench.checkpointer.release(holder)
+        else:
+            await bench.durable.begin(NOW, LONG)
+            await bench.elapse(window)
+        if splits(bench.description):
+            await lapse(bench)
+        turn = await bench.turn(workflow)
+        same(
+            (turn.delivery.attempt, turn.delivery.lapses),
+            (1, 0),
+            f"attempt and lapses of a workflow whose claim was {ending}",
+        )
+        await bench.durable.pause(turn, None)
+
+
+@shows("DUR-BEGIN", real=True, short=True)
+async def and_the_release_wakes_it(bench: Bench) -> None:
+    """A begin that waits gets it when the claim is released, or when it expires, at the latest
+    (split: after one lease).
+    """
+    for ending in ("released", "lapsed"):
+        workflow = bench.workflow(ending)
+        await bench.scheduler.make_due(workflow)
+        holder = await bench.claim(workflow, LONG, LONG if ending == "released" else bench.window)
+        waiting = asyncio.create_task(_begin(bench.durable))
+        await asyncio.sleep(0.03)
+        if ending == "released":
+            await bench.checkpointer.release(holder)
+        turn = await answers(waiting, f"begin of a workflow whose claim was {ending}")
+        same(
+            (turn.holder.workflow, turn.delivery.attempt),
+            (workflow, 1),
+            "workflow and attempt of the turn",
+        )
+        await bench.durable.pause(turn, None)
+
+
+@shows("DUR-BEGIN", "meter", real=True, when=co_commits)
+async def it_does_not_poll_for_a_held_claim(bench: Bench) -> None:
+    """While the one that is due is held, begin asks seldom."""
+    workflow, poll = bench.workflow(), bench.description.poll.total_seconds()
+    await bench.scheduler.make_due(workflow)
+    await bench.claim(workflow)
+    allowed = 8 + (0.5 / poll if poll else 4)
+    async with bench.harness.meter(bench.at, bench.durable) as meter:
+        await bench.durable.begin(SECOND / 2, LONG)
+        asked = meter.asked
+    holds(
+        asked <= allowed,
+        f"at most {allowed:g} requests in half a second, with a poll interval of {poll:g} s",
+        asked,
+    )
+
+
+@shows("DUR-BEGIN-FRESH", short=True)
+async def it_loads_what_was_committed_before_the_claim(bench: Bench) -> None:
+    """However a begin and the last records of the pass before it fall together, the turn has every
+    record.
+    """
+    other = await bench.open()
+    for number in range(8 if splits(bench.description) else 25):
+        workflow = bench.workflow()
+        await bench.scheduler.make_due(workflow)
+        holder = await bench.claim(workflow)
+        waiting = asyncio.create_task(_given(other, bench))
+        for key in range(number % 5):
+            await bench.checkpointer.record(holder, f"k{key}", key)
+        await bench.checkpointer.release(holder)
+        if splits(bench.description):
+            await lapse(bench)
+        turn = await answers(waiting, "begin beside the pass before it")
+        records = (
+            turn.records if turn.records is not None else await bench.checkpointer.load(workflow)
+        )
+        same(
+            dict(records), {f"k{key}": key for key in range(number % 5)}, "the records of the turn"
+        )
+        await other.pause(turn, None)
+
+
+async def _given(durable: Durable[object], bench: Bench) -> Turn:
+    """Begins until there is a turn, whatever moves the clock."""
+    while True:
+        for turn in await durable.begin(NOW, LONG):
+            return turn
+        await asyncio.sleep(0 if bench.manual else 0.001)
+
+
+@shows("DUR-BEGIN-ALL")
+async def late_messages_hide_nothing(bench: Bench) -> None:
+    """Hundreds of messages to finished workflows stand in front of one that can run: a begin that
+    does not wait returns it.
+    """
+    count = 2_000 if bench.long else 300
+
+    async def message_to_a_finished_one(workflow: str) -> None:
+        await bench.checkpointer.supply(workflow, "outcome:", "done")
+        await bench.durable.deliver(workflow, "late")
+
+    names = [bench.workflow("finished") for _ in range(count)]
+    for first in range(0, count, 50):
+        await together(
+            *(message_to_a_finished_one(workflow) for workflow in names[first : first + 50])
+        )
+    new = await started(bench, "new")
+    turns = await answers(
+        bench.durable.begin(NOW, LONG), "begin, behind many late messages", times=count // 50
+    )
+    same([turn.holder.workflow for turn in turns], [new], "the workflows that begin gives")
+    await bench.no_turn("only the messages to finished workflows are left")
+
+
+@shows("DUR-BEGIN-ALL")
+async def nor_does_what_others_hold(bench: Bench) -> None:
+    """Workflows that others hold stand in front of one that can run: a begin that does not wait
+    returns it.
+    """
+    for _ in range(500 if bench.long else 60):
+        await bench.claim(await started(bench, "held"))
+    await bench.turn(await started(bench, "new"), wait=NOW)

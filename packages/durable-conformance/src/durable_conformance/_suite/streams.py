@@ -1,0 +1,203 @@
+"""Streams: what a workflow publishes while it runs."""
+
+from __future__ import annotations
+
+import asyncio
+from datetime import timedelta
+
+from durable_conformance._suite._common import begun, lists, superseded, unencodable
+from durable_conformance._support.case import shows
+from durable_conformance._support.context import LONG, NOW, Bench
+from durable_conformance._support.expect import answers, fenced, holds, raises, same
+from durable_core.contract import Published, Streams
+from durable_core.errors import NotEncodable
+
+
+async def read(
+    bench: Bench, workflow: str, after: int = 0, limit: int = 10_000
+) -> list[Published[object]]:
+    """Returns what a workflow has published."""
+    return list(
+        await answers(bench.streams.published(workflow, after=after, limit=limit), "published")
+    )
+
+
+@shows("STR-PUBLISH-FENCED", "streams")
+async def only_the_current_pass_publishes(bench: Bench) -> None:
+    """A superseded pass gets Fenced and adds nothing, and so does a deleted one; a refused value
+    adds nothing either.
+    """
+    old, new = await superseded(bench)
+    await fenced(bench.streams.publish(old, "s", [1]), "publish by a superseded pass")
+    await raises(
+        bench.streams.publish(new, "s", [1, unencodable(bench)]),
+        NotEncodable,
+        "publish of what the codec refuses",
+    )
+    await raises(bench.streams.publish(new, "s", []), ValueError, "publish of nothing")
+    same(await read(bench, new.workflow), [], "what was published")
+    await answers(bench.streams.publish(new, "s", [1]), "publish by the current pass")
+    await bench.checkpointer.discard(new.workflow)
+    await fenced(
+        bench.streams.publish(new, "s", [1]), "publish by a pass whose workflow was discarded"
+    )
+
+
+@shows("STR-PUBLISH-FENCED", "streams", short=True)
+async def and_one_that_lapsed_too(bench: Bench) -> None:
+    """A claim that expired and that nobody has taken since can still publish."""
+    holder = await bench.claim(bench.workflow(), LONG, bench.window)
+    await bench.elapse(bench.window)
+    await answers(bench.streams.publish(holder, "s", [1]), "publish by an expired pass")
+
+
+@shows("STR-PUBLISH-RISING", "streams")
+async def numbers_rise_for_ever(bench: Bench) -> None:
+    """Through passes, a restart and a delete; each entry says who wrote it, and the last number is
+    what publish returns.
+    """
+    workflow, last = bench.workflow(), 0
+    for life in ("first", "restarted", "deleted"):
+        for step in ("a", "b"):
+            holder = await bench.claim(workflow)
+            given = await answers(bench.streams.publish(holder, step, [(life, 1), life]), "publish")
+            new = await read(bench, workflow, after=last)
+            same([one.value for one in new], [[life, 1], life], f"what is published after {last}")
+            holds(
+                last < new[0].number < new[1].number == given,
+                f"numbers rise above {last}, the last is {given}",
+                new,
+            )
+            same(
+                {(one.step, one.token) for one in new},
+                {(step, holder.token)},
+                "step and token of the entries",
+            )
+            now = await bench.scheduler.now()
+            holds(
+                holder.at <= new[0].at <= new[1].at <= now,
+                f"they have the store's time, from {holder.at} to {now}",
+                new,
+            )
+            last = given
+            if step == "a":
+                await bench.checkpointer.release(holder)
+            elif life == "first":
+                await bench.checkpointer.restart(holder, 1)
+                same(
+                    len(await read(bench, workflow)),
+                    4,
+                    "how many entries there are after a restart",
+                )
+            else:
+                await bench.durable.delete(workflow)
+
+
+@shows("STR-PUBLISH-RISING", "streams")
+async def a_reader_misses_nothing(bench: Bench) -> None:
+    """Who asks for what came after the last number sees every entry once, though branches publish
+    at the same time.
+    """
+    holder = await bench.claim(bench.workflow())
+    seen, last = list[object](), 0
+    await bench.streams.publish(holder, "first", [(4, number) for number in range(10)])
+
+    async def write(branch: int) -> None:
+        for number in range(10):
+            await bench.streams.publish(holder, f"branch {branch}", [(branch, number)])
+
+    async with asyncio.TaskGroup() as group:
+        writing = [group.create_task(write(branch)) for branch in range(4)]
+        while len(seen) < 50:
+            over = all(task.done() for task in writing)
+            new = await bench.streams.published(holder.workflow, after=last, limit=7)
+            if over and not new:
+                break
+            seen += [one.value for one in new]
+            last = new[-1].number if new else last
+    same(
+        sorted(map(str, seen)),
+        sorted(str([branch, number]) for branch in range(5) for number in range(10)),
+        "what a reader saw",
+    )
+
+
+@shows("STR-PUBLISH-KEEP", "streams")
+async def the_last_stay(bench: Bench) -> None:
+    """The last `keep` entries are there, and of older ones no more than a thousand."""
+    holder = await bench.claim(bench.workflow())
+    for number in range(4):
+        await bench.streams.publish(
+            holder, "s", list(range(number * 600, number * 600 + 600)), keep=50
+        )
+    left = [one.value for one in await read(bench, holder.workflow)]
+    same(left[-50:], list(range(2_350, 2_400)), "the last fifty")
+    holds(len(left) <= 1_050, "at most a thousand older ones are left", len(left))
+
+
+@shows("STR-PUBLISH-APART", "streams")
+async def they_are_no_records(bench: Bench) -> None:
+    """load and history do not show them, discard does not count them, and they go with delete."""
+    turn = await begun(bench)
+    workflow = turn.holder.workflow
+    await bench.streams.publish(turn.holder, "s", [1, 2, 3])
+    same(await bench.checkpointer.load(workflow), {"input": 1}, "load after publish")
+    same(
+        list(await bench.checkpointer.history(workflow)),
+        ["input"],
+        "the keys of history after publish",
+    )
+    same(await bench.durable.delete(workflow), 1, "how many records a delete removes")
+    same(await read(bench, workflow), [], "what is published of a deleted workflow")
+
+
+@shows("STR-PUBLISH-APART", "streams", when=lists, short=True)
+async def and_go_with_a_sweep(bench: Bench) -> None:
+    """The catalog does not count them, and a sweep takes them along."""
+    turn = await begun(bench)
+    workflow = turn.holder.workflow
+    await bench.streams.publish(turn.holder, "s", [1, 2, 3])
+    same(
+        [one.records for one in await bench.catalog.workflows(prefix=workflow)],
+        [1],
+        "how many records are listed",
+    )
+    await bench.durable.finish(turn, "done")
+    same(len(await read(bench, workflow)), 3, "how many entries a finished workflow has")
+    await bench.elapse(bench.window / 10)
+    same(await bench.catalog.sweep(await bench.scheduler.now()), 1, "how many a sweep took")
+    same(await read(bench, workflow), [], "what is published of a purged workflow")
+
+
+@shows("STR-READ", "streams", real=True)
+async def it_waits_for_the_first(bench: Bench) -> None:
+    """It returns immediately with what is there, when something is published through another
+    instance, and else after the wait.
+    """
+    other, holder = await bench.open(), await bench.claim(bench.workflow())
+    reader = other.checkpointer
+    assert isinstance(reader, Streams)
+    same(
+        list(await answers(reader.published(holder.workflow), "published without a wait")),
+        [],
+        "what is there at first",
+    )
+    same(
+        list(await reader.published(holder.workflow, wait=timedelta(milliseconds=10))),
+        [],
+        "what is there after a short wait",
+    )
+    waiting = asyncio.create_task(reader.published(holder.workflow, wait=LONG))
+    await asyncio.sleep(0.02)
+    holds(not waiting.done(), "it waits while there is nothing", waiting)
+    number = await bench.streams.publish(holder, "s", [1])
+    found = await answers(waiting, "published, when something is published meanwhile")
+    same([(one.number, one.value) for one in found], [(number, 1)], "what it gives")
+    await bench.streams.publish(holder, "s", [2, 3])
+    found = await answers(
+        reader.published(holder.workflow, after=number, wait=LONG, limit=1),
+        "published, with something there",
+    )
+    same([one.value for one in found], [2], "what it gives with a limit of one")
+    same(await bench.checkpointer.load(holder.workflow, skip=0), {}, "load")
+    await bench.no_turn("nothing woke the workflow", wait=NOW)
