@@ -10,9 +10,8 @@ import pytest
 import durable_conformance
 from durable_conformance import Harness, check
 from durable_conformance.__main__ import main
-from durable_conformance._compat.cases import RENAMED
+from durable_conformance._compat.cases import RENAMED, first_cases
 from durable_conformance._compat.reports import contradiction
-from durable_conformance._compat.stores import first_cases
 from durable_conformance._runner import gaps
 from durable_conformance._runner.discovery import cases
 from durable_conformance.memory import MemoryDurable

@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import inspect
 import sys
+import time
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from dataclasses import dataclass, field
 from datetime import timedelta
+from importlib import import_module
 from importlib.machinery import ModuleSpec
 from pathlib import Path
 from typing import TYPE_CHECKING, ClassVar, Generic, Literal, Protocol, TypeAlias, TypeVar, cast
 
 from durable_core.contract import CheckpointCodec, Client, Durable
-from durable_core.deprecation import current_store, former_names
+from durable_core.deprecation import current_store, former_names, warn
 
 if TYPE_CHECKING:
     from durable_conformance.clock import ManualClock
@@ -337,11 +339,25 @@ def durable_of(opened: object, at: Opening) -> Durable[object]:
 
     It gets effects of the same harness only.
     """
-    if isinstance(opened, tuple):
-        from durable_conformance._compat.stores import paired
-
-        return paired(cast("tuple[object, ...]", opened), at.clock)
+    if isinstance(opened, tuple):  # deprecated
+        return _paired(cast("tuple[object, ...]", opened), at.clock)
     return current_store(cast("Durable[object]", opened))
+
+
+def _paired(halves: tuple[object, ...], clock: ManualClock | None) -> Durable[object]:
+    """Returns a `SplitDurable` of the checkpointer and the scheduler that a harness opened."""
+    warn(
+        "a harness that opens a checkpointer and a scheduler",
+        "durable_split.SplitDurable(checkpointer, scheduler)",
+    )
+    try:
+        split: Callable[..., Durable[object]] = import_module("durable_split").SplitDurable
+    except ModuleNotFoundError:
+        raise ModuleNotFoundError(
+            "a harness that opens two halves needs SplitDurable: install the package "
+            "durable-split from the repository, not from PyPI"
+        ) from None
+    return split(*halves, monotonic=time.monotonic if clock is None else clock.monotonic)
 
 
 def _origin(name: str) -> str | None:

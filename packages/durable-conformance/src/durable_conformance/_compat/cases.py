@@ -1,4 +1,7 @@
-"""The cases that had another name in the first release."""
+"""The cases of the first release, and the names that some of them had."""
+
+from functools import cache
+from importlib.resources import files
 
 from durable_core.deprecation import warn
 
@@ -24,3 +27,17 @@ def current_name(name: str) -> str | None:
     if name in RENAMED:
         warn(name, RENAMED[name])
     return RENAMED.get(name)
+
+
+@cache
+def first_cases() -> frozenset[str]:
+    """Returns the current names of the cases that the first release had.
+
+    A store of its contract is held to these alone.
+
+    The case that reads the signatures of a store's class is left out: it would see those of the
+    adapter.
+    """
+    return frozenset(
+        files("durable_conformance._compat").joinpath("first_cases.txt").read_text().split()
+    )

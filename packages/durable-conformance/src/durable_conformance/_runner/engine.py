@@ -168,7 +168,7 @@ class Session:
         """Returns whether the store has the first release's contract, and the case came later."""
         if not self._has_first_contract or name == "describe":
             return False
-        from durable_conformance._compat.stores import first_cases
+        from durable_conformance._compat.cases import first_cases
 
         return name not in first_cases()
 
