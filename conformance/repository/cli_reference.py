@@ -7,7 +7,7 @@ from pathlib import Path
 
 import click
 
-from durable_console.cli import main
+from durable_console._cli import main
 
 PAGE = Path(__file__).parents[2] / "docs" / "reference" / "cli.md"
 

@@ -141,7 +141,7 @@ COMMANDS = {
 async def test_the_command_line_works(shop, filled):
     from click.testing import CliRunner
 
-    from durable_console.cli import main
+    from durable_console._cli import main
 
     store = ["--store", shop.cluster.url, "--option", f"schema={shop.schema}"]
     for command, expected in COMMANDS.items():

@@ -23,8 +23,8 @@ from vault import SECRET
 import durable_core
 from asking import ask
 from durable_console import console
+from durable_console._cli import main
 from durable_console._service.encoded import revealing
-from durable_console.cli import main
 from durable_console.telemetry import Telemetry
 from durable_core import Failed, Finished, result, start, status
 

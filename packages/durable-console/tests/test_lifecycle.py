@@ -9,8 +9,8 @@ import durable_core
 from asking import ask
 from durable_conformance.testing import MemoryDurable
 from durable_console import console
+from durable_console._cli import main
 from durable_console._service.timeline import build_timeline
-from durable_console.cli import main
 from durable_core import Cancelled, Failed, GiveUp, Run, Worker, result, signal, start, status
 
 

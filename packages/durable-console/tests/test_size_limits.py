@@ -10,7 +10,7 @@ import durable_core
 from asking import ask
 from durable_conformance.memory import MemoryDurable
 from durable_console import console
-from durable_console.cli import main
+from durable_console._cli import main
 from durable_core import SizeLimits, TooLarge, Worker, set_limits, start
 from durable_flow.blocking import BlockingClient
 

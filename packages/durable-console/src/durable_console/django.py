@@ -12,7 +12,7 @@ from django.urls import NoReverseMatch, URLPattern, re_path, reverse
 from django.views.decorators.csrf import csrf_exempt
 from starlette.types import ASGIApp, Message, Scope
 
-from durable_console.web import console
+from durable_console._web import console
 from durable_core import Store
 from durable_core.errors import Misconfigured
 from durable_flow.django import client

@@ -1,4 +1,34 @@
-"""The module paths of version 0.1, as re-exports.
+"""The module paths of earlier releases.
 
-This folder is on the path of the package, so `durable_console.words` is found here.
+This folder is on the path of the package, so `durable_console.words` is found here. The modules of
+0.1 were divided, and re-export their names. The packages of 0.2 were renamed, and are forwarded.
 """
+
+import sys
+from importlib import import_module
+
+FORMER_MODULES = (
+    *("acts", "axis", "command", "guard", "look", "pages", "reviving", "seeing", "serve"),
+    *("steering", "story", "tables", "words", "cli", "web"),
+)
+
+_SUBMODULES = {
+    "cli": (
+        "application bulk filters limits listing options queues read replay schedules serve tables "
+        "without_catalog worker write"
+    ),
+    "web": "answer_form audit axis filters forms guard manage pages",
+}
+_JOINED: dict[str, str] = {}
+
+
+def forward(package: str) -> None:
+    """Makes `cli` or `web`, and each submodule that it had, another name of the private module.
+
+    The submodules are registered at once, or Python would find their files and run them again.
+    """
+    for name in _SUBMODULES[package].split():
+        former = f"{package}.{name}"
+        module = import_module(f"durable_console._{_JOINED.get(former, former)}")
+        sys.modules[f"durable_console.{former}"] = module
+    sys.modules[f"durable_console.{package}"] = import_module(f"durable_console._{package}")

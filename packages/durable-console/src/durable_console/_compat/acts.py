@@ -1,5 +1,5 @@
 """`durable_console.acts` of version 0.1."""
 
-from durable_console.web.forms import Act, Acts, Job, page_of
+from durable_console._web.forms import Act, Acts, Job, page_of
 
 __all__ = ["Act", "Acts", "Job", "page_of"]

@@ -1,6 +1,6 @@
 """`durable_console.command` of version 0.1."""
 
-from durable_console.cli.options import (
+from durable_console._cli.options import (
     F,
     P,
     Trouble,

@@ -1,6 +1,6 @@
 """`durable_console.pages` of version 0.1."""
 
-from durable_console.web.pages import (
+from durable_console._web.pages import (
     MOST_ROWS,
     Alike,
     Bar,
@@ -13,7 +13,7 @@ from durable_console.web.pages import (
     visible,
     worker_names,
 )
-from durable_console.web.pages import (
+from durable_console._web.pages import (
     stream_excerpts as told,
 )
 

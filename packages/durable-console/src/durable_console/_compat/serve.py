@@ -1,5 +1,5 @@
 """`durable_console.serve` of version 0.1."""
 
-from durable_console.cli.serve import serve
+from durable_console._cli.serve import serve
 
 __all__ = ["serve"]

@@ -1,6 +1,6 @@
 """`durable_console.steering` of version 0.1."""
 
-from durable_console.cli.bulk import cancel_, delete, revive, sweep
-from durable_console.cli.write import answer, fork_, send, supply, wake
+from durable_console._cli.bulk import cancel_, delete, revive, sweep
+from durable_console._cli.write import answer, fork_, send, supply, wake
 
 __all__ = ["answer", "cancel_", "delete", "fork_", "revive", "send", "supply", "sweep", "wake"]

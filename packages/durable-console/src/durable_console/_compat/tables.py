@@ -1,6 +1,6 @@
 """`durable_console.tables` of version 0.1."""
 
-from durable_console.cli.tables import (
+from durable_console._cli.tables import (
     doing,
     findings,
     groups,
@@ -10,7 +10,7 @@ from durable_console.cli.tables import (
     workflow,
     workflows,
 )
-from durable_console.cli.tables import (
+from durable_console._cli.tables import (
     stream_entry as told,
 )
 

@@ -5,12 +5,7 @@ from __future__ import annotations
 import click
 
 import durable_core
-from durable_console._service import operations, queries
-from durable_console._service.encoded import check_codec
-from durable_console._service.formatting import as_text, one_line
-from durable_console._service.operations import WorkflowHandle
-from durable_console._service.search import parse_tags
-from durable_console.cli.options import (
+from durable_console._cli.options import (
     TEXT,
     Trouble,
     ValueCommand,
@@ -18,6 +13,11 @@ from durable_console.cli.options import (
     known,
     with_store,
 )
+from durable_console._service import operations, queries
+from durable_console._service.encoded import check_codec
+from durable_console._service.formatting import as_text, one_line
+from durable_console._service.operations import WorkflowHandle
+from durable_console._service.search import parse_tags
 from durable_core import Store, history
 from durable_flow.inputs import parse_answer, parse_time
 

@@ -14,8 +14,8 @@ from starlette.datastructures import FormData, QueryParams
 from durable_console._service import limits, operations, queues, schedules
 from durable_console._service.bulk import APPLIES_TO, Action, BulkJob
 from durable_console._service.tree import read_tree
-from durable_console.web.filters import filter_fields, read_filter, read_tags
-from durable_console.web.forms import CANCEL_REASON, Act, page_of, required
+from durable_console._web.filters import filter_fields, read_filter, read_tags
+from durable_console._web.forms import CANCEL_REASON, Act, page_of, required
 from durable_core import Store
 from durable_flow.inputs import parse_answer, parse_time
 

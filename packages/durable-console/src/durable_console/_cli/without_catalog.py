@@ -7,11 +7,11 @@ from dataclasses import asdict
 
 import click
 
+from durable_console._cli import tables
+from durable_console._cli.options import Trouble, print_json
 from durable_console._service.encoded import read_history
 from durable_console._service.formatting import one_line
 from durable_console._service.timeline import build_timeline
-from durable_console.cli import tables
-from durable_console.cli.options import Trouble, print_json
 from durable_core import Store, keys
 from durable_core.contract import Listed, State, Written
 from durable_core.sealing import Sealer

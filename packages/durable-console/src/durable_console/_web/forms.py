@@ -17,7 +17,7 @@ from durable_console._service.encoded import check_codec
 from durable_console._service.formatting import as_text, shortened
 from durable_console._service.operations import WorkflowHandle
 from durable_console._service.search import WorkflowFilter
-from durable_console.web.answer_form import answer_from_fields, has_fields
+from durable_console._web.answer_form import answer_from_fields, has_fields
 from durable_core import Listed, Store
 
 Act: TypeAlias = Callable[[FormData], Awaitable[str]]

@@ -20,9 +20,9 @@ from markupsafe import Markup, escape
 
 from durable_console._service import activity, formatting, queries
 from durable_console._service.timeline import Row, Timeline
-from durable_console.web.answer_form import option_value
-from durable_console.web.axis import Axis
-from durable_console.web.filters import tag_text
+from durable_console._web.answer_form import option_value
+from durable_console._web.axis import Axis
+from durable_console._web.filters import tag_text
 from durable_core.answer_types import answer_type
 from durable_core.contract import Listed, Minute, Published
 

@@ -11,7 +11,7 @@ import pytest
 from click.testing import CliRunner
 
 import durable_core
-from durable_console.cli import main
+from durable_console._cli import main
 from durable_core import GiveUp, Retry, StepFailed, Worker, result, revive, start, status
 
 pytestmark = pytest.mark.slow

@@ -8,11 +8,8 @@ from datetime import datetime, timedelta
 
 import click
 
-from durable_console._service import queues, search
-from durable_console._service.encoded import read_history
-from durable_console._service.tree import read_tree
-from durable_console.cli import tables
-from durable_console.cli.options import (
+from durable_console._cli import tables
+from durable_console._cli.options import (
     JSON_LINES,
     Trouble,
     chosen_queue,
@@ -24,6 +21,9 @@ from durable_console.cli.options import (
     takes_url_as,
     with_store,
 )
+from durable_console._service import queues, search
+from durable_console._service.encoded import read_history
+from durable_console._service.tree import read_tree
 from durable_core import Store
 from durable_core.contract import Streams
 
@@ -40,8 +40,8 @@ async def show(store: Store, workflow: str, values: bool, as_json: bool) -> None
     """Show one workflow.
 
     Prints its state, tags, steps and children, what it waits for, and why it failed."""
+    from durable_console._cli.without_catalog import show_from_history
     from durable_console._service.timeline import build_timeline
-    from durable_console.cli.without_catalog import show_from_history
 
     if not has_catalog(store):
         return await show_from_history(store, workflow, values=values, as_json=as_json)

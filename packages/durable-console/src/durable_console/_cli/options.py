@@ -15,8 +15,8 @@ from typing import Concatenate, ParamSpec, TypeVar, cast
 
 import click
 
+from durable_console._cli import application
 from durable_console._service import encoded, formatting, queries
-from durable_console.cli import application
 from durable_core import Store, status, urls
 from durable_core import open as open_store
 from durable_core.contract import Listed

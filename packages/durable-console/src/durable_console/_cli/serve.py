@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 
 import click
 
-from durable_console.cli.options import choose_url, takes_store, use
+from durable_console._cli.options import choose_url, takes_store, use
 from durable_core import Store, urls
 
 _LOCAL = ("127.0.0.1", "localhost", "::1")
@@ -63,8 +63,8 @@ async def serve(
     # the other commands start faster without these
     import uvicorn
 
-    from durable_console.web import audit, console
-    from durable_console.web.guard import LOCAL
+    from durable_console._web import audit, console
+    from durable_console._web.guard import LOCAL
 
     is_local = host in _LOCAL
     token = None if is_local else secrets.token_urlsafe(16)

@@ -14,7 +14,7 @@ from click.testing import CliRunner, Result
 import durable_core
 from durable_conformance import servers
 from durable_conformance.servers.fixtures import or_say_so
-from durable_console.cli import main
+from durable_console._cli import main
 from durable_core import Retry, Run, StepFailed, Worker, result, start, tell
 from durable_core.parsing import Parser
 from little_shop import HIDDEN, HOSTILE, filled

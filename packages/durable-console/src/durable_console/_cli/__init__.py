@@ -6,10 +6,10 @@ import os
 
 import click
 
-from durable_console.cli import bulk, limits, listing, queues, read, replay, schedules, write
-from durable_console.cli.options import Trouble
-from durable_console.cli.serve import console_
-from durable_console.cli.worker import worker
+from durable_console._cli import bulk, limits, listing, queues, read, replay, schedules, write
+from durable_console._cli.options import Trouble
+from durable_console._cli.serve import console_
+from durable_console._cli.worker import worker
 
 _COMMANDS: list[click.Command] = [
     listing.list_,

@@ -7,9 +7,7 @@ from datetime import datetime
 
 import click
 
-from durable_console._service import schedules as service
-from durable_console._service.formatting import exact, one_line, relative
-from durable_console.cli.options import (
+from durable_console._cli.options import (
     JSON_LINES,
     YES,
     check_chosen_queue,
@@ -19,7 +17,9 @@ from durable_console.cli.options import (
     takes_url,
     with_store,
 )
-from durable_console.cli.tables import table
+from durable_console._cli.tables import table
+from durable_console._service import schedules as service
+from durable_console._service.formatting import exact, one_line, relative
 from durable_core import Store, keys
 from durable_flow.inputs import parse_time
 

@@ -6,16 +6,16 @@ from dataclasses import asdict
 
 import click
 
-from durable_console._service.formatting import grouped, one_line, relative
-from durable_console._service.queues import reports, set_paused
-from durable_console.cli.options import (
+from durable_console._cli.options import (
     JSON_LINES,
     chosen_queue,
     print_json,
     takes_url,
     with_store,
 )
-from durable_console.cli.tables import table
+from durable_console._cli.tables import table
+from durable_console._service.formatting import grouped, one_line, relative
+from durable_console._service.queues import reports, set_paused
 from durable_core import Store
 
 

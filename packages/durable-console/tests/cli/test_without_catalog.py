@@ -10,7 +10,7 @@ import pytest
 from click.testing import CliRunner
 
 from durable_conformance.memory import Memory, MemoryDurable
-from durable_console.cli import main
+from durable_console._cli import main
 from durable_split import SplitDurable
 
 NOW, HOUR = timedelta(0), timedelta(hours=1)

@@ -7,9 +7,7 @@ from datetime import datetime
 
 import click
 
-from durable_console._service.formatting import grouped, length, one_line
-from durable_console._service.limits import in_use
-from durable_console.cli.options import (
+from durable_console._cli.options import (
     JSON_LINES,
     print_json,
     print_note,
@@ -17,6 +15,8 @@ from durable_console.cli.options import (
     takes_url,
     with_store,
 )
+from durable_console._service.formatting import grouped, length, one_line
+from durable_console._service.limits import in_use
 from durable_core import Store
 from durable_core.contract import LimitSeen
 

@@ -8,18 +8,18 @@ from typing import Unpack
 
 import click
 
-from durable_console._service import queries
-from durable_console._service.formatting import count, grouped
-from durable_console._service.search import Page, WorkflowFilter
-from durable_console.cli import tables
-from durable_console.cli.filters import Filters, selection_of, takes_filters
-from durable_console.cli.options import (
+from durable_console._cli import tables
+from durable_console._cli.filters import Filters, selection_of, takes_filters
+from durable_console._cli.options import (
     JSON_LINES,
     print_json,
     print_note,
     takes_url_as,
     with_store,
 )
+from durable_console._service import queries
+from durable_console._service.formatting import count, grouped
+from durable_console._service.search import Page, WorkflowFilter
 from durable_core import Store
 
 

@@ -8,7 +8,7 @@ import pytest
 from click.testing import CliRunner
 
 import durable_core
-from durable_console.cli import main
+from durable_console._cli import main
 
 CODE = """
 ran = []

@@ -14,12 +14,8 @@ from typing import Unpack
 
 import click
 
-from durable_console._service import queries
-from durable_console._service.bulk import Action, BulkJob, count_finished
-from durable_console._service.formatting import count, exact, grouped, one_line
-from durable_console._service.operations import WorkflowHandle
-from durable_console.cli.filters import Filters, selection_of, takes_filters
-from durable_console.cli.options import (
+from durable_console._cli.filters import Filters, selection_of, takes_filters
+from durable_console._cli.options import (
     YES,
     F,
     Trouble,
@@ -30,6 +26,10 @@ from durable_console.cli.options import (
     takes_url_as,
     with_store,
 )
+from durable_console._service import queries
+from durable_console._service.bulk import Action, BulkJob, count_finished
+from durable_console._service.formatting import count, exact, grouped, one_line
+from durable_console._service.operations import WorkflowHandle
 from durable_core import Store
 
 _BATCH = 100  # workflows are changed concurrently, so that the store needs few commits

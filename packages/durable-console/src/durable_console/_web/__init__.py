@@ -26,12 +26,12 @@ from durable_console._service.bulk import APPLIES_TO
 from durable_console._service.search import WorkflowFilter, tags_of
 from durable_console._service.timeline import build_timeline
 from durable_console._service.tree import read_tree
-from durable_console.web import audit, pages
-from durable_console.web.axis import Axis
-from durable_console.web.filters import check_selectors, filter_fields, read_filter
-from durable_console.web.forms import Acts
-from durable_console.web.guard import HEADERS, LOCAL, Guard
-from durable_console.web.manage import Management
+from durable_console._web import audit, pages
+from durable_console._web.axis import Axis
+from durable_console._web.filters import check_selectors, filter_fields, read_filter
+from durable_console._web.forms import Acts
+from durable_console._web.guard import HEADERS, LOCAL, Guard
+from durable_console._web.manage import Management
 from durable_core import Store, status
 from durable_core.contract import Listed, Published, State, Streams
 from durable_core.errors import DurableError, NotParsed

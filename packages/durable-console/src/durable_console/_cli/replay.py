@@ -9,9 +9,8 @@ from typing import TYPE_CHECKING, Never, TypeAlias, TypeGuard, cast, get_args
 
 import click
 
-from durable_console._service import formatting, queries
-from durable_console.cli import application
-from durable_console.cli.options import (
+from durable_console._cli import application
+from durable_console._cli.options import (
     Trouble,
     check_chosen_queue,
     chosen_queue,
@@ -19,6 +18,7 @@ from durable_console.cli.options import (
     refuse_queue,
     with_store,
 )
+from durable_console._service import formatting, queries
 from durable_core import Store, keys, status
 from durable_core.contract import State
 

@@ -5,11 +5,11 @@ from datetime import timedelta
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
+from durable_console._cli import tables
 from durable_console._service import queries
 from durable_console._service.search import WorkflowFilter
 from durable_console._service.timeline import Timeline, build_timeline
-from durable_console.cli import tables
-from durable_console.web.axis import Axis
+from durable_console._web.axis import Axis
 from durable_core import Retry, Run, Worker, cancel, start, status
 from little_shop import Body, done
 

@@ -7,9 +7,9 @@ from typing import TypedDict
 
 import click
 
+from durable_console._cli.options import F, chosen_queue
 from durable_console._service import queries
 from durable_console._service.search import STATE_NAMES, WorkflowFilter, parse_tags, state_name
-from durable_console.cli.options import F, chosen_queue
 from durable_core import Store
 
 
