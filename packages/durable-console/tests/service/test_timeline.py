@@ -1,7 +1,10 @@
 """What is read out of the records of one workflow."""
 
+import asyncio
 import re
 from datetime import timedelta
+
+from shop import HOUR, Shop
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
@@ -10,7 +13,7 @@ from durable_console._service import queries
 from durable_console._service.search import WorkflowFilter
 from durable_console._service.timeline import Timeline, build_timeline
 from durable_console._web.axis import Axis
-from durable_core import Retry, Run, Worker, cancel, start, status
+from durable_core import Retry, Run, Worker, cancel, checkpoint, send, start, status
 from little_shop import Body, done
 
 SECOND = timedelta(seconds=1)
@@ -240,3 +243,51 @@ async def test_steps_of_format_1_with_reserved_prefixes_are_shown_as_they_were()
     assert [row.name for row in seen.rows] == ["sleep:1", "child:1", "sleep:2"]
     assert not seen.children
     assert not seen.was_cancelled
+
+
+async def test_the_timeline_shows_options_the_last_checkpoint_and_plain_messages():
+    shop = Shop()
+
+    async def copy() -> None:
+        await checkpoint(1)
+        await checkpoint(2)
+        raise ConnectionError
+
+    async def body(run: Run):
+        await run.step("copy", copy, retry=Retry(first=HOUR, most=HOUR))
+
+    async def timeline():
+        history = await shop.store.checkpointer.history("w")
+        return build_timeline(await status(shop.store, "w"), history, None, shop.clock.now())
+
+    await start(shop.store, "w", delay=HOUR, deadline=5 * HOUR)
+    await send(shop.store, "w", "hello", start=None)
+    await shop.settle(body)
+    early = await timeline()
+    assert [row.name for row in early.rows] == ["delayed start", "deadline of the workflow"]
+    assert [message.value for message in early.messages] == ["hello"]
+    await shop.settle(body, HOUR)
+    rows = {row.name: row for row in (await timeline()).rows}
+    assert rows.keys() == {"delayed start", "deadline of the workflow", "copy", "copy: checkpoint"}
+    assert rows["copy: checkpoint"].written.value == 2
+
+
+async def test_timers_are_no_rows_of_the_timeline() -> None:
+    async def body(run: Run) -> None:
+        enough = asyncio.Event()
+        export = asyncio.create_task(run.step("export", enough.wait, returns=bool))
+        for _ in range(5):
+            await asyncio.sleep(0.001)
+        enough.set()
+        await export
+        await run.awaiting("approved", bool)
+
+    store = MemoryDurable()
+    await start(store, "job/1")
+    await Worker(store).settle(body)
+    history = await store.checkpointer.history("job/1")
+    assert "ticks" in str([written.value for written in history.values()])
+    timeline = build_timeline(
+        await status(store, "job/1"), history, None, await store.scheduler.now()
+    )
+    assert [row.name for row in timeline.rows] == ["export", "approved"]

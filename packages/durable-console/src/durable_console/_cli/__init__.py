@@ -8,8 +8,7 @@ import click
 
 from durable_console._cli import bulk, limits, listing, queues, read, replay, schedules, write
 from durable_console._cli.options import Trouble
-from durable_console._cli.serve import console_
-from durable_console._cli.worker import worker
+from durable_console._cli.serve import console_, worker
 
 _COMMANDS: list[click.Command] = [
     listing.list_,

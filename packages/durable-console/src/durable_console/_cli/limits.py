@@ -16,7 +16,7 @@ from durable_console._cli.options import (
     with_store,
 )
 from durable_console._service.formatting import grouped, length, one_line
-from durable_console._service.limits import in_use
+from durable_console._service.queries import limits_in_use
 from durable_core import Store
 from durable_core.contract import LimitSeen
 
@@ -35,7 +35,7 @@ from durable_core.contract import LimitSeen
 async def limits(store: Store, limit: int, as_json: bool) -> None:
     """List concurrency and rate limits, with holders and waiters."""
     refuse_queue("all queues share a limit")
-    found = await in_use(store, limit)
+    found = await limits_in_use(store, limit)
     if as_json:
         for one in found.limits:
             holders = [{"workflow": workflow, "step": step} for workflow, step in one.holders]

@@ -1,4 +1,4 @@
-"""`durable console`: serves the web console to this machine or, with a token, to others."""
+"""The commands that run until they are stopped: `durable console` and `durable worker`."""
 
 from __future__ import annotations
 
@@ -104,3 +104,14 @@ def _listen(host: str, port: int) -> socket.socket:
         raise OSError(
             f"cannot listen on {host}, port {port}: {error.strerror}. --port 0 picks a free one"
         ) from None
+
+
+@click.command(add_help_option=False, context_settings={"ignore_unknown_options": True})
+@click.argument("arguments", metavar="MODULE[:ATTRIBUTE]...", nargs=-1, type=click.UNPROCESSED)
+def worker(arguments: tuple[str, ...]) -> None:
+    """Run workflows until Ctrl+C or SIGTERM.
+
+    `durable worker shop.flows --concurrency 20`. `durable worker --help` lists its options."""
+    from durable_flow.worker import main  # the other commands start faster without the engine
+
+    raise click.exceptions.Exit(main(arguments, prog="durable worker"))

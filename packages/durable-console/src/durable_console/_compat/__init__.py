@@ -19,7 +19,7 @@ _SUBMODULES = {
     ),
     "web": "answer_form audit axis filters forms guard manage pages",
 }
-_JOINED: dict[str, str] = {}
+_JOINED = {"cli.worker": "cli.serve"}
 
 
 def forward(package: str) -> None:

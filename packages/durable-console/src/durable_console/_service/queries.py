@@ -1,4 +1,4 @@
-"""What the CLI and the web console read from a store: lists, failures, pending signals."""
+"""What the CLI and the web console read from a store: lists, failures, pending signals, limits."""
 
 from __future__ import annotations
 
@@ -6,14 +6,23 @@ import asyncio
 from collections import defaultdict
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta, tzinfo
 from typing import NamedTuple
 
 from durable_console._service import encoded, formatting
 from durable_console._service.causes import causes
 from durable_core import NotParsed, Retry, Store, result, status
-from durable_core.contract import Failed, Listed, State, Wait, WorkerSeen, Written
+from durable_core.contract import (
+    Failed,
+    LimitSeen,
+    Listed,
+    State,
+    Wait,
+    WaitList,
+    WorkerSeen,
+    Written,
+)
 from durable_core.errors import Misconfigured
 from durable_flow.inputs import parse_answer, parse_time
 
@@ -28,6 +37,8 @@ FAILING: tuple[State, ...] = ("failed", "retrying")
 
 # one branch may ask while another works
 MAY_ASK: tuple[State, ...] = ("waiting", "sleeping", "retrying", "running")
+
+_RATE = ", a minute"  # ends the name of the slots of `Limit(per_minute=…)`
 _PAGE = 1_000
 _SAMPLE = 100
 _MOST_SHOWN = 200
@@ -78,6 +89,13 @@ class Question(NamedTuple):
     kind: str
     tool: str
     arguments: object
+
+
+class Limits(NamedTuple):
+    """The first limits that are in use, and whether there are more."""
+
+    limits: Sequence[LimitSeen]
+    has_more: bool
 
 
 def unsupported(store: Store, ability: str, protocol: type) -> Misconfigured:
@@ -288,3 +306,18 @@ async def cutoff(store: Store, text: str | None, zone: tzinfo | None = None) -> 
             f"{formatting.exact(before)} is in the future, so every workflow is older than that"
         )
     return before
+
+
+async def limits_in_use(store: Store, limit: int) -> Limits:
+    """Returns the limits with a holder or a waiter. Raises: `Misconfigured` without `WaitList`."""
+    if not isinstance(store, WaitList):
+        raise unsupported(store, "list limits", WaitList)
+    found = await store.limits(limit=limit + 1)
+    return Limits([_without_counters(one) for one in found[:limit]], has_more=len(found) > limit)
+
+
+def _without_counters(seen: LimitSeen) -> LimitSeen:
+    """Empties the steps of a rate limit's holders: a slot there has a counter, not a step."""
+    if not seen.name.endswith(_RATE):
+        return seen
+    return replace(seen, holders=tuple((workflow, "") for workflow, _ in seen.holders))

@@ -12,8 +12,8 @@ from typing import Literal, TypeAlias
 
 from durable_console._service import activity
 from durable_console._service.formatting import error_line
-from durable_console._service.signals import signals_as_answers
 from durable_core import keys
+from durable_core.codec import is_same_value
 from durable_core.contract import Failed, Failure, Listed, Wait, Written
 from durable_core.history import (
     attempt_key,
@@ -29,6 +29,8 @@ from durable_core.history import (
     read_attempt,
     read_outcome,
 )
+from durable_core.messages import message_in
+from durable_core.signalling import is_signal, signals_in
 from durable_core.starting import start_note
 
 Kind: TypeAlias = Literal["step", "answer", "message", "sleep", "limit", "child", "work", "failure"]
@@ -133,7 +135,7 @@ def build_timeline(
     one: Listed, history: Mapping[str, Written], failure: Failure | None, now: datetime
 ) -> Timeline:
     """Returns the timeline of a workflow, from its status, its history and its last failure."""
-    history = signals_as_answers(history)
+    history = _signals_as_answers(history)
     reader = _RowReader(history, now)
     rows = reader.recorded_rows()
     messages = tuple(written for key, written in history.items() if key.startswith(keys.INBOX))
@@ -360,3 +362,27 @@ def _passes(history: Mapping[str, Written], wakeups: Sequence[datetime]) -> tupl
         was_woken = any(current.began <= at <= latest for at in wakeups)
         passes[index] = replace(current, was_cut=not was_woken)
     return tuple(passes)
+
+
+def _signals_as_answers(history: Mapping[str, Written]) -> Mapping[str, Written]:
+    """Returns a history in which the first signal for each wait looks like a client's answer."""
+    shown = {
+        key: _unwrapped(written) if key.startswith(keys.INBOX) else written
+        for key, written in history.items()
+        if not (key.startswith(keys.INBOX) and is_signal(written.value))
+    }
+    if len(shown) == len(history):
+        return shown
+    values = {key: written.value for key, written in history.items()}
+    for signal in reversed(signals_in(values)):
+        answer = history.get(signal.key)
+        if answer is None:
+            shown[signal.key] = Written(signal.value, history[signal.entry].at)
+        elif is_same_value(answer.value, signal.value):
+            shown[signal.key] = replace(answer, token=None, worker="")
+    return shown
+
+
+def _unwrapped(message: Written) -> Written:
+    """Returns a message of `ask`, or one that may start its workflow, as its sender gave it."""
+    return replace(message, value=message_in(message.value))

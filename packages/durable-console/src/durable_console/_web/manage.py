@@ -11,7 +11,7 @@ from typing import TypeAlias
 
 from starlette.datastructures import FormData, QueryParams
 
-from durable_console._service import limits, operations, queues, schedules
+from durable_console._service import operations, queries, queues, schedules
 from durable_console._service.bulk import APPLIES_TO, Action, BulkJob
 from durable_console._service.tree import read_tree
 from durable_console._web.filters import filter_fields, read_filter, read_tags
@@ -156,7 +156,7 @@ class Management:
         return {"tree": tree}
 
     async def _show_limits(self, _: QueryParams) -> Mapping[str, object]:
-        return {"found": await limits.in_use(self._store, _MOST_LIMITS)}
+        return {"found": await queries.limits_in_use(self._store, _MOST_LIMITS)}
 
     # Queues
 
