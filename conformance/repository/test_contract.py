@@ -23,9 +23,9 @@ CLAUSES = {
         "durable_flow.fork",
         "durable_flow.workflows",
         "durable_flow.worker",
-        "durable_flow._blocking_client",
+        "durable_flow.blocking._client",
         "durable_flow._body_thread",
-        "durable_flow._store_thread",
+        "durable_flow._bridge.store_thread",
     ),
 }
 ENGINE = {name for name, clause in CLAUSES.items() if clause.by_engine}

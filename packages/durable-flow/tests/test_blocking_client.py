@@ -20,7 +20,8 @@ from durable_conformance.servers.fixtures import postgres_database, shared_postg
 from durable_core import Catalog, DurableError, Finished, Run, Worker
 from durable_core.contract import Queues
 from durable_core.errors import Misconfigured, NotAsked
-from durable_flow import Workflow, _store_thread, schedule, workflow
+from durable_flow import Workflow, schedule, workflow
+from durable_flow._bridge import store_thread
 from durable_flow.blocking import BlockingClient, BlockingRun
 
 MINUTE = timedelta(minutes=1)
@@ -174,7 +175,7 @@ def test_no_start_is_lost_among_threads_and_forks(store, url, request):
 @forks
 def test_closing_does_not_wait_for_a_write_that_hangs(client, monkeypatch, caplog):
     """RUN-CLIENT-EXIT, RUN-CLIENT-FORK: nor does a fork, whose child leaves the file alone."""
-    monkeypatch.setattr(_store_thread, "_PATIENCE", 0.01)
+    monkeypatch.setattr(store_thread, "_PATIENCE", 0.01)
     began, release = threading.Event(), threading.Event()
 
     async def hang(store):

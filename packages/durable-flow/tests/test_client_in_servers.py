@@ -10,7 +10,7 @@ import pytest
 
 from durable_conformance.servers.fixtures import postgres_database, shared_postgres  # noqa: F401
 from durable_core import DurableError
-from durable_flow import _store_thread
+from durable_flow._bridge import store_thread
 from durable_flow.blocking import BlockingClient
 
 pytestmark = [
@@ -32,8 +32,8 @@ def in_child_without_hooks(check):
     A real fork in C would hang by chance, whenever another thread of pytest waits for the GIL.
     """
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(_store_thread, "_instances", ())
-        patch.setattr(_store_thread, "_process", os.getpid())
+        patch.setattr(store_thread, "_instances", ())
+        patch.setattr(store_thread, "_process", os.getpid())
         child = os.fork()
     if not child:
         signal.signal(signal.SIGALRM, signal.SIG_DFL)

@@ -6,8 +6,8 @@ from itertools import islice
 import pytest
 from cronsim import CronSim
 
-from durable_flow._cron import normalize, times_after
-from durable_flow._plan import Backlog, Plan, problem_with
+from durable_flow.schedule._cron import normalize, times_after
+from durable_flow.schedule._plan import Backlog, Plan, problem_with
 
 FRIDAY = datetime(2026, 6, 5, 6, tzinfo=UTC)
 

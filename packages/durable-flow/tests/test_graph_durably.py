@@ -12,8 +12,8 @@ import pytest
 from durable_conformance.memory import MemoryCheckpointer
 from durable_core import Contended, DurableError, Fenced, NotEncodable, in_thread
 from durable_core.execution import ALIVE, BUDGET
-from durable_flow._verifying import difference
 from durable_flow.graph import Node, run_durably
+from durable_flow.graph._verifying import difference
 
 
 @pytest.fixture

@@ -10,8 +10,8 @@ from datetime import timedelta
 import pytest
 
 from durable_core.errors import Misconfigured
-from durable_flow._tables import is_store_table
 from durable_flow.blocking import BlockingClient
+from durable_flow.sqlalchemy._tables import is_store_table
 
 
 @pytest.fixture

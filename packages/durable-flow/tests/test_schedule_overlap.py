@@ -7,7 +7,6 @@ from shop import HOUR, Shop
 
 from durable_conformance.testing import Messages, crash_everywhere
 from durable_core import Cancelled, NotAsked, Run, workflows
-from durable_flow._schedule_round import Change
 from durable_flow.schedule import (
     Plan,
     State,
@@ -19,6 +18,7 @@ from durable_flow.schedule import (
     trigger,
     turns_of,
 )
+from durable_flow.schedule._round import Change
 
 MINUTE = timedelta(minutes=1)
 

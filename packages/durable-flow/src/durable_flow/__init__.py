@@ -12,6 +12,9 @@ if TYPE_CHECKING:
 
 __all__ = ["Workflow", "workflow"]
 
+# former paths of modules whose classes may be in stored values
+__path__.append(f"{__path__[0]}/_compat/modules")
+
 
 def _load(name: str) -> object:
     """Loads the engine on demand: the CLI starts faster without it."""

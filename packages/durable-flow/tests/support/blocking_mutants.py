@@ -47,14 +47,18 @@ def _(_real, _function, _workflow, _value):
     return None
 
 
-@breaks("RUN-CLIENT", "durable_flow._store_thread:refuse_event_loop", "a call stops the event loop")
+@breaks(
+    "RUN-CLIENT",
+    "durable_flow._bridge.store_thread:refuse_event_loop",
+    "a call stops the event loop",
+)
 def _(_real):
     return None
 
 
 @breaks(
     "RUN-CLIENT-FORK",
-    "durable_flow._store_thread:StoreThread.before_fork",
+    "durable_flow._bridge.store_thread:StoreThread.before_fork",
     "the open store crosses a fork",
 )
 def _(_real, thread):
@@ -63,7 +67,7 @@ def _(_real, thread):
 
 @breaks(
     "RUN-CLIENT-EXIT",
-    "durable_flow._store_thread:_Session.close",
+    "durable_flow._bridge.store_thread:_Session.close",
     "closing waits for every write",
 )
 def _(real, session):
@@ -74,7 +78,7 @@ def _(real, session):
 
 @breaks(
     "RUN-COMMAND",
-    "durable_flow._targets:load_workflows",
+    "durable_flow.worker._targets:load_workflows",
     "only the first target is loaded",
 )
 def _(real, targets):
@@ -83,7 +87,7 @@ def _(real, targets):
 
 @breaks(
     "RUN-CLIENT-SERVER",
-    "durable_flow._store_thread:_check_not_inherited",
+    "durable_flow._bridge.store_thread:_check_not_inherited",
     "an inherited SQLite file is opened again",
 )
 def _(_real, _url):

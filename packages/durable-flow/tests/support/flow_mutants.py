@@ -30,7 +30,7 @@ def _(_real: object, node: Node[object]) -> list[object]:
 
 @breaks(
     "RUN-GRAPH-VERIFIED",
-    "durable_flow._verifying:difference",
+    "durable_flow.graph._verifying:difference",
     "values that compare equal count as the same",
 )
 def _(real: Callable[..., object], before: object, after: object) -> object:
@@ -46,14 +46,16 @@ def _(_real: object, _store: object, _value: object, recorded: Recorded) -> Reco
     return replace(recorded, first=True)
 
 
-@breaks("RUN-SCHEDULE", "durable_flow._plan:times_after", "every zone has the clocks of London")
+@breaks(
+    "RUN-SCHEDULE", "durable_flow.schedule._plan:times_after", "every zone has the clocks of London"
+)
 def _(real: Callable[..., object], cron: str, _zone: str, after: datetime) -> object:
     return real(cron, "Europe/London", after)
 
 
 @breaks(
     "RUN-SCHEDULE-MISSED",
-    "durable_flow._schedule_round:runs_to_start",
+    "durable_flow.schedule._round:runs_to_start",
     "all missed runs are made up for",
 )
 def _(_real: object, due: object, _now: object) -> object:
@@ -62,7 +64,7 @@ def _(_real: object, due: object, _now: object) -> object:
 
 @breaks(
     "RUN-SCHEDULE-CHANGE",
-    "durable_flow._schedule_round:Round._sent_at",
+    "durable_flow.schedule._round:Round._sent_at",
     "a change takes effect when a worker reads it",
 )
 async def _(_real: object, _round: object, _key: str, now: datetime) -> datetime:
@@ -70,7 +72,7 @@ async def _(_real: object, _round: object, _key: str, now: datetime) -> datetime
 
 
 @breaks(
-    "RUN-SCHEDULE-SKIPPED", "durable_flow._schedule_round:tell", "skipped runs are not published"
+    "RUN-SCHEDULE-SKIPPED", "durable_flow.schedule._round:tell", "skipped runs are not published"
 )
 def _(_real: object, _notice: str) -> None:
     return None
@@ -81,7 +83,7 @@ def _(_real: object, _entrance: object, _call: object, attempt: Callable[[], obj
     return attempt()
 
 
-@breaks("RUN-STEP-FIFO", "durable_flow._slots:source_for", "the wait list is not used")
+@breaks("RUN-STEP-FIFO", "durable_flow.limit._slots:source_for", "the wait list is not used")
 def _(real: Callable[..., object], claim, checkpointer: object) -> object:
     claim.store = None
     return real(claim, checkpointer)
@@ -103,19 +105,25 @@ def _(_real: object, *_arguments: object) -> list[str]:
 
 @breaks(
     "RUN-FORK-ORDER",
-    "durable_flow._fork_order:closing_note",
+    "durable_flow.fork._order:closing_note",
     "the copied order reaches beyond the fork point",
 )
 def _(_real: object, *_arguments: object) -> dict[str, object]:
     return {}
 
 
-@breaks("RUN-SCHEDULE-OVERLAP", "durable_flow._overlap:is_running", "every run counts as ended")
+@breaks(
+    "RUN-SCHEDULE-OVERLAP", "durable_flow.schedule._overlap:is_running", "every run counts as ended"
+)
 async def _(real, durable, workflow) -> bool:
     return False
 
 
-@breaks("RUN-SCHEDULE-BY-HAND", "durable_flow._overlap:without_first", "a backfill starts one run")
+@breaks(
+    "RUN-SCHEDULE-BY-HAND",
+    "durable_flow.schedule._overlap:without_first",
+    "a backfill starts one run",
+)
 def _(real, queued):
     return []
 

@@ -8,10 +8,10 @@ import pytest
 from durable_conformance.memory import Memory, MemoryDurable
 from durable_conformance.testing import ManualClock
 from durable_core import Worker
-from durable_flow._jobs.cron import apply_crons
-from durable_flow._store_thread import StoreThread, refuse_event_loop
+from durable_flow._bridge.store_thread import StoreThread, refuse_event_loop
 from durable_flow.blocking import BlockingClient
 from durable_flow.jobs import eager
+from durable_flow.jobs._cron import apply_crons
 
 
 class Bench(BlockingClient):

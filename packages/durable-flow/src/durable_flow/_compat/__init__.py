@@ -1,4 +1,4 @@
-"""Keeps programs working that were written for the first release.
+"""Keeps programs and stored values of earlier releases working.
 
-Each module is loaded when such a program needs it.
+Each module is loaded only when it is needed. `modules` holds the former paths of modules.
 """

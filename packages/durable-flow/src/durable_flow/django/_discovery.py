@@ -10,10 +10,10 @@ from django.conf import settings
 from django.utils.module_loading import module_has_submodule
 
 from durable_core.events import log
-from durable_flow._jobs.decorator import declared_jobs
-from durable_flow._jobs.workflow import JobWorkflow
-from durable_flow._targets import workflows_in
 from durable_flow.django._jobs import project
+from durable_flow.jobs._decorator import declared_jobs
+from durable_flow.jobs._workflow import JobWorkflow
+from durable_flow.worker._targets import workflows_in
 
 _TASKS = "durable_flow.django.tasks"
 

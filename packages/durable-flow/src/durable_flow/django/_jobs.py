@@ -15,11 +15,11 @@ from django.db import connections
 from django.db.models.signals import post_migrate
 
 from durable_core.errors import Misconfigured
-from durable_flow._jobs.decorator import JobDecorator
-from durable_flow._jobs.eager import EagerRuns
-from durable_flow._jobs.host import Host
 from durable_flow.django._client import StoreOptions, client
 from durable_flow.django._settings import configuration
+from durable_flow.jobs._decorator import JobDecorator
+from durable_flow.jobs._eager import EagerRuns
+from durable_flow.jobs._host import Host
 
 if TYPE_CHECKING:
     from django.db.backends.base.base import BaseDatabaseWrapper

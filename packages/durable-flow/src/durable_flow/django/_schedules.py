@@ -10,9 +10,9 @@ from django.utils import timezone
 from durable_core import Durable
 from durable_core.errors import Misconfigured
 from durable_core.events import log
-from durable_flow._plan import Missed, Overlap, Plan
 from durable_flow.django._settings import configuration
 from durable_flow.schedule import check_plan, schedule
+from durable_flow.schedule._plan import Missed, Overlap, Plan
 
 _KEYS = ("cron", "missed", "overlap", "zone")
 

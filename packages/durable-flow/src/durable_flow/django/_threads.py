@@ -15,7 +15,7 @@ from django.db import connections, reset_queries
 
 from durable_core.errors import Misconfigured
 from durable_core.execution import step_context, step_executor
-from durable_flow._store_thread import is_in_event_loop
+from durable_flow._bridge.store_thread import is_in_event_loop
 from durable_flow.django._connection_limit import ConnectionLimit, Place
 
 P = ParamSpec("P")

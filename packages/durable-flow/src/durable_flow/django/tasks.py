@@ -41,14 +41,14 @@ from durable_core.contract import Listed
 from durable_core.errors import Cancelled, DurableError, Misconfigured
 from durable_core.execution import check_storable
 from durable_core.parsing import parsed
-from durable_flow._jobs.long_step import (
+from durable_flow.django._client import client
+from durable_flow.jobs._long_step import (
     WITHIN,
     new_key,
     parse_within,
     path_of,
     raise_if_interrupted,
 )
-from durable_flow.django._client import client
 from durable_flow.workflows import workflow
 
 __all__ = ["DurableBackend", "run_task"]

@@ -28,7 +28,7 @@ from durable_conformance.reference import State
 from durable_core import Run, Store, Worker
 from durable_core.contract import CheckpointCodec, Client
 from durable_core.execution import step_executor
-from durable_flow._store_thread import StoreThread, refuse_event_loop
+from durable_flow._bridge.store_thread import StoreThread, refuse_event_loop
 from durable_flow.django._client import client
 from durable_flow.django._settings import configuration
 from durable_flow.joining import JoinedClient

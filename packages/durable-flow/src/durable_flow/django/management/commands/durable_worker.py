@@ -9,10 +9,10 @@ from django.db import connections
 
 from durable_core.errors import DurableError
 from durable_flow import worker
-from durable_flow._processes.child import is_child
 from durable_flow.django._client import client
 from durable_flow.django._discovery import discover
 from durable_flow.django._settings import configuration
+from durable_flow.worker._processes.child import is_child
 
 
 class Command(BaseCommand):

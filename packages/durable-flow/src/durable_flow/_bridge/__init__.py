@@ -1,0 +1,6 @@
+"""The bridge from blocking code to an async store.
+
+A call runs either on the store's own thread (`store_thread`) or, in the application's transaction,
+on the caller's connection (`connection`). `writes` has the calls that can take both ways. It is a
+package of its own because jobs need it, and `BlockingClient` needs jobs.
+"""

@@ -1,0 +1,367 @@
+"""Keeps an async store open on a thread of its own, for blocking callers in any other thread.
+
+[RUN-CLIENT-FORK] No open store crosses a `fork`. Before it, writes in flight end, reads
+    are interrupted, and the store is closed. Afterwards each process opens its own at first use,
+    and the parent repeats those reads. If a write outlasts the wait, the child leaves that store
+    untouched, and refuses to open the same SQLite file.
+[RUN-CLIENT-SERVER] uWSGI forks without Python's hooks, so in its master the store is closed after
+    each call. After any other such fork, the child treats an open store as one whose write has
+    outlasted the wait. Under gevent the store's event loop is not visible to any other greenlet.
+[RUN-CLIENT-EXIT] The store is closed when the process exits. That waits for a bounded time.
+"""
+
+import _thread
+import asyncio
+import atexit
+import os
+import sys
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
+from contextlib import suppress
+from functools import partial
+from importlib import import_module
+from typing import TypeAlias, TypeVar
+from urllib.parse import unquote, urlsplit
+from weakref import WeakSet
+
+import durable_core
+from durable_core import Store
+from durable_core.errors import DurableError, Misconfigured
+from durable_core.events import log
+from durable_core.urls import StoreUrl, normalize
+from durable_flow._bridge.os_threads import Outcome, is_under_gevent, start_thread
+
+T = TypeVar("T")
+Url: TypeAlias = StoreUrl
+
+_PATIENCE = 10.0  # seconds for the writes in flight to end, and for the store to close
+_FORKED_DURING_WRITE = (
+    "this process was forked during a write to the SQLite store, and could corrupt the file: fork "
+    "when no call is in flight, or start processes with `spawn`"
+)
+_FORKED_WITHOUT_HOOKS = (
+    "this process was forked without Python's fork hooks while the SQLite store was open, and "
+    "could corrupt the file: call client.close() before the fork, or load the application after it"
+)
+
+
+class _Interrupted(Exception):
+    """The store was closed during a read."""
+
+
+class _Session:
+    """One opening of the store: its thread, its event loop and the calls in flight."""
+
+    def __init__(self, url: str, options: Mapping[str, object]) -> None:
+        self.sqlite_file = _sqlite_file(url)
+        self.opened: Outcome[Store] = Outcome()
+        self.generators: WeakSet[AsyncGenerator[object]] = WeakSet()  # closed before the store
+        self.is_repeatable = False  # whether the reads that its end interrupts are to be repeated
+        self.is_open = True
+        self.is_under_gevent = is_under_gevent()
+        self._url = url
+        self._options = options
+        self._loop: asyncio.AbstractEventLoop | None = None  # gevent ties its sockets to a thread
+        self._is_closing = False
+        self._closing = asyncio.Event()
+        self._calls: set[asyncio.Task[None]] = set()
+        self._reads: dict[object, asyncio.Task[None]] = {}  # by their outcomes
+        self._join = start_thread(self._run, "durable client")
+
+    def _run(self) -> None:
+        try:
+            with asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner:
+                self._loop = runner.get_loop()
+                runner.run(self._serve())
+        except BaseException as error:
+            if self.opened.is_set:
+                log.warning("the store of a blocking client did not close cleanly: %r", error)
+            else:
+                self.opened.set_exception(error)
+        self.is_open = False
+
+    async def _serve(self) -> None:
+        async with durable_core.open(self._url, **self._options) as store:
+            self.opened.set_result(store)
+            if not self._is_closing:  # `close` may have come before there was a loop
+                await self._closing.wait()
+            await asyncio.sleep(0)  # for the calls that were submitted before it
+            for task in self._reads.values():
+                task.cancel()
+            if self._calls:
+                await asyncio.wait(self._calls)
+            for generator in list(self.generators):
+                await generator.aclose()
+
+    def submit(self, function: Callable[[Store], Awaitable[T]], only_reads: bool) -> Outcome[T]:
+        """Begins a call."""
+        outcome: Outcome[T] = Outcome()
+
+        async def call() -> None:
+            try:
+                value = await function(self.opened.result())
+            except asyncio.CancelledError:
+                raise
+            except BaseException as error:
+                outcome.set_exception(error)
+            else:
+                outcome.set_result(value)
+
+        def end(task: asyncio.Task[None]) -> None:
+            self._calls.remove(task)
+            self._reads.pop(outcome, None)
+            if task.cancelled():
+                outcome.set_exception(_Interrupted())
+
+        def begin() -> None:
+            task = asyncio.create_task(call())
+            self._calls.add(task)
+            if only_reads:
+                self._reads[outcome] = task
+            task.add_done_callback(end)
+
+        assert self._loop is not None  # the store is open
+        self._loop.call_soon_threadsafe(begin)
+        return outcome
+
+    def abandon(self, outcome: Outcome[T]) -> None:
+        """Cancels a read that nobody waits for any more. A write runs to completion."""
+        if not outcome.is_set:
+            self._soon(partial(self._cancel_read, outcome))
+
+    def _cancel_read(self, outcome: object) -> None:
+        if (task := self._reads.get(outcome)) is not None:
+            task.cancel()
+
+    def _soon(self, callback: Callable[[], object]) -> None:
+        if self._loop is not None:
+            with suppress(RuntimeError):  # the event loop is closed already
+                self._loop.call_soon_threadsafe(callback)
+
+    def close(self) -> bool:
+        """Closes the store, and returns whether that has ended in time."""
+        self._is_closing = True
+        self._soon(self._closing.set)
+        self._join(_PATIENCE)
+        if self.is_open:
+            log.warning("a blocking client has not closed its store within %.0f s", _PATIENCE)
+        return not self.is_open
+
+
+def _sqlite_file(url: str) -> str | None:
+    if not url.startswith("sqlite:"):
+        return None
+    return os.path.realpath(unquote(urlsplit(url).path.removeprefix("/")))
+
+
+class StoreThread:
+    """Opens a store at first use, and again after `close` or a fork."""
+
+    def __init__(self, url: Url | Callable[[], Url], options: Mapping[str, object]) -> None:
+        self._url = url
+        self._options = options
+        self._session: _Session | None = None
+        self._is_closed_at_exit = False
+        self._unclosed: list[_Session] = []  # those that did not close in time
+        # Held to change the session and to begin a call, and during a fork. Never during a call.
+        # gevent does not patch this kind: it keeps out other threads, and no greenlet of its own.
+        self._lock = _thread.RLock()
+        _notice_fork()
+        with _fork_lock:
+            _instances.add(self)
+
+    @property
+    def store(self) -> Store:
+        """The open store. Its coroutines belong to the thread's event loop."""
+        try:
+            return self._open().opened.result()
+        finally:
+            self._close_in_uwsgi_master()
+
+    def call(
+        self,
+        function: Callable[[Store], Awaitable[T]],
+        *,
+        only_reads: bool = False,
+        waits: bool = False,
+    ) -> T:
+        """Runs `function(store)` and waits for it.
+
+        Args:
+            function: It runs in the thread's event loop.
+            only_reads: Whether it may be interrupted and called again.
+            waits: Whether such a read waits for a workflow.
+        """
+        refuse_event_loop()
+        while True:
+            session = self._open()
+            with self._lock:
+                if self._session is not session:
+                    continue  # it was closed meanwhile
+                outcome = session.submit(function, only_reads)
+            # The caller may hold SQLite's write lock. A greenlet that ran now and asked sqlite3 for
+            # that lock would stop the whole process until its timeout.
+            is_brief_sqlite_read = only_reads and not waits and session.sqlite_file is not None
+            try:
+                return outcome.result(yields=not is_brief_sqlite_read)
+            except _Interrupted:
+                if not (only_reads and session.is_repeatable):
+                    raise DurableError("the blocking client was closed during this call") from None
+            finally:
+                session.abandon(outcome)  # as after Ctrl+C
+                self._close_in_uwsgi_master()
+
+    def close_with_store(self, generator: AsyncGenerator[object]) -> None:
+        """Has a generator that a call has made closed before the store is."""
+        if (session := self._session) is not None:
+            session.generators.add(generator)
+
+    def _open(self) -> _Session:
+        """Returns a session whose store was opened. Concurrent callers share one attempt."""
+        _notice_fork()
+        session = self._session
+        if session is not None and session.is_under_gevent != is_under_gevent():
+            self.close(repeat_reads=True)  # the threads that it starts from now on would not run
+        with self._lock:
+            session = self._session or self._begin_session()
+            if self._is_closed_at_exit:
+                return session
+        try:
+            session.opened.result(yields=session.sqlite_file is None)  # as for a read
+        finally:
+            self._note_opening(session)
+        return session
+
+    def _begin_session(self) -> _Session:
+        url = normalize(self._url() if callable(self._url) else self._url)
+        _check_not_inherited(url)
+        if self._session is None:  # the application's function may have let other greenlets run
+            self._session = _Session(url, self._options)
+        return self._session
+
+    def _note_opening(self, session: _Session) -> None:
+        with self._lock:
+            if self._session is not session or not session.opened.is_set:
+                return
+            if session.opened.error is not None:
+                self._session = None
+            elif not self._is_closed_at_exit:
+                # Only now: handlers run in reverse order, and the store may have its own.
+                atexit.register(self.close)
+                self._is_closed_at_exit = True
+
+    def _close_in_uwsgi_master(self) -> None:
+        """Leaves no thread to a fork in C, whose child could wait for that thread's GIL forever."""
+        uwsgi = sys.modules.get("uwsgi")
+        if uwsgi is None or not hasattr(uwsgi, "worker_id"):  # an application's own uwsgi.py
+            return
+        if uwsgi.worker_id() == 0 and uwsgi.mule_id() == 0:
+            self.close(repeat_reads=True)
+
+    def close(self, *, repeat_reads: bool = False) -> None:
+        """Lets the writes in flight end, interrupts the reads, and closes the store."""
+        _notice_fork()
+        with self._lock:
+            session = self._session
+            if session is None:
+                return
+            session.is_repeatable = repeat_reads
+            if not session.close():
+                self._unclosed.append(session)
+            self._session = None
+            self._is_closed_at_exit = False
+            atexit.unregister(self.close)
+
+    def before_fork(self) -> None:
+        """Closes the store, and lets no call begin until one of the `after_fork` methods."""
+        self._lock.acquire()
+        self.close(repeat_reads=True)
+
+    def after_fork_in_parent(self) -> None:
+        """Lets calls begin again."""
+        self._lock.release()
+
+    def after_fork_in_child(self) -> None:
+        """Lets calls begin again, without anything that the parent has open."""
+        self._lock = _thread.RLock()
+        for session in self._unclosed:
+            if session.is_open:
+                _inherited[session] = _FORKED_DURING_WRITE
+        self._unclosed.clear()
+        if self._session is not None:
+            _inherited[self._session] = _FORKED_WITHOUT_HOOKS
+            self._session = None
+            self._is_closed_at_exit = False
+
+
+def _check_not_inherited(url: str) -> None:
+    file = _sqlite_file(url)
+    for session, refusal in _inherited.items():
+        if file is not None and session.sqlite_file == file:
+            raise DurableError(refusal)
+
+
+def is_in_event_loop() -> bool:
+    """Returns whether the calling thread runs an event loop."""
+    try:
+        asyncio.get_running_loop()
+    except RuntimeError:
+        return False
+    return True
+
+
+def refuse_event_loop() -> None:
+    """Refuses a blocking call that would block an event loop."""
+    if not is_in_event_loop():
+        return
+    raise Misconfigured(
+        "a blocking client was called in a running event loop, which it would block: write `await "
+        "asyncio.to_thread(client.start, ...)`, or use the async functions of durable_core"
+    )
+
+
+_instances: WeakSet[StoreThread] = WeakSet()
+_forking: list[StoreThread] = []
+_fork_lock = _thread.RLock()
+_process = os.getpid()  # the one that the instances belong to
+_noticing: dict[int, _thread.RLock] = {}  # by process: an inherited lock may be held forever
+# With why their SQLite file is refused. They are kept, or their finalizers would use the parent's.
+_inherited: dict[_Session, str] = {}
+
+
+def _before_fork() -> None:
+    _notice_fork()
+    _fork_lock.acquire()
+    for instance in list(_instances):
+        _forking.append(instance)
+        instance.before_fork()
+
+
+def _after_fork_in_parent() -> None:
+    while _forking:
+        _forking.pop().after_fork_in_parent()
+    _fork_lock.release()
+
+
+def _notice_fork() -> None:
+    """Resets all instances if this is a new process, whether or not the fork has run its hooks."""
+    global _process, _fork_lock
+    process = os.getpid()
+    if process == _process:
+        return
+    with _noticing.setdefault(process, _thread.RLock()):
+        if process != _process:
+            _forking.clear()
+            _fork_lock = _thread.RLock()
+            for instance in list(_instances):
+                instance.after_fork_in_child()
+            _process = process
+
+
+if hasattr(os, "register_at_fork"):
+    # Its fork handler takes a lock that closing a store needs, and later handlers run first.
+    import_module("concurrent.futures.thread")
+    os.register_at_fork(
+        before=_before_fork,
+        after_in_parent=_after_fork_in_parent,
+        after_in_child=_notice_fork,
+    )

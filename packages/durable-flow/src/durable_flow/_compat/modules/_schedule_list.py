@@ -1,0 +1,6 @@
+"""The former path of `schedule._listing`, under which a codec may have pickled its classes."""
+
+import sys
+from importlib import import_module
+
+sys.modules[__name__] = import_module("durable_flow.schedule._listing")

@@ -1,0 +1,520 @@
+"""`BlockingClient`: the functions of `durable_core` and the catalog, without `await`.
+
+[RUN-CLIENT] Any thread may call it, unless that runs an event loop. It connects at first use, and
+    again at the next use if that failed.
+"""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Mapping, Sequence
+from datetime import datetime, timedelta
+from typing import Concatenate, Never, ParamSpec, Self, TypeVar, Unpack, cast, overload
+
+from durable_core import Store, ask, client, keys, workflows
+from durable_core.contract import (
+    Client,
+    Failed,
+    Failure,
+    Finished,
+    Listed,
+    Minute,
+    Published,
+    Queues,
+    QueueSeen,
+    SingleWriter,
+    State,
+    Streams,
+    WorkerSeen,
+)
+from durable_core.drivers import blocking_call, sqlite_connections, watch_sqlalchemy
+from durable_core.errors import Misconfigured
+from durable_core.events import log
+from durable_core.messages import NO_START
+from durable_core.parsing import Parser
+from durable_core.starting import StartOptions
+from durable_core.tagging import TagValue, tags_in
+from durable_core.urls import normalize
+from durable_flow._bridge.store_thread import StoreThread, Url
+from durable_flow._bridge.writes import AnyWorkflow, BlockingWrites, typed_form
+from durable_flow.fork import fork
+from durable_flow.jobs._decorator import JobDecorator
+from durable_flow.jobs._host import Host
+from durable_flow.joining import JoinedClient, Joiner
+from durable_flow.schedule import (
+    Missed,
+    Overlap,
+    Scheduled,
+    Target,
+    backfill,
+    pause,
+    resume,
+    schedule,
+    schedules,
+    trigger,
+)
+from durable_flow.workflows import ASK_TIMEOUT, OMITTED, Key, NoStart, Workflow
+
+A = TypeVar("A")
+P = ParamSpec("P")
+T = TypeVar("T")
+
+_ZERO = timedelta(0)
+_MOMENT = timedelta(milliseconds=1)
+
+
+class BlockingClient(BlockingWrites):
+    """A client for Django, Flask, scripts and other code without an event loop.
+
+    It can be a module global. It connects at first use, is safe across threads and `fork`, and
+    closes when the process exits or at the end of a `with` block.
+
+    Its methods are the functions of `durable_core` and the methods of a store's catalog. In a
+    running event loop each raises `Misconfigured`.
+
+    Args:
+        url: As for `durable_core.open`, or a function that returns it when the client connects.
+        **options: As for `durable_core.open`.
+
+    Example:
+        ```python
+        client = BlockingClient("sqlite:///shop.db")
+        client.start(order, 42, Cart(items=["book"]))
+        ended = client.result(order, 42, wait=timedelta(seconds=10))
+        ```
+    """
+
+    def __init__(self, url: Url | Callable[[], Url], /, **options: object) -> None:
+        given = cast("object", url)  # whatever the annotation says
+        if not isinstance(given, (str, os.PathLike)) and not callable(given):
+            try:
+                url = normalize(cast("Url", given))  # of pydantic or SQLAlchemy
+            except Misconfigured:
+                raise Misconfigured(
+                    "BlockingClient takes a URL such as sqlite:///shop.db, or a function that "
+                    f"returns one, and not {type(url).__name__}"
+                ) from None
+        self._options = options
+        self._thread = StoreThread(url, options)
+        self._joiner = Joiner(self._thread)
+        watch_sqlalchemy()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    @property
+    def job(self) -> JobDecorator:
+        """The decorator that declares a job in this client's store. See `JobDecorator.__call__`.
+
+        Example:
+            ```python
+            @client.job
+            def send_welcome(user_id: int): ...
+
+
+            send_welcome.delay(42)
+            ```
+        """
+        return JobDecorator(Host(self, self._options))
+
+    def connect(self) -> None:
+        """Opens the store now, and creates its tables if they are missing."""
+        self._read(lambda store: store.describe())
+
+    def joined(self, connection: object, /) -> JoinedClient:
+        """Returns a client that writes in your open transaction.
+
+        Your rows and its calls are then one commit, and a rollback leaves no workflow. A call that
+        fails leaves the transaction usable. Make its calls the last ones before the commit.
+
+        Args:
+            connection: To the store's database: a `Session` or `Connection` of SQLAlchemy, Django's
+                connection inside `atomic`, or a connection of psycopg, psycopg2 or sqlite3.
+
+        Returns:
+            A client with `start`, `start_many`, `answer`, `signal`, `send` and `cancel`.
+
+        Raises:
+            Misconfigured: The store cannot join a transaction, as on Redis. Also from the client's
+                calls: the connection leads elsewhere, is in autocommit, or has a stricter
+                isolation level than READ COMMITTED.
+
+        Example:
+            ```python
+            with Session.begin() as session:
+                session.add(Order(id=42))
+                client.joined(session).start(order, 42)
+            ```
+        """
+        return self._joiner.join(connection)
+
+    def close(self) -> None:
+        """Closes the store, once the writes in flight have ended. A later call opens it again.
+
+        It waits for ten seconds at most. Reads that are in flight raise `DurableError`.
+        """
+        self._thread.close()
+
+    def call(
+        self,
+        function: Callable[Concatenate[Store, P], Awaitable[T]],
+        /,
+        *args: P.args,
+        **kwargs: P.kwargs,
+    ) -> T:
+        """Runs any async function whose first parameter is a store.
+
+        Args:
+            function: It runs in the client's event loop, so it must not block.
+            *args: Its further arguments.
+            **kwargs: Its keyword arguments.
+
+        Returns:
+            What the function returns.
+
+        Example:
+            ```python
+            description = client.call(lambda store: store.describe())
+            ```
+        """
+        with blocking_call():
+            return self._thread.call(lambda store: function(store, *args, **kwargs))
+
+    def _manage(
+        self,
+        function: Callable[Concatenate[Store, P], Awaitable[T]],
+        /,
+        *args: P.args,
+        **kwargs: P.kwargs,
+    ) -> T:
+        """Is `call` for a function that Django's client can also run in a transaction."""
+        return self.call(function, *args, **kwargs)
+
+    def _has_write_lock(self) -> bool:
+        """Returns whether the caller's transaction keeps all others from writing to the store."""
+        with blocking_call():
+            return bool(sqlite_connections) and self._read(_is_locked_by_caller)
+
+    def _write(self, function: Callable[[Client], Awaitable[T]], /) -> T:
+        return self.call(function)
+
+    def _read(self, function: Callable[[Store], Awaitable[T]], /, *, waits: bool = False) -> T:
+        return self._thread.call(function, only_reads=True, waits=waits)
+
+    # One workflow
+
+    @overload
+    def result(
+        self, workflow: Workflow[Never, T], key: Key, /, *, wait: timedelta = _ZERO
+    ) -> Finished[T] | Failed | None: ...
+
+    @overload
+    def result(
+        self, workflow: str, /, *, wait: timedelta = _ZERO
+    ) -> Finished[object] | Failed | None: ...
+
+    @overload
+    def result(
+        self, workflow: str, parse: Parser[T], /, *, wait: timedelta = _ZERO
+    ) -> Finished[T] | Failed | None: ...
+
+    def result(
+        self, workflow: AnyWorkflow | str, /, *args: object, wait: timedelta = _ZERO
+    ) -> object:
+        """Returns how a workflow ended, and optionally waits for that. See `durable_core.result`.
+
+        Example:
+            ```python
+            match client.result(order, 42, wait=timedelta(seconds=10)):
+                case Finished(receipt):
+                    print(receipt)
+            ```
+        """
+        read = typed_form(client.result, workflow, args)
+        left = _countdown(wait)
+        if wait and self._has_write_lock():
+            ended = self._read(read)
+            if ended is None:
+                log.warning(
+                    "result() does not wait: no workflow can end while your own open transaction "
+                    "holds the store's write lock. Wait after the commit"
+                )
+            return ended
+        return self._read(lambda store: read(store, wait=left()), waits=wait > _ZERO)
+
+    @overload
+    def ask(
+        self,
+        workflow: Workflow[A, object],
+        key: Key,
+        message: object,
+        /,
+        *,
+        once: str | None = None,
+        timeout: timedelta = ASK_TIMEOUT,
+        start: A | NoStart = OMITTED,
+        **options: Unpack[StartOptions],
+    ) -> object: ...
+
+    @overload
+    def ask(
+        self,
+        workflow: Workflow[A, object],
+        key: Key,
+        message: object,
+        /,
+        *,
+        returns: Parser[T],
+        once: str | None = None,
+        timeout: timedelta = ASK_TIMEOUT,
+        start: A | NoStart = OMITTED,
+        **options: Unpack[StartOptions],
+    ) -> T: ...
+
+    @overload
+    def ask(
+        self,
+        workflow: str,
+        message: object,
+        /,
+        *,
+        once: str | None = None,
+        timeout: timedelta = ASK_TIMEOUT,
+        start: object = NO_START,
+        **options: Unpack[StartOptions],
+    ) -> object: ...
+
+    @overload
+    def ask(
+        self,
+        workflow: str,
+        message: object,
+        /,
+        *,
+        returns: Parser[T],
+        once: str | None = None,
+        timeout: timedelta = ASK_TIMEOUT,
+        start: object = NO_START,
+        **options: Unpack[StartOptions],
+    ) -> T: ...
+
+    def ask(
+        self,
+        workflow: AnyWorkflow | str,
+        /,
+        *args: object,
+        once: str | None = None,
+        timeout: timedelta = ASK_TIMEOUT,
+        **options: object,
+    ) -> object:
+        """Sends a message, and waits for the workflow's reply. See `durable_core.ask`.
+
+        Example:
+            ```python
+            total = client.ask(cart, user.id, "book", returns=int)
+            ```
+        """
+        request = typed_form(ask, workflow, args)
+        keys.check_duration(timeout, "timeout")
+        left = _countdown(timeout, least=_MOMENT)
+        # With an idempotency key it can be repeated like a read, so a fork need not wait for it.
+        key = os.urandom(16).hex() if once is None else once
+        with blocking_call():
+            return self._read(
+                lambda store: request(store, once=key, timeout=left(), **options), waits=True
+            )
+
+    @overload
+    def status(self, workflow: AnyWorkflow, key: Key, /) -> Listed | None: ...
+
+    @overload
+    def status(self, workflow: str, /) -> Listed | None: ...
+
+    def status(self, workflow: AnyWorkflow | str, /, *args: object) -> Listed | None:
+        """Returns a workflow's state, and what it waits for. See `durable_core.status`."""
+        return self._read(typed_form(client.status, workflow, args))
+
+    def told(self, workflow: str, /, *, after: int = 0) -> Iterator[Published[object]]:
+        """Yields what a workflow publishes with `tell`, until it ends. See `durable_core.told`.
+
+        Example:
+            ```python
+            for entry in client.told(chat.id(user.id)):
+                print(entry.value)
+            ```
+        """
+        source: Store | None = None
+        entries: AsyncGenerator[Published[object]] | None = None
+
+        async def read_next(store: Store) -> Published[object] | None:
+            nonlocal source, entries
+            if entries is None or store is not source:  # it was closed and opened again
+                source = store
+                entries = client.told(store, workflow, after=after)
+                self._thread.close_with_store(entries)
+            return await anext(entries, None)
+
+        if self._has_write_lock() and self.result(workflow) is None:
+            yield from self._told_so_far(workflow, after)
+
+        # If the caller stops early, the event loop closes the generator when it is collected.
+        while (entry := self._read(read_next, waits=True)) is not None:
+            after = entry.number
+            yield entry
+
+    def _told_so_far(self, workflow: str, after: int) -> Iterator[Published[object]]:
+        """Yields the entries that a stream has, and then refuses to wait for more."""
+
+        def read(store: Store) -> Awaitable[Sequence[Published[object]]]:
+            streams = cast("Streams", store.checkpointer)  # a store with a write lock has them
+            return streams.published(workflow, after=after)
+
+        while entries := self._read(read):
+            yield from entries
+            after = entries[-1].number
+        raise Misconfigured(
+            f"told() would wait forever for workflow {workflow!r}, because your own open "
+            "transaction holds the store's write lock: read the stream after the commit"
+        )
+
+    def revive(self, workflow: str, /) -> bool:
+        """Retries a failed workflow. See `durable_core.revive`."""
+        return self._manage(client.revive, workflow)
+
+    def delete(self, workflow: str, /) -> int:
+        """Stops a workflow immediately and deletes its records. See `durable_core.delete`."""
+        return self._manage(client.delete, workflow)
+
+    def failure(self, workflow: str, /) -> Failure | None:
+        """Returns the last failure of a workflow that is retrying or failed."""
+        return self._read(lambda store: store.failure(workflow))
+
+    def tags_of(self, workflow: str, /) -> Mapping[str, str]:
+        """Returns the tags of a workflow."""
+        return self._read(lambda store: tags_in(store).tags_of(workflow))
+
+    def fork(self, source: str, new: str, /, *, before: str) -> None:
+        """Starts a workflow with the earlier records of another. See `durable_flow.fork.fork`."""
+        self.call(fork, source, new, before=before)
+
+    # The catalog
+
+    def workflows(
+        self,
+        /,
+        *,
+        tags: Mapping[str, TagValue] | None = None,
+        prefix: str = "",
+        contains: str = "",
+        state: State | None = None,
+        after: str | None = None,
+        limit: int = 100,
+    ) -> Sequence[Listed]:
+        """Returns a page of the workflows that match every filter. See `durable_core.workflows`."""
+        return self._read(
+            lambda store: workflows(
+                store,
+                tags=tags,
+                prefix=prefix,
+                contains=contains,
+                state=state,
+                after=after,
+                limit=limit,
+            )
+        )
+
+    def counts(self, /) -> Mapping[State, int]:
+        """Returns how many workflows are in each state."""
+        return self._read(lambda store: store.counts())
+
+    def recent(
+        self, /, *, before: tuple[datetime, str] | None = None, limit: int = 100
+    ) -> Sequence[Listed]:
+        """Returns the workflows that were active last, newest first. See `Catalog.recent`."""
+        return self._read(lambda store: store.recent(before=before, limit=limit))
+
+    def due(self, before: datetime, /, *, limit: int = 100) -> Sequence[Listed]:
+        """Returns the workflows that have waited for a worker since `before` or longer."""
+        return self._read(lambda store: store.due(before, limit=limit))
+
+    def ended(self, since: datetime, /) -> Sequence[Minute]:
+        """Returns how many workflows ended, minute by minute, oldest first."""
+        return self._read(lambda store: store.ended(since))
+
+    def workers(self, /) -> Sequence[WorkerSeen]:
+        """Returns the workers that the store has recently heard from."""
+        return self._read(lambda store: store.workers())
+
+    def sweep(self, finished_before: datetime, /) -> int:
+        """Deletes the workflows that finished before an instant, and returns how many."""
+        return self.call(lambda store: store.sweep(finished_before))
+
+    # Queues
+
+    def queues(self, /) -> Sequence[QueueSeen]:
+        """Returns the queues in the order of their names. See `Queues.queues`."""
+        return self._read(lambda store: _queues_of(store).queues())
+
+    def pause_queue(self, queue: str, /) -> None:
+        """Stops delivering the workflows of a queue. Running passes continue."""
+        self.call(lambda store: _queues_of(store).pause_queue(queue))
+
+    def resume_queue(self, queue: str, /) -> None:
+        """Resumes delivering the workflows of a queue."""
+        self.call(lambda store: _queues_of(store).resume_queue(queue))
+
+    # Schedules: the functions of `durable_flow.schedule`
+
+    def schedule(
+        self,
+        name: Target,
+        cron: str,
+        /,
+        *,
+        zone: str = "UTC",
+        missed: Missed = "last",
+        overlap: Overlap = "allow",
+    ) -> None:
+        """Starts the workflow `name` at the times of a cron expression. It is safe to repeat."""
+        self._manage(schedule, name, cron, zone=zone, missed=missed, overlap=overlap)
+
+    def schedules(self, /) -> Sequence[Scheduled]:
+        """Returns all schedules."""
+        return self._read(schedules)
+
+    def pause_schedule(self, name: Target, /, *, paused: bool = True) -> None:
+        """Pauses a schedule until `resume_schedule` is called."""
+        self._manage(pause, name, paused=paused)
+
+    def resume_schedule(self, name: Target, /) -> None:
+        """Resumes a paused schedule. Runs that were due during the pause are skipped."""
+        self._manage(resume, name)
+
+    def trigger(self, name: Target, /) -> str:
+        """Triggers one extra run of a schedule now, and returns the id of that run."""
+        return self._manage(trigger, name)
+
+    def backfill(self, name: Target, /, since: datetime, until: datetime) -> None:
+        """Backfills a schedule: starts the runs of a past period, oldest first."""
+        self._manage(backfill, name, since, until)
+
+
+async def _is_locked_by_caller(store: Store) -> bool:
+    return isinstance(store, SingleWriter) and await store.is_locked_by_caller()
+
+
+def _queues_of(store: object) -> Queues:
+    if not isinstance(store, Queues):
+        raise Misconfigured(f"{type(store).__name__} cannot show or pause queues")
+    return store
+
+
+def _countdown(wait: timedelta, least: timedelta = _ZERO) -> Callable[[], timedelta]:
+    """Returns a function that says how much of a wait is left, for a read that is repeated."""
+    total = keys.check_wait(wait)
+    began = time.monotonic()
+    return lambda: max(total - timedelta(seconds=time.monotonic() - began), least)

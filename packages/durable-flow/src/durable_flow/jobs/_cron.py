@@ -1,0 +1,59 @@
+"""Makes the store's schedules agree with the `cron` of a starting worker's jobs."""
+
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import Never, cast
+
+from durable_core import Durable, NotAsked, delete, status
+from durable_core.contract import Catalog
+from durable_core.events import log
+from durable_core.keys import SCHEDULE
+from durable_flow.jobs._workflow import JobWorkflow
+from durable_flow.schedule import apply_plan, pause
+from durable_flow.schedule._listing import latest_state
+from durable_flow.schedule._plan import Plan
+
+
+async def apply_crons(durable: Durable[Never], workflows: Iterable[object], queue: object) -> None:
+    """Creates, updates and deletes the schedules of the jobs in the worker's queue.
+
+    That is `None` for a store that the application has opened. Then it takes all jobs.
+    """
+    elsewhere: dict[str, list[str]] = {}
+    for workflow in workflows:
+        if not isinstance(workflow, JobWorkflow):
+            continue
+        job = cast("JobWorkflow[object]", workflow)  # whatever it returns
+        if queue in (job.queue, None):
+            await _apply(durable, job, may_move=queue is not None)
+        else:
+            elsewhere.setdefault(job.queue, []).append(job.workflow_name)
+    for other, names in elsewhere.items():
+        log.info("these jobs need a worker with --queue %s: %s", other, ", ".join(sorted(names)))
+
+
+async def _apply(durable: Durable[Never], job: JobWorkflow[object], *, may_move: bool) -> None:
+    name = job.workflow_name
+    cron = job.settings.cron
+    state = await latest_state(durable, SCHEDULE + name)
+    is_declared = state is not None and state.plan.is_of_job
+    if cron is None:
+        if is_declared:
+            await delete(durable, SCHEDULE + name)
+            log.warning("%s%s is deleted, because its job no longer has cron=", SCHEDULE, name)
+        return
+    # The job has moved to this queue, and the old one may have no worker any more.
+    must_move = may_move and is_declared and await _is_in_other_queue(durable, SCHEDULE + name)
+    if must_move:
+        await delete(durable, SCHEDULE + name)
+    zone = cron.zone or job.host.zone
+    plan = Plan(cron.expression, zone, cron.missed, cron.overlap, is_of_job=True)
+    with suppress(NotAsked):  # another worker is moving it at this moment
+        await apply_plan(durable, name, plan)
+        if must_move and state is not None and state.paused:
+            await pause(durable, name)
+
+
+async def _is_in_other_queue(durable: Durable[Never], workflow: str) -> bool:
+    listed = await status(durable, workflow) if isinstance(durable, Catalog) else None
+    return listed is not None and bool(listed.other_queue)

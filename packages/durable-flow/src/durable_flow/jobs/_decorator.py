@@ -1,0 +1,235 @@
+"""`@job`."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable, Coroutine
+from datetime import UTC, datetime, timedelta
+from types import FunctionType
+from typing import ParamSpec, TypeAlias, TypeVar, Unpack, cast, overload
+from weakref import WeakValueDictionary
+
+from durable_core import Retry, keys
+from durable_core.errors import Misconfigured, shortened
+from durable_core.starting import StartOptions, describe_start
+from durable_core.transactional import TransactionalStep
+from durable_flow.jobs._host import Host
+from durable_flow.jobs._job import Job
+from durable_flow.jobs._long_step import WITHIN, parse_within
+from durable_flow.jobs._naming import name_of
+from durable_flow.jobs._signature import signature_of
+from durable_flow.jobs._workflow import Cron, JobWorkflow, Settings
+from durable_flow.limit import Limit
+from durable_flow.schedule import check_plan
+from durable_flow.schedule._plan import Missed, Overlap, Plan
+from durable_flow.workflows import Workflow
+from durable_flow.workflows._layers import layers_of
+
+P = ParamSpec("P")
+T = TypeVar("T")
+AnyJobWorkflow: TypeAlias = JobWorkflow[object]
+
+_ONCE = Retry(attempts=1)
+
+# By module, qualified name and job name, so a module that is reloaded replaces its jobs.
+_declared: WeakValueDictionary[tuple[str, str, str], AnyJobWorkflow] = WeakValueDictionary()
+
+
+def declared_jobs() -> list[AnyJobWorkflow]:
+    """Returns the jobs of all imported modules, also those in a class or under a decorator."""
+    return list(_declared.values())
+
+
+class JobOptions(StartOptions, total=False):
+    """The options of `@job`: see `JobDecorator.__call__`."""
+
+    name: str
+    retry: Retry | None
+    timeout: timedelta | None
+    within: timedelta
+    limit: Limit | Callable[..., Limit | None] | None
+    cron: str | None
+    zone: str
+    missed: Missed
+    overlap: Overlap
+
+
+class JobDecorator:
+    """The type of `durable_flow.django.job`, and of `job` of a `BlockingClient`."""
+
+    def __init__(self, host: Host, options: JobOptions | None = None) -> None:
+        self._host = host
+        self._options = options or JobOptions()
+
+    @overload
+    def __call__(self, /, **options: Unpack[JobOptions]) -> JobDecorator: ...
+
+    @overload
+    def __call__(
+        self, function: Callable[P, Coroutine[object, object, T]], /, **options: Unpack[JobOptions]
+    ) -> Job[P, Coroutine[object, object, T], T]: ...
+
+    @overload
+    def __call__(
+        self, function: Callable[P, T], /, **options: Unpack[JobOptions]
+    ) -> Job[P, T, T]: ...
+
+    def __call__(
+        self, function: Callable[..., object] | None = None, /, **options: Unpack[JobOptions]
+    ) -> object:
+        """Declares a job: `@job`, or `@job(retry=Retry(attempts=5), queue="mail")`.
+
+        A job runs once, and again if its worker dies. With `@atomic` or `@transactional` below
+        `@job`, its writes happen exactly once.
+
+        Args:
+            function: A plain or async function. Its arguments are parsed by their annotations, and
+                are JSON without one.
+            **options: See below. `queue`, `tags`, `ahead`, `delay` and `deadline` are the defaults
+                for `Job.options`.
+
+        Keyword Args:
+            name (str): What its ids begin with. By default its module and its name, so give the
+                old one here when you rename or move the function.
+            retry (Retry): The attempts and their backoff. Without it, an exception fails the job.
+            timeout (timedelta): When to cancel an attempt. A plain function stops only at
+                `raise_if_cancelled`.
+            within (timedelta): How long an attempt may take before it counts as stuck, and another
+                worker may run it too. By default a day, or twice `timeout` if that is longer.
+            limit (Limit): A concurrency or rate limit, or a function that returns one or `None`.
+                It gets those arguments of the job that it names, and must not block.
+            cron (str): The worker command schedules the job with this expression.
+            zone (str): The time zone of `cron`. By default UTC, and in Django `TIME_ZONE`.
+            missed (str): As for `durable_flow.schedule.schedule`.
+            overlap (str): As for `durable_flow.schedule.schedule`.
+
+        Returns:
+            A `Job`.
+
+        Raises:
+            Misconfigured: The function is a method or a generator, is nested and has no `name`, or
+                has `cron` and a parameter without a default.
+            TypeError: An option is unknown or of a wrong type.
+            ValueError: An option is invalid.
+
+        Example:
+            ```python
+            @job(retry=Retry(attempts=5))
+            def send_welcome(user_id: int, *, language: str = "en"): ...
+            ```
+        """
+        options = self._options | options
+        if function is None:
+            return JobDecorator(self._host, options)
+        function = _checked_function(function)
+        name = name_of(function, options.get("name"))
+        workflow = JobWorkflow[object](name, function, _settings_of(name, options), self._host)
+        if workflow.settings.cron is not None and (required := workflow.signature.required):
+            raise Misconfigured(
+                f"job {name} has cron=, which calls it without arguments: give {required[0]!r} a "
+                "default, or schedule another job that enqueues this one"
+            )
+        _allow_as_step(function)
+        place = [str(getattr(function, part, "")) for part in ("__module__", "__qualname__")]
+        _declared[place[0], place[1], name] = workflow
+        return Job[..., object, object](workflow)
+
+
+def _checked_function(given: object) -> Callable[..., object]:
+    if type(given) is staticmethod:
+        given = _wrapped_by(cast("Callable[..., object]", given))[1]
+    is_callable = callable(given) or _is_method(given)
+    if issubclass(type(given), (Job, Workflow, type)) or not is_callable:
+        raise Misconfigured(
+            f"@job was given {shortened(given)}, and takes a function: write @job or @job(name=...)"
+        )
+    name = getattr(given, "__qualname__", "function")
+    if _is_method(given):
+        raise Misconfigured(
+            f"the job {name} is a method, and its instance cannot be stored: make it a function "
+            "that takes an id"
+        )
+    function = cast("Callable[..., object]", given)  # as the first check has found
+    layers = layers_of(function)
+    if inspect.isgeneratorfunction(layers[-1]) or inspect.isasyncgenfunction(layers[-1]):
+        raise Misconfigured(f"the job {name} has a `yield`: a job returns its result")
+    is_transactional = [isinstance(layer, TransactionalStep) for layer in _wrapped_by(function)]
+    if any(is_transactional[1:]):
+        raise Misconfigured(
+            f"the job {name} has another decorator above @atomic or @transactional, so it would "
+            "not be exactly-once: put that one below"
+        )
+    return function
+
+
+def _wrapped_by(function: object) -> list[object]:
+    inner = getattr(function, "__wrapped__", None)
+    return [function] if inner is None else [function, *_wrapped_by(inner)]
+
+
+def _is_method(function: object) -> bool:
+    if isinstance(function, classmethod):
+        return True
+    owner = str(getattr(function, "__qualname__", "")).rpartition(".")[0]
+    if not callable(function) or not owner or owner.endswith("<locals>"):
+        return False
+    return next(iter(signature_of(function).parameters), "") in ("self", "cls")
+
+
+def _allow_as_step(function: Callable[..., object]) -> None:
+    """Declares a missing return type as JSON, because a step needs one and a job does not."""
+    annotated = layers_of(function)[-1]
+    if not isinstance(annotated, FunctionType):
+        return
+    signature = signature_of(annotated)
+    if signature.return_annotation is signature.empty:
+        parameters = signature.parameters.values()
+        written = {
+            one.name: one.annotation for one in parameters if one.annotation is not one.empty
+        }
+        annotated.__annotations__ = written | {"return": object}
+
+
+def _settings_of(name: str, options: JobOptions) -> Settings:
+    if unknown := sorted(options.keys() - JobOptions.__annotations__.keys()):
+        raise TypeError(
+            f"{unknown[0]!r} is not an option of job {name}: the options are "
+            f"{', '.join(JobOptions.__annotations__)}"
+        )
+    given = {key: value for key, value in options.items() if key in StartOptions.__annotations__}
+    start = cast("StartOptions", given)  # which the next line checks
+    describe_start(f"{name}/…", None, start)
+    retry: object = options.get("retry")
+    if not isinstance(retry, Retry | None):  # pyright: ignore[reportUnnecessaryIsInstance]
+        raise TypeError(f"job {name} has retry={shortened(retry)}: write retry=Retry(attempts=5)")
+    limit = options.get("limit")
+    if not (isinstance(limit, Limit | None) or callable(cast("object", limit))):
+        raise TypeError(
+            f"job {name} has limit={shortened(limit)}: write limit=Limit('name', per_minute=10)"
+        )
+    within = WITHIN
+    if (timeout := options.get("timeout")) is not None:
+        keys.check_duration(timeout, f"the timeout of job {name}")
+        within = max(within, 2 * timeout)
+    if "within" in options:
+        within = parse_within(options["within"], f"`within` of job {name}")
+    if timeout is not None and within < timeout:
+        raise ValueError(
+            f"job {name} has within={within}, so another worker could run it too before its "
+            f"timeout={timeout}: make `within` longer, or leave it out"
+        )
+    return Settings(retry or _ONCE, timeout, within, limit, _cron_of(name, options), start)
+
+
+def _cron_of(name: str, options: JobOptions) -> Cron | None:
+    expression = options.get("cron")
+    if expression is None:
+        unused = sorted(options.keys() & {"zone", "missed", "overlap"})
+        if unused and "cron" not in options:  # `cron=None` may come from a setting
+            raise TypeError(f"job {name} has {unused[0]}=, which needs cron=")
+        return None
+    zone = options.get("zone")
+    cron = Cron(expression, zone, options.get("missed", "last"), options.get("overlap", "allow"))
+    plan = Plan(expression, "UTC" if zone is None else zone, cron.missed, cron.overlap)
+    check_plan(name, plan, datetime.now(UTC))  # noqa: TID251 there is no store yet
+    return cron

@@ -1,0 +1,48 @@
+"""Runs one job in eager mode as its workflow would: serialization, retries and result."""
+
+import inspect
+from collections.abc import Callable
+from functools import partial
+from itertools import count
+from typing import TypeVar, cast
+
+from durable_core import keys
+from durable_core.codec import Coding
+from durable_core.contract import CheckpointCodec
+from durable_core.errors import DurableError
+from durable_flow.jobs._signature import Arguments
+from durable_flow.jobs._step import STEP, record_of, result_in
+from durable_flow.jobs._values import as_stored
+from durable_flow.jobs._workflow import JobWorkflow
+
+T = TypeVar("T")
+
+
+def eager_call(job: JobWorkflow[T], workflow: str, arguments: Arguments) -> Callable[[], object]:
+    """Serializes the arguments now, and returns what runs the job. Raises: `NotEncodable`."""
+    codec = cast("CheckpointCodec[object] | None", job.host.options.get("codec"))  # as for `open`
+    coding = Coding(codec, str, bytes)
+    encoded, _ = coding.encode(workflow, keys.INPUT, arguments)
+
+    def attempt() -> object:
+        read = job.signature.read(workflow, coding.decode(workflow, keys.INPUT, encoded))
+        call = job.signature.bind(workflow, read)
+        value = job.function(*call.args, **call.kwargs)
+        while inspect.isawaitable(value):
+            value = job.host.wait_for(value)
+        return value
+
+    def execute() -> object:
+        for failures in count(1):
+            try:
+                value = attempt()
+            except Exception as error:
+                again_in = job.settings.retry.again_in(failures, error)
+                if again_in is None or isinstance(error, DurableError) or not job.host.can_retry():
+                    raise
+            else:
+                check = partial(coding.encode, workflow, STEP)
+                return as_stored(result_in(record_of(workflow, value, job.record_type, check)))
+        raise AssertionError  # `count` has no end
+
+    return execute

@@ -1,0 +1,107 @@
+"""What `delay` returns."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+from typing import Generic, TypeVar, cast
+
+from durable_core import keys
+from durable_core.contract import Failed, Finished, Listed, State
+from durable_core.errors import NotAsked, NotEncodable
+from durable_core.parsing import Parser, parsed
+from durable_flow.jobs._eager import EagerRuns
+from durable_flow.jobs._step import NOT_STORED
+from durable_flow.jobs._workflow import JobWorkflow
+from durable_flow.workflows import Key
+
+T = TypeVar("T")
+Result_co = TypeVar("Result_co", covariant=True)
+
+_ZERO = timedelta(0)
+
+
+class JobHandle(Generic[Result_co]):
+    """One enqueued job. `Job.delay` returns it, and `Job.handle` finds it by its key or id.
+
+    Its methods block: in async code, call them with `asyncio.to_thread` or `sync_to_async`.
+
+    Attributes:
+        id: The id of the job's workflow, as the CLI and the console show it.
+        key: The part of the id after the job's name.
+    """
+
+    def __init__(self, job: JobWorkflow[Result_co], key: Key, runs: EagerRuns | None) -> None:
+        self.id: str = job.id(key)
+        self.key: str = self.id.partition("/")[2]
+        self._job = job
+        self._eager_runs = runs
+
+    def __repr__(self) -> str:
+        return f"<JobHandle {self.id!r}>"
+
+    def status(self) -> Listed | None:
+        """Returns the job's state, or `None` if it is unknown or not committed yet."""
+        if self._eager_runs is None:
+            return self._job.host.reader.status(self.id)
+        run = self._eager_runs.find(self.id)
+        if run is None:
+            return None
+        if isinstance(run.ended, Failed) and not run.ended.cancelled:
+            return Listed(self.id, "failed", 0, None, None, None, None, None, run.ended.reason)
+        state: State = "due" if run.ended is None else "finished"
+        return Listed(self.id, state, 0, None, None, None, None, None, None)
+
+    def result(self, *, wait: timedelta = _ZERO) -> Finished[Result_co] | Failed | None:
+        """Returns how the job ended, or `None` if it has not.
+
+        Args:
+            wait: How long to wait for the end.
+
+        Returns:
+            `Finished`, whose `value` is parsed by the return annotation, or `Failed`.
+
+        Raises:
+            NotEncodable: The job has finished, and its return value could not be stored.
+        """
+        ended = self._read(object, wait)
+        if not isinstance(ended, Finished):
+            return ended
+        if isinstance(ended.value, dict):
+            members = cast("dict[str, object]", ended.value)  # pyright: ignore[reportUnknownMemberType] # as in JSON
+            if NOT_STORED in members:
+                raise NotEncodable(str(members[NOT_STORED]), self.id, keys.OUTCOME)
+        return self._read(self._job.returns, _ZERO)
+
+    def _read(self, parse: Parser[T], wait: timedelta) -> Finished[T] | Failed | None:
+        if self._eager_runs is None:
+            return self._job.host.reader.result(self.id, parse, wait=wait)
+        keys.check_wait(wait)
+        run = self._eager_runs.find(self.id)
+        ended = None if run is None else run.ended
+        if isinstance(ended, Finished):
+            return Finished(parsed(self.id, keys.OUTCOME, parse, ended.value))
+        return ended
+
+    def cancel(self, reason: str = "") -> bool:
+        """Cancels the job. One that has not begun never runs.
+
+        A running async job is interrupted. A plain one stops at its next `raise_if_cancelled`, and
+        has finished if it returns first.
+
+        Args:
+            reason: For the job's `Failed` result.
+
+        Returns:
+            `False` if it is too late: the job has finished, or is unknown.
+        """
+        if self._eager_runs is not None:
+            run = self._eager_runs.find(self.id)
+            if run is None or isinstance(run.ended, Finished):
+                return False
+            run.ended = Failed(reason, cancelled=True)
+            return True
+        try:
+            self._job.host.writer.cancel(self.id, reason)
+        except NotAsked:
+            return False
+        return True

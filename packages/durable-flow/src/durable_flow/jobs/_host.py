@@ -1,0 +1,113 @@
+"""What a job needs of the application that it belongs to. Django has a subclass."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import AbstractContextManager, nullcontext
+from contextvars import ContextVar
+from datetime import timedelta
+from functools import partial
+from typing import Protocol, TypeVar, cast
+
+from durable_core.contract import Client, Failed, Finished, Listed
+from durable_core.parsing import Parser
+from durable_flow._bridge.writes import BlockingWrites
+from durable_flow.jobs._eager import EagerRuns, current_runs
+from durable_flow.jobs._sessions import after_session_commit, call_from_greenlet, session_of
+from durable_flow.joining import Joiner
+
+T = TypeVar("T")
+
+_callers_loop: ContextVar[asyncio.AbstractEventLoop | None] = ContextVar(
+    "durable_job_callers_loop", default=None
+)
+
+
+class Reader(Protocol):
+    """The methods of a `BlockingClient` that `BlockingWrites` lacks."""
+
+    _joiner: Joiner
+
+    def joined(self, connection: object, /) -> BlockingWrites:
+        """Returns a client that writes in a transaction."""
+        ...
+
+    def status(self, workflow: str, /) -> Listed | None:
+        """Returns a workflow's state."""
+        ...
+
+    def result(
+        self, workflow: str, parse: Parser[T], /, *, wait: timedelta = ...
+    ) -> Finished[T] | Failed | None:
+        """Returns how a workflow ended."""
+        ...
+
+
+class Host:
+    """A blocking client, and the options of its store."""
+
+    def __init__(self, client: BlockingWrites, options: Mapping[str, object]) -> None:
+        self.writer = client
+        # a `BlockingClient`, whose module imports this one
+        self.reader: Reader = cast("Reader", client)
+        self.options = options
+
+    @property
+    def queue(self) -> str:
+        """The queue of the jobs that name none."""
+        return str(self.options.get("queue", "default"))
+
+    @property
+    def zone(self) -> str:
+        """The time zone of a `cron` that names none."""
+        return "UTC"
+
+    async def in_thread(self, function: Callable[[], T]) -> T:
+        """Makes a blocking call for async code."""
+        token = _callers_loop.set(asyncio.get_running_loop())
+        try:
+            return await asyncio.to_thread(function)
+        finally:
+            _callers_loop.reset(token)
+
+    async def join_async(self, connection: object) -> Client:
+        """Returns a client that writes in the transaction of an async connection."""
+        guest = await self.in_thread(self.reader._joiner.guest)  # pyright: ignore[reportPrivateUsage]
+        return guest.joined(connection)
+
+    def refusing_queries(self, message: str) -> AbstractContextManager[object]:
+        """Returns a block in which a query of the application raises, if it can be noticed."""
+        return nullcontext()
+
+    # Eager mode
+
+    def eager_runs(self) -> EagerRuns | None:
+        """Returns what eager mode remembers, or `None` if it is off."""
+        return current_runs()
+
+    def test_scope(self) -> Callable[[], bool]:
+        """Returns a function that says whether the running test is still the same."""
+        return lambda: True
+
+    def can_retry(self) -> bool:
+        """Returns whether another attempt could do more than hide the error of the last one."""
+        return True
+
+    def after_commit(self, connection: object, call: Callable[[], None]) -> None:
+        """Makes a call when a worker could first see what was enqueued with this connection."""
+        if (session := session_of(connection)) is not None:
+            after_session_commit(session, call)
+        elif (session := session_of(getattr(connection, "sync_session", None))) is not None:
+            after_session_commit(session, partial(call_from_greenlet, call, self.in_thread))
+        else:
+            call()
+
+    def wait_for(self, awaitable: Awaitable[T]) -> T:
+        """Returns the result of an async job, which runs in its caller's event loop, if any."""
+
+        async def wait() -> T:
+            return await awaitable
+
+        loop = _callers_loop.get()
+        if loop is None:
+            return asyncio.run(wait())
+        return asyncio.run_coroutine_threadsafe(wait(), loop).result()

@@ -1,0 +1,230 @@
+"""What `@job` makes of a function."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial, update_wrapper
+from typing import TYPE_CHECKING, Generic, ParamSpec, Self, TypeVar, Unpack, cast
+
+import durable_core
+from durable_core import Run
+from durable_core.current import current_run
+from durable_core.errors import Misconfigured, shortened
+from durable_core.starting import StartOptions, describe_start
+from durable_flow._bridge.store_thread import is_in_event_loop
+from durable_flow.jobs._eager import EagerRun
+from durable_flow.jobs._eager_call import eager_call
+from durable_flow.jobs._handle import JobHandle
+from durable_flow.jobs._long_step import new_key
+from durable_flow.jobs._signature import Arguments
+from durable_flow.jobs._values import as_stored
+from durable_flow.jobs._workflow import JobWorkflow, merged
+from durable_flow.joining import is_async_connection
+from durable_flow.workflows import Key, Workflow
+
+P = ParamSpec("P")
+R = TypeVar("R")
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class _CallOptions:
+    """What `options` was given."""
+
+    start: StartOptions
+    key: Key | None = None
+    connection: object = None
+
+
+# It is a `partial` because the engine looks through one: as a step, a job is then its function,
+# whether that is plain, async or transactional.
+class Job(partial[R], Generic[P, R, T]):
+    """A function that `@job` has decorated.
+
+    Calling it runs the function here and now, and it can be a step of a workflow. Its type
+    arguments are the function's parameters, what a call returns, and the job's result.
+
+    Example:
+        ```python
+        handle = send_welcome.delay(42, language="de")
+        send_welcome.options(key=42, delay=timedelta(hours=1)).delay(42)
+        ```
+    """
+
+    __name__: str
+
+    def __new__(cls, workflow: JobWorkflow[T], options: _CallOptions | None = None) -> Self:
+        return super().__new__(cls, workflow.function)  # type: ignore[arg-type] # pyright: ignore[reportArgumentType] # as `job` is typed
+
+    def __init__(self, workflow: JobWorkflow[T], options: _CallOptions | None = None) -> None:
+        update_wrapper(self, workflow.function, updated=())
+        self.__name__ = workflow.workflow_name  # by which a worker knows it
+        self._workflow = workflow
+        self._has_options = options is not None
+        self._options = options or _CallOptions(workflow.settings.start)
+
+    def __repr__(self) -> str:
+        return f"<Job {self.__name__!r}>"
+
+    def __reduce__(self) -> str:
+        return str(vars(self).get("__qualname__"))  # pickled and copied as a function is
+
+    def __get__(self, instance: object, owner: type | None = None) -> Self:
+        return self  # in a class it is a static method
+
+    def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
+        """Calls the function."""
+        if len(args) == 1 and issubclass(type(args[0]), Run):  # a worker was given the job itself
+            return cast("R", self._workflow(cast("Run", args[0])))
+        self._refuse_options("a direct call or a step")
+        return self.func(*args, **kwargs)
+
+    @property
+    def workflow(self) -> Workflow[Mapping[str, object] | None, T]:
+        """The job as a workflow, for `Worker`, `run.child` and `start_many`.
+
+        Its input is a dict of the arguments by name.
+        """
+        return self._workflow
+
+    @property
+    def workflow_name(self) -> str:
+        """The name of the job, with which its ids begin."""
+        return self.__name__
+
+    if not TYPE_CHECKING:  # or type checkers would accept any name
+
+        def __getattr__(self, name: str) -> object:
+            """Lets the job stand for its workflow, as in `client.result(job, key)`."""
+            if name.startswith("_") or not hasattr(Workflow, name):
+                raise AttributeError(
+                    f"a job has no attribute {name!r}: enqueue it with delay(...) or "
+                    "options(...).delay(...)"
+                )
+            if name.startswith("start"):
+                self._refuse_options("a start as a workflow")
+            return getattr(self._workflow, name)
+
+    def options(
+        self, *, key: Key | None = None, connection: object = None, **options: Unpack[StartOptions]
+    ) -> Job[P, R, T]:
+        """Returns the job with other options for `delay`. It does not change this one.
+
+        Args:
+            key: The job runs once for this key, and keeps the arguments of the first call. By
+                default each call has a new one.
+            connection: Enqueues in its open transaction, as `BlockingClient.joined` does. With
+                `adelay` it may be async. Django's jobs do not need it.
+            **options: `delay`, `deadline`, `queue`, `tags` and `ahead`, as for
+                `durable_core.start`. Tags add to those of the decorator.
+
+        Raises:
+            TypeError: An option is unknown or of a wrong type.
+            ValueError: An option is invalid.
+        """
+        earlier = self._options
+        key = earlier.key if key is None else key
+        connection = earlier.connection if connection is None else connection
+        start = merged(earlier.start, options)
+        describe_start(self._workflow.id("…" if key is None else key), None, start)
+        if self._is_id(key):
+            raise ValueError(
+                f"the key {shortened(key)} of job {self.__name__} begins with the job's name, as "
+                "an id does: pass `handle.key`, or put a prefix before it"
+            )
+        return Job(self._workflow, _CallOptions(start, key, connection))
+
+    def delay(self, /, *args: P.args, **kwargs: P.kwargs) -> JobHandle[T]:
+        """Enqueues a call of the function. In Django it is part of the open transaction.
+
+        Args:
+            *args: The arguments of the function.
+            **kwargs: Its keyword arguments.
+
+        Raises:
+            TypeError: The call does not fit the function's signature.
+            NotEncodable: An argument cannot be stored, such as a model instance.
+            Misconfigured: An argument does not fit its annotation, or the caller is async code or
+                a workflow function. Nothing is written after any of these errors.
+        """
+        self._refuse_workflow_code()
+        if is_in_event_loop():
+            raise Misconfigured(
+                f"job {self.__name__} was enqueued in a running event loop, which delay() would "
+                "block: write `await ....adelay(...)`"
+            )
+        return self._enqueue(args, kwargs)
+
+    async def adelay(self, /, *args: P.args, **kwargs: P.kwargs) -> JobHandle[T]:
+        """Is `delay` for async code: it does not block the event loop."""
+        self._refuse_workflow_code()
+        host = self._workflow.host
+        options = self._options
+        if not is_async_connection(options.connection) or host.eager_runs() is not None:
+            return await host.in_thread(partial(self._enqueue, args, kwargs))
+        handle, arguments = self._prepare(args, kwargs)
+        joined = await host.join_async(options.connection)
+        await durable_core.start(joined, handle.id, arguments, **options.start)
+        return handle
+
+    def handle(self, key: Key, /) -> JobHandle[T]:
+        """Returns the handle of an enqueued job by its key, or by its id."""
+        key = str(key).partition("/")[2] if self._is_id(key) else key
+        return JobHandle(self._workflow, key, self._workflow.host.eager_runs())
+
+    def _is_id(self, key: object) -> bool:
+        return isinstance(key, str) and key.startswith(f"{self.__name__}/")
+
+    def _refuse_options(self, use: str) -> None:
+        if self._has_options:
+            raise Misconfigured(
+                f"job {self.__name__} has options(...), which {use} would ignore: write "
+                "options(...).delay(...) to enqueue it, or use the job without options"
+            )
+
+    def _refuse_workflow_code(self) -> None:
+        if (run := current_run()) is not None:
+            raise Misconfigured(
+                f"workflow {run.workflow!r} enqueues the job {self.__name__} outside a step, so "
+                "each replay would enqueue it again: call delay() in a step function, or run the "
+                "job itself with run.step"
+            )
+
+    def _prepare(
+        self, args: Sequence[object], kwargs: Mapping[str, object]
+    ) -> tuple[JobHandle[T], Arguments]:
+        """Checks a call, and returns its handle and its input."""
+        job = self._workflow
+        handle = self.handle(new_key() if self._options.key is None else self._options.key)
+        arguments = job.signature.input_of(handle.id, args, kwargs)
+        if callable(job.settings.limit):  # so that a mistake in it is the caller's error
+            read = job.signature.read(handle.id, as_stored(arguments))
+            with job.host.refusing_queries(
+                f"the limit function of job {self.__name__} queries the database, which it cannot "
+                "do in the worker's event loop: pass what it needs as an argument of the job"
+            ):
+                job.limit_for(job.signature.bind(handle.id, read))
+        return handle, arguments
+
+    def _enqueue(self, args: Sequence[object], kwargs: Mapping[str, object]) -> JobHandle[T]:
+        job = self._workflow
+        host = job.host
+        options = self._options
+        handle, arguments = self._prepare(args, kwargs)
+        if (runs := host.eager_runs()) is not None:
+            run = EagerRun(handle.id, eager_call(job, handle.id, arguments), host.test_scope())
+            host.after_commit(options.connection, partial(runs.submit, run, handle))
+        else:
+            is_joined = options.connection is not None
+            writer = host.reader.joined(options.connection) if is_joined else host.writer
+            writer.start(handle.id, arguments, **options.start)
+        return handle
+
+
+def refuse_job(function: object, decorator: str) -> None:
+    """Refuses a decorator above `@job`, which the worker would not apply."""
+    if issubclass(type(function), Job):
+        raise Misconfigured(
+            f"{function!r} has its decorators in the wrong order: put @job above {decorator}"
+        )

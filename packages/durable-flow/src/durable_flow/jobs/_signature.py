@@ -1,0 +1,235 @@
+"""Turns a call of a job into the input of its workflow, and back.
+
+The input has each argument under the name of its parameter, so it does not matter how the caller
+has passed it. Defaults are not stored. `*args` is a list under "*", and `**kwargs` a dict
+under "**".
+"""
+
+import inspect
+import sys
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import cached_property
+from inspect import BoundArguments, Parameter
+from types import GenericAlias
+from typing import TypeAlias, TypedDict, Union, Unpack, cast, get_args, get_origin
+
+from durable_core import keys
+from durable_core.errors import Misconfigured, NotEncodable, NotParsed
+from durable_core.parsing import annotation_of, check_parser, parsed
+from durable_flow.jobs._values import as_stored, lost_keys, lost_types, prepared
+from durable_flow.workflows._layers import layers_of
+
+Arguments: TypeAlias = dict[str, object]
+FieldsParser: TypeAlias = Callable[[object], dict[str, object]]
+
+_REST = "*"
+_KEYWORDS = "**"
+_VARIADIC: Mapping[object, str] = {
+    Parameter.VAR_POSITIONAL: _REST,
+    Parameter.VAR_KEYWORD: _KEYWORDS,
+}
+BY_KEYWORD = (Parameter.POSITIONAL_OR_KEYWORD, Parameter.KEYWORD_ONLY)
+
+
+def or_none(*types: object) -> object:
+    """Returns the union of some types and `None`."""
+    return cast("Mapping[object, object]", Union)[*types, None]  # subscripted at run time
+
+
+def parser_of_fields(fields: Mapping[str, object]) -> FieldsParser:
+    """Returns the parser of a dict. Unlike a function, a type restores time zones."""
+    make = cast("Callable[..., FieldsParser]", TypedDict)  # which is called at run time
+    return make("Arguments", dict(fields), total=False)
+
+
+def signature_of(function: Callable[..., object]) -> inspect.Signature:
+    """Returns a signature without evaluating its annotations."""
+    if sys.version_info >= (3, 14):
+        from annotationlib import Format
+
+        return inspect.signature(function, annotation_format=Format.FORWARDREF)
+    else:
+        return inspect.signature(function)
+
+
+class Signature:
+    """The parameters and the return type of a job.
+
+    Annotations are read at first use: they may name a class that is defined further down.
+    """
+
+    def __init__(self, name: str, function: Callable[..., object]) -> None:
+        self._name = name
+        self._annotated = layers_of(function)[-1]
+        signature = signature_of(function)
+        parameters = list(signature.parameters.values())
+        if _gets_session(function) and parameters and parameters[0].kind not in _VARIADIC:
+            del parameters[0]
+        self._signature = signature.replace(parameters=parameters)
+        self._parameters = {_VARIADIC.get(one.kind, one.name): one for one in parameters}
+        self._by_keyword = {one.name for one in parameters if one.kind in BY_KEYWORD}
+
+    @property
+    def names(self) -> Iterable[str]:
+        """The names of all parameters."""
+        return self._signature.parameters.keys()
+
+    @property
+    def required(self) -> list[str]:
+        """The names of the parameters without a default."""
+        named = [one for one in self._parameters.values() if one.kind not in _VARIADIC]
+        return [one.name for one in named if one.default is one.empty]
+
+    @cached_property
+    def result_type(self) -> object:
+        """The return annotation, or `object` if that is no type of a stored value."""
+        try:
+            return check_parser(annotation_of(self._annotated, "return"))
+        except (KeyError, NameError, AttributeError, TypeError, Misconfigured):
+            return object
+
+    def input_of(
+        self, workflow: str, args: Sequence[object], kwargs: Mapping[str, object]
+    ) -> Arguments:
+        """Returns the input for a call.
+
+        Raises:
+            TypeError: The call does not fit the signature.
+            NotEncodable: An argument cannot be stored.
+            Misconfigured: One does not fit its annotation, or needs one.
+        """
+        try:
+            arguments = self._by_name(args, kwargs)
+        except TypeError as refused:
+            raise TypeError(f"job {self._name} cannot be called like this: {refused}") from None
+        try:
+            arguments = {
+                name: prepared(value, f"the argument {name!r}") for name, value in arguments.items()
+            }
+            stored = as_stored(arguments)
+        except NotEncodable as refused:
+            raise NotEncodable(refused.reason, workflow, keys.INPUT) from None
+        try:
+            read = self.check(workflow, stored)
+        except Misconfigured as refused:  # which describes the JSON, where a `Decimal` is text
+            given = ", ".join(f"{name}: {type(one).__name__}" for name, one in arguments.items())
+            raise Misconfigured(
+                f"{refused}. The call was {self._name}({given}): change it or the annotation"
+            ) from None
+        for name, value in arguments.items():
+            for place, kind in lost_types(value, read[name], f"the argument {name!r}"):
+                raise Misconfigured(
+                    f"job {self._name} would get {place} as another type than {kind.__name__}: "
+                    "declare that type in the annotation of the parameter or field"
+                )
+            for place in lost_keys(value, read[name], f"the argument {name!r}"):
+                raise Misconfigured(
+                    f"job {self._name} would not get {place}, because the declared type has no "
+                    "such field: remove the key, or add the field"
+                )
+        return arguments
+
+    def check(self, workflow: str, stored: object) -> Arguments:
+        """Returns the arguments in an input that is yet to be written. Raises: `Misconfigured`."""
+        try:
+            arguments = self.read(workflow, stored)
+            self.bind(workflow, arguments)
+        except NotParsed as refused:
+            raise Misconfigured(
+                f"job {self._name} cannot be enqueued with these arguments: {refused.reason}"
+            ) from None
+        return arguments
+
+    def read(self, workflow: str, stored: object) -> Arguments:
+        """Parses an input that is yet to be written. Raises: `NotParsed`."""
+        return parsed(workflow, keys.INPUT, self.parser, stored)
+
+    def bind(self, workflow: str, arguments: Arguments) -> BoundArguments:
+        """Returns the call that parsed arguments stand for, with today's defaults.
+
+        Raises: `NotParsed` if they do not fit, as after a change of the signature.
+        """
+        if (moved := self._moved(arguments)).keys() != arguments.keys():
+            arguments = parsed(workflow, keys.INPUT, self.parser, as_stored(moved))
+        bound = self._signature.bind_partial()
+        for name, value in arguments.items():
+            if name not in self._parameters:
+                unknown = next(iter(cast("Arguments", value))) if name == _KEYWORDS else name
+                raise self._mismatch(workflow, f"has no parameter for {unknown!r}")
+            if isinstance(problem := self._types[name], Exception):
+                raise Misconfigured(
+                    f"the annotation of the parameter {self._parameters[name].name!r} of job "
+                    f"{self._name} cannot be used: {problem}"
+                )
+            bound.arguments[self._parameters[name].name] = value
+        if missing := [name for name in self.required if name not in arguments]:
+            raise self._mismatch(workflow, f"needs the argument {missing[0]!r}")
+        bound.apply_defaults()
+        return bound
+
+    def _mismatch(self, workflow: str, problem: str) -> NotParsed:
+        return NotParsed(workflow, keys.INPUT, "its arguments", f"the function {problem}")
+
+    def _moved(self, arguments: Arguments) -> Arguments:
+        """Moves arguments into `**kwargs` or out of it, where the signature has changed so."""
+        moved = dict(arguments)
+        keywords = dict(cast("Arguments", moved.pop(_KEYWORDS, {})))  # as `parser` has read it
+        for name in self._by_keyword & keywords.keys():
+            moved[name] = keywords.pop(name)
+        if _KEYWORDS in self._parameters:
+            for name in [name for name in moved if name not in (*self._parameters, _REST)]:
+                keywords[name] = moved.pop(name)
+        return moved | {_KEYWORDS: keywords} if keywords else moved
+
+    def _by_name(self, args: Sequence[object], kwargs: Mapping[str, object]) -> Arguments:
+        # Some versions of `Signature.bind` refuse the namesake of a positional-only parameter.
+        keywords: Arguments = {}
+        if _KEYWORDS in self._parameters:
+            keywords = {name: kwargs[name] for name in kwargs if name not in self._by_keyword}
+        named = {name: value for name, value in kwargs.items() if name not in keywords}
+        given = self._signature.bind(*args, **named).arguments
+        arguments: Arguments = {
+            name: given[one.name] for name, one in self._parameters.items() if one.name in given
+        }
+        if keywords:
+            arguments[_KEYWORDS] = keywords
+        return arguments
+
+    @cached_property
+    def parser(self) -> FieldsParser:
+        """The parser of the input."""
+        usable = {name: one for name, one in self._types.items() if not isinstance(one, Exception)}
+        return parser_of_fields({_KEYWORDS: dict, **usable})
+
+    @cached_property
+    def _types(self) -> dict[str, object]:
+        """The type of each parameter, or its error: that matters only if it gets an argument."""
+        types: dict[str, object] = {}
+        for name, parameter in self._parameters.items():
+            try:
+                types[name] = check_parser(self._type_of(parameter))
+            except (NameError, AttributeError, TypeError, Misconfigured) as refused:
+                types[name] = refused
+        return types
+
+    def _type_of(self, parameter: Parameter) -> object:
+        try:
+            declared = annotation_of(self._annotated, parameter.name)
+        except KeyError:
+            declared = object
+        if get_origin(declared) is Unpack:
+            return get_args(declared)[0]
+        if parameter.kind is Parameter.VAR_POSITIONAL:
+            return GenericAlias(tuple, (declared, ...))
+        if parameter.kind is Parameter.VAR_KEYWORD:
+            return GenericAlias(dict, (str, declared))
+        if parameter.default is None and declared is not object:  # as in `user: int = None`
+            return or_none(declared)
+        return declared
+
+
+def _gets_session(function: object) -> bool:
+    """Returns whether `@transactional` supplies the first argument."""
+    # An application that has not imported that module need not have SQLAlchemy.
+    module = sys.modules.get("durable_flow.sqlalchemy")
+    return module is not None and isinstance(function, module.Transactional)

@@ -1,0 +1,139 @@
+"""The one step of a job: calls the function, and makes a record of whatever that returns."""
+
+import inspect
+from collections.abc import Awaitable, Callable, Generator, Mapping, Sequence
+from contextlib import contextmanager
+from functools import partial
+from inspect import BoundArguments
+from typing import TypeAlias, cast
+
+from durable_core import GiveUp
+from durable_core.errors import SAME_EVERY_PASS, DurableError, NotEncodable, NotParsed
+from durable_core.events import log
+from durable_core.parsing import parsed
+from durable_core.transactional import Recorder, TransactionalStep
+from durable_flow.jobs._long_step import path_of, raise_if_interrupted
+from durable_flow.jobs._signature import FieldsParser
+from durable_flow.jobs._values import as_stored
+
+STEP = "run"
+VALUE = "value"
+# A job that has done its work has finished, also if its result cannot be stored. Then the record of
+# the step and the result of the workflow have only this key, with the reason.
+NOT_STORED = "durable:not stored"
+
+Record: TypeAlias = dict[str, object]
+
+
+def record_of(
+    workflow: str, value: object, parse: FieldsParser, check: Callable[[Record], object]
+) -> Record:
+    """Returns the record of a return value. `check` raises if the store would refuse one."""
+    try:
+        record = parsed(workflow, STEP, parse, _stored(value))
+        check(record)
+    except (NotEncodable, NotParsed) as refused:
+        reason = refused.reason
+    except Exception as error:  # of the value's own code, such as a property or an iterator
+        reason = f"reading it raised {path_of(type(error))}"
+    else:
+        return record
+    log.warning("%s has finished, but its return value is not stored: %s", workflow, reason)
+    return {NOT_STORED: reason}
+
+
+def _stored(value: object) -> object:
+    as_stored(value)  # for an error whose path begins at the value
+    return as_stored({VALUE: value})
+
+
+def result_in(record: Record) -> object:
+    """Returns the result of the workflow."""
+    return record.get(VALUE, record)
+
+
+class JobStep:
+    """Makes the step function for one pass of a job."""
+
+    def __init__(
+        self,
+        workflow: str,
+        function: Callable[..., object],
+        bind: Callable[[], BoundArguments],
+        record: Callable[[object], Record],
+    ) -> None:
+        self._workflow = workflow
+        self._function = function
+        self.bind = bind
+        self._record = record
+
+    def effect(self, *, is_async: bool) -> Callable[[], object]:
+        """Returns a step function of the same kind as the job's: the engine runs each its way."""
+        function = cast("object", self._function)  # the base class has no `__call__`
+        if isinstance(function, TransactionalStep):
+            return _InTransaction(function, self)
+        return self._call_async if is_async else self._call
+
+    def _call(self) -> Record | Awaitable[Record]:
+        with self._failing_permanently():
+            value = self._apply()
+        if inspect.isawaitable(value):  # the engine awaits it
+            return self.complete(lambda: value)
+        return self._record(value)
+
+    async def _call_async(self) -> Record:
+        return await self.complete(self._apply)
+
+    def _apply(self) -> object:
+        call = self.bind()
+        return self._function(*call.args, **call.kwargs)
+
+    async def complete(self, work: Callable[[], object]) -> Record:
+        """Calls a function, awaits what it returns, and returns the record."""
+        with self._failing_permanently():
+            value = work()
+            while inspect.isawaitable(value):
+                value = await value
+        return self._record(value)
+
+    @contextmanager
+    def _failing_permanently(self) -> Generator[None]:
+        """Ends the job for an error that `retry=` ignores, and that the worker would retry."""
+        try:
+            yield
+        except BaseException as error:
+            is_ordinary = isinstance(error, Exception) and not isinstance(error, DurableError)
+            if is_ordinary or isinstance(error, (*SAME_EVERY_PASS, GeneratorExit)):
+                raise
+            raise_if_interrupted(self._workflow, error)
+            raise GiveUp(f"the job raised {type(error).__name__}: {error}") from error
+
+
+class _InTransaction(TransactionalStep):
+    """An `@atomic` or `@transactional` function, whose commit includes the job's record."""
+
+    def __init__(self, function: TransactionalStep, step: JobStep) -> None:
+        self.name = function.name
+        self.blocks = function.blocks
+        self.is_method = False
+        self._function = function
+        self._step = step
+
+    def __call__(self) -> None:
+        self.refuse_call_in_workflow()  # the engine calls `attempt`
+
+    async def attempt(
+        self, recorder: Recorder, args: Sequence[object], kwargs: Mapping[str, object], /
+    ) -> None:
+        call = self._step.bind()
+        await self._function.attempt(_JobRecorder(recorder, self._step), call.args, call.kwargs)
+
+
+class _JobRecorder:
+    def __init__(self, recorder: Recorder, step: JobStep) -> None:
+        self.is_test_double = recorder.is_test_double
+        self._recorder = recorder
+        self._step = step
+
+    async def record(self, connection: object, work: Callable[[], Awaitable[object]], /) -> None:
+        await self._recorder.record(connection, partial(self._step.complete, work))

@@ -1,0 +1,196 @@
+"""The workflow behind a job."""
+
+from __future__ import annotations
+
+import copy
+import inspect
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from functools import cached_property, partial
+from inspect import BoundArguments
+from typing import Generic, Never, TypeVar, Unpack, cast
+
+from durable_core import Retry, Run, keys, start
+from durable_core.contract import Client, Recorded
+from durable_core.errors import Misconfigured, NotEncodable, shortened
+from durable_core.execution import check_storable
+from durable_core.starting import StartOptions
+from durable_flow.jobs._host import Host
+from durable_flow.jobs._signature import (
+    BY_KEYWORD,
+    Arguments,
+    FieldsParser,
+    Signature,
+    or_none,
+    parser_of_fields,
+    signature_of,
+)
+from durable_flow.jobs._step import NOT_STORED, STEP, VALUE, JobStep, record_of, result_in
+from durable_flow.jobs._values import as_stored
+from durable_flow.limit import Limit
+from durable_flow.schedule._plan import Missed, Overlap
+from durable_flow.workflows import Key, Workflow
+from durable_flow.workflows._layers import layers_of
+
+K = TypeVar("K", bound=Key)
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class Cron:
+    """The schedule that a job declares. Without a `zone` it has that of the application."""
+
+    expression: str
+    zone: str | None
+    missed: Missed
+    overlap: Overlap
+
+
+@dataclass(frozen=True, slots=True)
+class Settings:
+    """The options of `@job`, checked."""
+
+    retry: Retry
+    timeout: timedelta | None
+    within: timedelta
+    limit: Limit | Callable[..., Limit | None] | None
+    cron: Cron | None
+    start: StartOptions
+
+
+def merged(defaults: StartOptions, given: StartOptions) -> StartOptions:
+    """Returns the options of a start. Tags add to those of the job, and `None` keeps its queue."""
+    options = defaults | given
+    if given.get("queue") is None:
+        options["queue"] = defaults.get("queue")
+    tags, more_tags = defaults.get("tags"), given.get("tags")
+    if tags and isinstance(cast("object", more_tags), Mapping | None):  # or the start refuses them
+        options["tags"] = {**tags, **(more_tags or {})}
+    return options
+
+
+class JobWorkflow(Workflow[Mapping[str, object] | None, T], Generic[T]):
+    """Runs a function as its only step. Its input has the arguments by name."""
+
+    def __init__(
+        self, name: str, function: Callable[..., object], settings: Settings, host: Host
+    ) -> None:
+        super().__init__(self._run_job, name)
+        self.function = function
+        self.settings = settings
+        self.host = host
+        self.signature: Signature = Signature(name, function)
+        self._is_async_job = any(map(inspect.iscoroutinefunction, layers_of(function)))
+        self._limit_parameters = self._parameters_of_limit()
+
+    @property
+    def queue(self) -> str:
+        """Where its runs go, unless a call says otherwise."""
+        return self.settings.start.get("queue") or self.host.queue
+
+    @property
+    def returns(self) -> Callable[[object], T]:
+        """The parser of its result."""
+        return cast("Callable[[object], T]", self.signature.result_type)  # as `job` is typed
+
+    @cached_property
+    def record_type(self) -> FieldsParser:
+        """The parser of the step's record."""
+        return parser_of_fields({VALUE: self.signature.result_type, NOT_STORED: str})
+
+    async def _run_job(self, run: Run[Never]) -> object:
+        given = await run.input(self._stored_input)
+        arguments = given if isinstance(given, dict) else {}
+        call = self.signature.bind(run.workflow, arguments)
+        check = partial(check_storable, run, STEP)
+        step = JobStep(
+            run.workflow,
+            self.function,
+            # an attempt may change its arguments
+            lambda: self.signature.bind(run.workflow, copy.deepcopy(arguments)),
+            partial(record_of, run.workflow, parse=self.record_type, check=check),
+        )
+        record = await run.step(
+            STEP,
+            step.effect(is_async=self._is_async_job),
+            returns=self.record_type,
+            retry=self.settings.retry,
+            timeout=self.settings.timeout,
+            within=self.settings.within,
+            limit=self.limit_for(call),
+            cancellable=True,
+        )
+        return result_in(record)
+
+    @cached_property
+    def _stored_input(self) -> Callable[[object], Arguments | datetime | None]:
+        """The parser of the input. That of a schedule is its due time."""
+        union = or_none(self.signature.parser, datetime)
+        return cast("Callable[[object], Arguments | datetime | None]", union)  # a type is a parser
+
+    def _parameters_of_limit(self) -> list[str]:
+        """Returns the names of the arguments that a `limit` function takes."""
+        if not callable(limit := self.settings.limit):
+            return []
+        if inspect.iscoroutinefunction(limit):
+            raise Misconfigured(
+                f"the limit function of job {self.workflow_name} is async: write a plain one"
+            )
+        names = list(self.signature.names)
+        taken: list[str] = []
+        for one in signature_of(limit).parameters.values():
+            if one.kind is one.VAR_KEYWORD:
+                return names
+            if one.name in names and one.kind in BY_KEYWORD:
+                taken.append(one.name)
+            elif one.default is one.empty and one.kind is not one.VAR_POSITIONAL:
+                raise Misconfigured(
+                    f"the limit function of job {self.workflow_name} takes {one.name!r}, and gets "
+                    f"the job's arguments by name: {', '.join(names) or 'there are none'}"
+                )
+        return taken
+
+    def limit_for(self, call: BoundArguments) -> Limit | None:
+        """Returns the limit of a call."""
+        limit = self.settings.limit
+        if not callable(limit):
+            return limit
+        found: object = limit(**{name: call.arguments[name] for name in self._limit_parameters})
+        if not isinstance(found, Limit | None):  # pyright: ignore[reportUnnecessaryIsInstance]
+            raise Misconfigured(
+                f"the limit function of job {self.workflow_name} returned {shortened(found)}: "
+                "return a Limit or None"
+            )
+        return found
+
+    def check_input(self, workflow: str, value: Mapping[str, object] | None, /) -> None:
+        """Refuses an input that is not a dict of the function's arguments."""
+        is_due_time = isinstance(cast("object", value), datetime)  # of a schedule
+        try:
+            stored = as_stored({} if value is None or is_due_time else value)
+        except NotEncodable as refused:
+            raise NotEncodable(refused.reason, workflow, keys.INPUT) from None
+        self.signature.check(workflow, stored)
+
+    async def start(
+        self, store: Client, key: Key, value: object = None, /, **options: Unpack[StartOptions]
+    ) -> Recorded:
+        """As `Workflow.start`, with the job's options as the defaults."""
+        arguments = cast("Arguments", value)  # which `check_input` finds out
+        return await super().start(store, key, arguments, **merged(self.settings.start, options))
+
+    async def start_many(
+        self,
+        store: Client,
+        inputs: Mapping[K, Mapping[str, object] | None]
+        | Iterable[tuple[K, Mapping[str, object] | None]],
+        /,
+        **options: Unpack[StartOptions],
+    ) -> list[Recorded]:
+        """As `Workflow.start_many`, with the job's options as the defaults."""
+        return await super().start_many(store, inputs, **merged(self.settings.start, options))
+
+    async def start_scheduled(self, store: Client, workflow: str, due: datetime, /) -> None:
+        """Starts a run of a schedule with the job's options."""
+        await start(store, workflow, due, **self.settings.start)

@@ -1,0 +1,114 @@
+"""Schedules as an operator sees them."""
+
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from datetime import datetime
+from itertools import chain, islice
+
+from durable_core import Durable, Listed, NotParsed, Store, workflows
+from durable_core.contract import E, Written
+from durable_core.contract import State as WorkflowState
+from durable_core.keys import INBOX, INPUT, SCHEDULE
+from durable_core.parsing import parsed
+from durable_flow.schedule._plan import Missed, Overlap, problem_with, times
+from durable_flow.schedule._round import Change, State
+
+_MOST_COUNTED = 1_000
+
+
+@dataclass(frozen=True, slots=True)
+class Scheduled:
+    """A schedule, with the changes that no worker has read yet.
+
+    Attributes:
+        name: The name that was given to `schedule`.
+        state: That of the schedule's own workflow. A "finished" or "failed" one starts nothing.
+        cron: The cron expression. It is empty if the stored plan cannot be read.
+        zone: The time zone.
+        missed: As given to `schedule`.
+        overlap: As given to `schedule`.
+        paused: Whether it is paused.
+        next_run: When the next run is due, or `None` if none is. It is in the past while no worker
+            has started it.
+        last_run: The id of the run that was started last, or `None`.
+        queued: How many runs are due and wait for their turn, counted up to 1,000.
+        notice: The latest notice for operators, such as which runs were skipped.
+    """
+
+    name: str
+    state: WorkflowState
+    cron: str = ""
+    zone: str = "UTC"
+    missed: Missed = "last"
+    overlap: Overlap = "allow"
+    paused: bool = False
+    next_run: datetime | None = None
+    last_run: str | None = None
+    queued: int = 0
+    notice: str = ""
+
+
+async def schedules(store: Store, /) -> list[Scheduled]:
+    """Returns all schedules, with their next and last runs. It only reads.
+
+    Args:
+        store: The store.
+
+    Example:
+        for one in await schedules(store):
+            print(one.name, one.next_run, one.last_run)
+    """
+    found: list[Scheduled] = []
+    after = None
+    while page := await workflows(store, prefix=SCHEDULE, after=after):
+        found += [await _describe(store, listed) for listed in page]
+        after = page[-1].workflow
+    return sorted(found, key=lambda one: one.name)
+
+
+async def _describe(store: Store, listed: Listed) -> Scheduled:
+    workflow = listed.workflow
+    name = workflow.removeprefix(SCHEDULE)
+    state = await latest_state(store, workflow)
+    if state is None:
+        return Scheduled(name, listed.state, notice="its plan cannot be read")
+    plan = state.plan
+    has_plan = problem_with(plan, state.due) is None
+    is_active = has_plan and not state.paused and listed.state not in ("finished", "failed")
+    queued = chain.from_iterable(span.runs for span in state.queued if has_plan)
+    return Scheduled(
+        name,
+        listed.state,
+        plan.cron,
+        plan.zone,
+        plan.missed,
+        plan.overlap,
+        state.paused,
+        next_run=state.due if is_active else None,
+        last_run=None if state.last is None else state.last.workflow,
+        queued=sum(1 for _ in islice(queued, _MOST_COUNTED)),
+        notice=state.notice,
+    )
+
+
+async def latest_state(store: Durable[E], workflow: str) -> State | None:
+    """Returns a schedule's state after its unread changes, or `None` if it has no readable one."""
+    try:
+        history = await store.checkpointer.history(workflow)
+        stored = history[INPUT].value if INPUT in history else None
+        state = parsed(workflow, INPUT, State, stored)
+    except NotParsed:
+        return None
+    for key, written in history.items():
+        if key.startswith(INBOX):
+            with suppress(NotParsed):  # the schedule ignores it too
+                state = _after_change(state, parsed(workflow, key, Change, written.value), written)
+    return state
+
+
+def _after_change(state: State, change: Change, message: Written) -> State:
+    """Returns the state that a schedule will have once it has read a message."""
+    changed = state.changed_by(change)
+    if changed == state or problem_with(changed.plan, message.at) is not None:
+        return state
+    return replace(changed, due=next(times(changed.plan, message.at)))

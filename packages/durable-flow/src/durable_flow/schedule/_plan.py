@@ -1,0 +1,108 @@
+"""The plan of a schedule, and which of its due runs are started or skipped."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from itertools import chain, islice, takewhile
+from typing import Literal, TypeAlias, get_args
+
+from durable_flow.schedule._cron import times_after
+
+Missed: TypeAlias = Literal["each", "last", "none"]
+Overlap: TypeAlias = Literal["allow", "skip", "queue", "cancel"]
+
+_LATE = timedelta(minutes=5)
+# counting blocks the event loop, and a schedule may have been paused for years
+_MOST_COUNTED = 10_000
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """When runs are due, and what becomes of those that were missed or would overlap.
+
+    `is_of_job` says that it is the `cron` of a job, and goes when that does.
+    """
+
+    cron: str
+    zone: str
+    missed: Missed
+    overlap: Overlap = "allow"
+    is_of_job: bool = False
+
+
+def times(plan: Plan, after: datetime) -> Iterator[datetime]:
+    """Returns when runs are due after a moment."""
+    return times_after(plan.cron, plan.zone, after)
+
+
+def problem_with(plan: Plan, now: datetime) -> str | None:
+    """Returns why a plan cannot be followed, or `None` if it can."""
+    if plan.missed not in get_args(Missed):
+        return f"missed={plan.missed!r} must be 'each', 'last' or 'none'"
+    if plan.overlap not in get_args(Overlap):
+        return f"overlap={plan.overlap!r} must be 'allow', 'skip', 'queue' or 'cancel'"
+    try:
+        problem = None if next(times(plan, now), None) else "it is never due"
+    except ValueError as refused:
+        problem = str(refused)
+    return problem and f"{plan.cron!r} in the zone {plan.zone!r} is no schedule: {problem}"
+
+
+@dataclass(frozen=True, slots=True)
+class Backlog:
+    """The runs of a plan that are due from `first` up to and including `until`."""
+
+    plan: Plan
+    first: datetime
+    until: datetime
+
+    def __iter__(self) -> Iterator[datetime]:
+        upcoming = chain([self.first], times(self.plan, self.first))
+        return takewhile(lambda time: time <= self.until, upcoming)
+
+    def __bool__(self) -> bool:
+        return self.first <= self.until
+
+    def since(self, moment: datetime) -> "Backlog":
+        """Returns the runs that are due at a moment or later."""
+        if moment <= self.first:
+            return self
+        return Backlog(self.plan, next(times(self.plan, moment - timedelta.resolution)), self.until)
+
+    def before(self, moment: datetime) -> "Backlog":
+        """Returns the runs that are due earlier than a moment."""
+        return Backlog(self.plan, self.first, min(self.until, moment - timedelta.resolution))
+
+    def last(self) -> datetime:
+        """Returns when the last run is due. It bisects, because there may be millions."""
+        latest = self.first
+        limit = self.until
+        while (following := next(times(self.plan, latest))) <= limit:
+            middle = following + (limit - following) / 2
+            later = next(times(self.plan, middle))
+            if later <= limit:
+                latest = later
+            else:
+                latest = following
+                limit = middle
+        return latest
+
+    def describe(self) -> str:
+        """Describes how many runs these are, and when they are due."""
+        count = sum(1 for _ in islice(self, _MOST_COUNTED + 1))
+        if count == 1:
+            return f"1 run, due at {self.first.isoformat()}"
+        number = count if count <= _MOST_COUNTED else f"more than {_MOST_COUNTED}"
+        return f"{number} runs, due from {self.first.isoformat()} to {self.last().isoformat()}"
+
+
+def runs_to_start(due: Backlog, now: datetime) -> Backlog:
+    """Returns the due runs that the plan's `missed` policy starts.
+
+    It skips those before them. [RUN-SCHEDULE-MISSED]
+    """
+    if due.plan.missed == "each":
+        return due
+    if due.plan.missed == "last":
+        return due.since(due.last())
+    return due.since(now - _LATE)

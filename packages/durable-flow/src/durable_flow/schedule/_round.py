@@ -1,0 +1,326 @@
+"""The workflow function of a schedule.
+
+Each round waits for the next run or for a message, acts, and ends with `Again`.
+
+Workers of different releases continue each other's rounds. So the names of the calls stay, a round
+reads one message at most, and a new field of `State` or `Change` has a default.
+"""
+
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
+from itertools import islice
+from typing import Generic, Protocol, TypeVar, runtime_checkable
+
+from durable_core import Durable, Entry, NotParsed, Run, start, status, tell
+from durable_core.contract import Catalog, Client, Streams
+from durable_core.events import log
+from durable_core.keys import INPUT, SCHEDULE
+from durable_core.parsing import parsed
+from durable_flow.schedule._overlap import (
+    MOST_SPANS,
+    LastRun,
+    Span,
+    cancel_if_running,
+    is_running,
+    joined,
+    without_first,
+)
+from durable_flow.schedule._plan import Backlog, Plan, problem_with, runs_to_start, times
+
+E = TypeVar("E")
+
+# how many runs a round starts when no message waits; the next round continues from there
+_MOST_AT_ONCE = 101
+_REMINDER = timedelta(hours=1)  # how often a schedule without a valid plan logs that
+_CAUSES = {
+    "last": 'no worker was available in time, and missed="last" starts only the latest',
+    "none": 'no worker was available within five minutes, and missed="none"',
+}
+
+
+@dataclass(frozen=True, slots=True)
+class State:
+    """The input of one round of a schedule.
+
+    `due` is the next run, and `notice` the latest notice for operators. `queued` are the
+    runs that are due and wait for their turn.
+    """
+
+    plan: Plan
+    due: datetime
+    paused: bool = False
+    notice: str = ""
+    last: LastRun | None = None
+    queued: tuple[Span, ...] = ()
+
+    def changed_by(self, change: "Change") -> "State":
+        """Returns the state with the plan and the pause that a message asks for."""
+        paused = self.paused if change.paused is None else change.paused
+        return replace(self, plan=change.plan or self.plan, paused=paused)
+
+
+@dataclass(frozen=True, slots=True)
+class Change:
+    """A message to a schedule. `backfill` has the first and the last moment, both included."""
+
+    plan: Plan | None = None
+    paused: bool | None = None
+    trigger: datetime | None = None
+    backfill: tuple[datetime, datetime] | None = None
+
+
+_NO_PLAN = Plan("", "UTC", "last")  # replaces one that cannot be read
+
+
+def run_id(name: str, due: datetime) -> str:
+    """Returns the id of a schedule's run."""
+    return f"{name}/{due.isoformat()}"
+
+
+@runtime_checkable
+class _HasStartOptions(Protocol):
+    """The workflow of a job."""
+
+    async def start_scheduled(self, store: Client, workflow: str, due: datetime, /) -> None: ...
+
+
+class Round(Generic[E]):
+    """One round of a schedule. `body` is the worker's function for the runs, if it has one."""
+
+    def __init__(self, durable: Durable[E], run: Run[E], body: object) -> None:
+        self._body = getattr(body, "workflow", body)  # a worker may have been given a job itself
+        self._durable = durable
+        self._run = run
+        self._name = run.workflow.removeprefix(SCHEDULE)
+        self._notice = ""
+        self._last: LastRun | None = None
+        self._queued: list[Span] = []
+
+    async def next_state(self) -> State:
+        """Runs the round, and returns the input of the next one."""
+        stored = await self._run.input(object)
+        began = await self._run.now("began")
+        state = self._read_state(stored, began)
+        self._last = state.last
+        self._queued = list(state.queued)
+        problem: str | None = "its plan cannot be read"
+        if state.plan != _NO_PLAN:
+            problem = problem_with(state.plan, began)
+        if problem is not None:
+            await self._report(
+                "no plan", f"starts nothing until schedule() is called with a valid plan: {problem}"
+            )
+            timeout: timedelta | None = _REMINDER
+        else:
+            timeout = None if state.paused else state.due - began
+            if self._queued:
+                poll = timedelta(0)
+                if self._last is not None and state.plan.overlap != "allow":
+                    poll = self._last.poll_in(began)
+                timeout = poll if timeout is None else min(timeout, poll)
+        state = await self._wait_and_act(state, timeout, has_plan=problem is None)
+        if self._queued and problem is None:
+            await self._start_queued(state.plan)
+        notice = self._notice or state.notice
+        return replace(state, notice=notice, last=self._last, queued=tuple(self._queued))
+
+    def _read_state(self, stored: object, now: datetime) -> State:
+        """Returns the state. Of one whose plan cannot be read it keeps the rest."""
+        with suppress(NotParsed):
+            return parsed(self._run.workflow, INPUT, State, stored)
+        match stored:
+            case {"due": str(due), "paused": bool(paused)}:
+                with suppress(NotParsed):
+                    return State(_NO_PLAN, parsed(self._run.workflow, INPUT, datetime, due), paused)
+            case _:
+                pass
+        return State(_NO_PLAN, now)
+
+    async def _wait_and_act(
+        self, state: State, timeout: timedelta | None, *, has_plan: bool
+    ) -> State:
+        try:
+            if timeout is not None and timeout <= timedelta(0):
+                messages = await self._run.pending("change", Change, after=None, limit=1)
+            else:
+                messages = await self._run.receive(
+                    "change", Change, after=None, limit=1, timeout=timeout
+                )
+        except NotParsed:  # it counts as read all the same
+            await self._ignore_message()
+            return state
+        now = await self._run.now("woke")
+        if messages:
+            return await self._apply(state, messages[0], now, has_plan=has_plan)
+        if state.paused or not has_plan:
+            return state
+        due = Backlog(state.plan, state.due, now)
+        return replace(state, due=await self._start_or_skip(due, now, most=_MOST_AT_ONCE))
+
+    async def _apply(
+        self, state: State, message: Entry[Change], now: datetime, *, has_plan: bool
+    ) -> State:
+        """Returns the state after a message.
+
+        It takes effect at the moment when it was sent. [RUN-SCHEDULE-CHANGE]
+        """
+        change = message.value
+        if change.trigger is not None or change.backfill is not None:
+            if has_plan:
+                await self._add_runs(state.plan, change)
+            else:
+                await self._ignore_message("the schedule has no valid plan")
+            return state
+        problem = None if change.plan is None else problem_with(change.plan, now)
+        if problem is not None or change == Change():
+            await self._ignore_message(problem)
+            return state
+        changed = state.changed_by(change)
+        if changed == state or (change.plan is None and not has_plan):
+            return changed
+        if not has_plan:  # the runs since it got stuck are missed runs of the plan that was meant
+            return replace(changed, due=next(times(changed.plan, state.due - timedelta.resolution)))
+        sent = await self._run.step("sent", self._sent_at, message.key, now)
+        due = Backlog(state.plan, state.due, sent)
+        if state.paused:
+            await self._skip(due, "the schedule was paused")
+        else:
+            await self._start_or_skip(due, now)
+        return replace(changed, due=next(times(changed.plan, sent)))
+
+    async def _sent_at(self, key: str, now: datetime) -> datetime:
+        """Returns when the store received a message, or `now` if the history is unreadable."""
+        try:
+            history = await self._durable.checkpointer.history(self._run.workflow)
+        except NotParsed:
+            return now
+        return history[key].at
+
+    async def _start_or_skip(
+        self, due: Backlog, now: datetime, *, most: int | None = None
+    ) -> datetime:
+        """Starts or skips the runs that are due, and returns when the first of the others is."""
+        started = runs_to_start(due, now)
+        await self._skip(due.before(started.first), _CAUSES.get(due.plan.missed, ""))
+        if started and due.plan.overlap != "allow":
+            await self._enqueue(Span(due.plan, started.first, started.until))
+            return next(times(due.plan, started.until))
+        following = started.first
+        for time in islice(started, most):
+            await self._start(f"start {time.isoformat()}", due.plan, time, now)
+            following = next(times(due.plan, time))
+        return following
+
+    async def _start(self, step: str, plan: Plan, due: datetime, now: datetime) -> None:
+        notice = await self._run.step(step, self._start_unless_gone, plan, due)
+        if notice is None:
+            self._last = LastRun(run_id(self._name, due), now)
+        else:
+            self._notice = notice
+
+    async def _start_unless_gone(self, plan: Plan, due: datetime) -> str | None:
+        """Starts a run, or returns the notice that says why not."""
+        workflow = run_id(self._name, due)
+        if isinstance(self._body, _HasStartOptions):
+            await self._body.start_scheduled(self._durable, workflow, due)
+        elif plan.is_of_job and await self._is_job_gone():
+            notice = (
+                f"skipped 1 run, due at {due.isoformat()}: no worker has the job, and its previous "
+                f"run still waits. If the job was removed or renamed, delete {self._run.workflow}"
+            )
+            await self._publish(notice)
+            return notice
+        else:
+            await start(self._durable, workflow, due)
+        return None
+
+    async def _is_job_gone(self) -> bool:
+        """Returns whether this worker lacks the job, and no other has taken the previous run."""
+        if self._body is not None or self._last is None or not isinstance(self._durable, Catalog):
+            return False
+        listed = await status(self._durable, self._last.workflow)
+        if listed is None or listed.state in ("finished", "failed"):
+            return False
+        return listed.reason is not None  # a worker has left it to others, and has said so
+
+    # Runs that may have to wait [RUN-SCHEDULE-OVERLAP] [RUN-SCHEDULE-BY-HAND]
+
+    async def _add_runs(self, plan: Plan, change: Change) -> None:
+        """Takes the run of a `trigger`, or those of a `backfill`."""
+        if change.trigger is not None:
+            await self._enqueue(Span(plan, change.trigger, change.trigger))
+        elif change.backfill is not None:
+            since, until = change.backfill
+            first = next(times(plan, since - timedelta.resolution))
+            if first <= until:
+                await self._enqueue(Span(plan, first, until, is_backfill=True))
+
+    async def _enqueue(self, span: Span) -> None:
+        """Queues those runs of a span that the overlap policy keeps, and reports the others."""
+        policy = "queue" if span.is_backfill else span.plan.overlap
+        if policy == "skip":
+            await self._enqueue_if_idle(span)
+        elif policy == "cancel":
+            await self._replace_earlier(span)
+        elif len(queued := joined(self._queued, span)) <= MOST_SPANS:
+            self._queued = queued
+        else:
+            await self._skip(span.runs, "too many runs are queued", "overlap")
+
+    async def _enqueue_if_idle(self, span: Span) -> None:
+        skipped = span.runs
+        if not self._queued and not await self._is_last_running("check"):
+            self._queued = [replace(span, until=span.first)]
+            skipped = skipped.since(span.first + timedelta.resolution)
+        await self._skip(skipped, 'an earlier run has not ended, and overlap="skip"', "overlap")
+
+    async def _replace_earlier(self, span: Span) -> None:
+        latest = span.runs.last()
+        superseded = [one.runs for one in self._queued if not one.is_backfill]
+        for number, runs in enumerate([*superseded, span.runs.before(latest)]):
+            await self._skip(runs, 'a later run is due, and overlap="cancel"', f"overlap {number}")
+        backfills = [one for one in self._queued if one.is_backfill]
+        self._queued = [Span(span.plan, latest, latest), *backfills]
+        if self._last is not None:
+            await self._run.step("cancel", cancel_if_running, self._durable, self._last.workflow)
+
+    async def _start_queued(self, plan: Plan) -> None:
+        """Starts queued runs: one at a time, unless they may overlap."""
+        now = await self._run.now("dequeued")
+        for number in range(_MOST_AT_ONCE):
+            if not self._queued:
+                return
+            if plan.overlap != "allow" and await self._is_last_running(f"check {number}"):
+                return
+            due = self._queued[0].first
+            await self._start(f"start queued {number}", plan, due, now)
+            self._queued = without_first(self._queued)
+
+    async def _is_last_running(self, step: str) -> bool:
+        if self._last is None:
+            return False
+        return await self._run.step(step, is_running, self._durable, self._last.workflow)
+
+    # Notices for operators
+
+    async def _skip(self, skipped: Backlog, cause: str, step: str = "skip") -> None:
+        if skipped:
+            await self._report(step, f"skipped {skipped.describe()}: {cause}")
+
+    async def _ignore_message(self, problem: str | None = None) -> None:
+        cause = problem or "a schedule takes only those of schedule() and pause()"
+        await self._report("ignore", f"ignored a message: {cause}")
+
+    async def _report(self, step: str, notice: str) -> None:
+        """Logs a notice and publishes it for the console.
+
+        The stream and the next input both outlive the round. [RUN-SCHEDULE-SKIPPED]
+        """
+        self._notice = notice
+        await self._run.step(step, self._publish, notice)
+
+    async def _publish(self, notice: str) -> None:
+        log.warning("%s: %s", self._run.workflow, notice)
+        if isinstance(self._durable.checkpointer, Streams):
+            tell(notice)

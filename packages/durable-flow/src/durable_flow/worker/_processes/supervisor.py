@@ -1,0 +1,278 @@
+"""Keeps a number of worker processes running, until a signal or a mistake ends them all."""
+
+import math
+import os
+import selectors
+import signal
+import sys
+import threading
+import time
+from collections.abc import Generator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from datetime import timedelta
+from types import FrameType
+
+from durable_core import Retry
+from durable_core.errors import DurableError, Misconfigured
+from durable_core.events import log
+from durable_flow.worker._processes.child import next_stage_signal
+from durable_flow.worker._processes.command import Command
+from durable_flow.worker._processes.process import Process
+
+_BACKOFF = Retry(first=timedelta(seconds=1), most=timedelta(seconds=30))
+_STABLE = 60.0  # seconds of running, after which the backoff starts over
+_MAX_FAILED_STARTS = 3  # in a row, if no other process is running
+_TIME_TO_EXIT = 10.0  # seconds after the grace period; a worker takes up to 5 to requeue
+_LAST_STAGE = 3  # the signal at which a worker cancels everything
+_MAX_WAIT = 3600.0  # seconds; a selector cannot wait for a year
+
+
+def supervise(command: Command, count: int, grace: float) -> None:
+    """Runs `count` worker processes until a signal, and returns when none is left.
+
+    Raises:
+        Misconfigured: The processes cannot run.
+        DurableError: A process did not shut down gracefully.
+        KeyboardInterrupt: Ctrl+C came before any worker began.
+    """
+    if os.name != "posix":
+        raise Misconfigured("--processes needs Linux or macOS: run the command several times")
+    if threading.current_thread() is not threading.main_thread():
+        raise Misconfigured("--processes needs signals, so it works only in the main thread")
+    log.info("pid %d supervises the worker processes, %d in all", os.getpid(), count)
+    with _signals_in_pipe() as signals:
+        _Supervisor(command, count, grace).run(signals)
+    log.info("all worker processes have stopped")
+
+
+@dataclass(slots=True)
+class _Slot:
+    """The place of one process, and of those that replace it."""
+
+    number: int
+    process: Process | None = None
+    start_at: float = 0.0
+    has_run: bool = False
+    deaths: int = 0  # in a row, each before `_STABLE`
+    failed_starts: int = 0  # in a row
+
+
+class _Supervisor:
+    def __init__(self, command: Command, count: int, grace: float) -> None:
+        self._command = command
+        self._grace = grace
+        self._slots = [_Slot(number) for number in range(1, count + 1)]
+        self._is_stopping = False
+        self._stop_signals = 0
+        self._error: BaseException | None = None
+
+    @property
+    def _processes(self) -> list[Process]:
+        return [slot.process for slot in self._slots if slot.process]
+
+    @property
+    def _has_run(self) -> bool:
+        return self._slots[0].has_run
+
+    @property
+    def _vacant(self) -> list[_Slot]:
+        """The slots to fill. The first process starts alone: it migrates, and finds mistakes."""
+        if self._is_stopping:
+            return []
+        slots = self._slots if self._has_run else self._slots[:1]
+        return [slot for slot in slots if slot.process is None]
+
+    def run(self, signals: int) -> None:
+        try:
+            while self._processes or not self._is_stopping:
+                self._wait(signals)
+                for number in _read_signals(signals):
+                    self._handle_signal(number)
+                for slot in self._slots:
+                    self._check(slot)
+                self._reap_orphans()
+                for slot in self._vacant:
+                    if slot.start_at <= time.monotonic() and not self._is_stopping:
+                        self._start(slot)
+        finally:
+            for process in self._processes:
+                process.close()
+        if self._error is not None:
+            raise self._error
+
+    def _wait(self, signals: int) -> None:
+        """Waits for a signal, a report, or the time to start or kill a process."""
+        moments = [slot.start_at for slot in self._vacant]
+        moments += [process.kill_at for process in self._processes if not process.was_killed]
+        seconds = min(moments, default=math.inf) - time.monotonic()
+        with selectors.DefaultSelector() as selector:
+            selector.register(signals, selectors.EVENT_READ)
+            for process in self._processes:
+                if process.has_open_reports:
+                    selector.register(process.reports, selectors.EVENT_READ)
+            selector.select(min(seconds, _MAX_WAIT))
+
+    # Starting and restarting
+
+    def _start(self, slot: _Slot) -> None:
+        count = len(self._slots)
+        try:
+            slot.process = Process(self._command, slot.number, count, is_first=not self._has_run)
+        except OSError as error:  # a limit on processes, files or memory
+            reason = f"worker-{slot.number} cannot be started: {error}"
+            self._handle_failed_start(slot, reason, is_mistake=True)
+
+    def _check(self, slot: _Slot) -> None:
+        process = slot.process
+        if process is None:
+            return
+        was_running = process.running_since is not None
+        status = process.poll()
+        if process.running_since is not None and not was_running:
+            log.info("%s is ready", process)
+            slot.has_run = True
+            slot.failed_starts = 0
+            if self._is_stopping:  # a handler of the application may have taken the first one
+                process.send_signal(signal.SIGTERM)
+        if process.error is not None:
+            process.end_within(_TIME_TO_EXIT)  # a thread of the application may keep it alive
+        if status is not None:
+            slot.process = None
+            process.close()
+            self._handle_end(slot, process, status)
+        elif process.kill_at <= time.monotonic() and not process.was_killed:
+            process.was_killed = True
+            process.kill()
+
+    def _handle_end(self, slot: _Slot, process: Process, status: int) -> None:
+        end = f"{process} {process.describe_end()}"
+        if self._is_stopping:
+            self._note_end_in_shutdown(process, status)
+        elif process.running_since is None:
+            reason = process.error or f"{end} before its worker began"
+            is_mistake = process.error is not None or status >= 0
+            self._handle_failed_start(slot, reason, is_mistake=is_mistake)
+        elif process.error is not None:
+            self._fail(Misconfigured(process.error))
+        else:
+            if time.monotonic() - process.running_since >= _STABLE:
+                slot.deaths = 0
+            self._restart_later(slot, end)
+
+    def _handle_failed_start(self, slot: _Slot, reason: str, *, is_mistake: bool) -> None:
+        """Ends the command, unless the cause may pass, as an outage of the store does."""
+        slot.failed_starts += 1
+        is_any_running = any(process.running_since is not None for process in self._processes)
+        is_hopeless = slot.failed_starts >= _MAX_FAILED_STARTS and not is_any_running
+        if is_hopeless or (is_mistake and not slot.has_run):
+            self._fail(Misconfigured(reason))
+        else:
+            self._restart_later(slot, reason)
+
+    def _restart_later(self, slot: _Slot, reason: str) -> None:
+        slot.deaths += 1
+        seconds = _BACKOFF.delay(slot.deaths).total_seconds()
+        slot.start_at = time.monotonic() + seconds
+        log.error("restarting worker-%d in %.1f s: %s", slot.number, seconds, reason)
+
+    def _reap_orphans(self) -> None:
+        """Does the duty of a container's first process, which inherits every orphan."""
+        if sys.platform == "linux" and os.getpid() == 1:
+            own = {process.pid for process in self._processes}
+            with suppress(ChildProcessError):
+                while ended := os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT):
+                    if ended.si_pid in own:  # its SIGCHLD begins another round
+                        return
+                    os.waitpid(ended.si_pid, 0)
+
+    # Stopping
+
+    def _handle_signal(self, number: int) -> None:
+        if number in (signal.SIGTERM, signal.SIGINT):
+            self._stop_signals += 1
+            if number == signal.SIGINT and not self._has_run:
+                self._error = self._error or KeyboardInterrupt()
+            if self._stop_signals == 1:
+                self._stop(signal.Signals(number).name)
+            else:
+                self._hurry()
+        elif number == signal.SIGHUP:  # not counted: a terminal that closes may send two
+            self._stop("SIGHUP")
+        elif number == signal.SIGQUIT:
+            self._stop("SIGQUIT")
+            for process in self._processes:
+                process.end_within(0)
+        elif number in (signal.SIGUSR1, signal.SIGUSR2):
+            for process in self._processes:
+                if process.running_since is not None:  # the others may have no handler yet
+                    process.send_signal(number)
+
+    def _fail(self, error: DurableError) -> None:
+        self._error = self._error or error
+        self._stop("an error")
+
+    def _stop(self, cause: str) -> None:
+        if self._is_stopping:
+            return
+        self._is_stopping = True
+        for process in self._processes:
+            process.send_signal(signal.SIGTERM)
+            process.end_within(self._grace + _TIME_TO_EXIT)
+        if self._processes:
+            log.info("stopping after %s: running steps have %g s", cause, self._grace)
+
+    def _hurry(self) -> None:
+        for process in self._processes:
+            process.send_signal(next_stage_signal())
+            if self._stop_signals >= _LAST_STAGE:
+                process.end_within(_TIME_TO_EXIT)
+        log.info("signal %d: running workflows are requeued now", self._stop_signals)
+
+    def _note_end_in_shutdown(self, process: Process, status: int) -> None:
+        # Those signals end a process only before its worker begins, and after it has stopped.
+        is_graceful = status in (0, -signal.SIGTERM, -signal.SIGINT, -next_stage_signal())
+        if is_graceful or process.running_since is None:
+            return
+        if process.was_killed:
+            end = "did not stop in time, and was killed"
+        else:
+            end = f"{process.describe_end()} during the shutdown"
+        message = process.error or f"{process} {end}: its workflows resume when their leases expire"
+        if self._error is None:
+            self._error = DurableError(message)
+        elif message != str(self._error):
+            log.error("%s", message)
+
+
+@contextmanager
+def _signals_in_pipe() -> Generator[int]:
+    """Yields a pipe that gets one byte for each signal, with its number."""
+    numbers = [signal.SIGTERM, signal.SIGINT, signal.SIGQUIT, signal.SIGCHLD]
+    numbers += [signal.SIGUSR1, signal.SIGUSR2]
+    if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # as under `nohup`
+        numbers.append(signal.SIGHUP)
+    read_end, write_end = os.pipe()
+    os.set_blocking(read_end, False)
+    os.set_blocking(write_end, False)
+    former_pipe = signal.set_wakeup_fd(write_end)
+    former_handlers = {number: signal.signal(number, _do_nothing) for number in numbers}
+    try:
+        yield read_end
+    finally:
+        for number, handler in former_handlers.items():
+            signal.signal(number, signal.SIG_DFL if handler is None else handler)
+        signal.set_wakeup_fd(former_pipe)
+        os.close(read_end)
+        os.close(write_end)
+
+
+def _do_nothing(number: int, frame: FrameType | None) -> None:
+    """Python writes to the pipe only for a signal that has a handler."""
+
+
+def _read_signals(pipe: int) -> bytes:
+    try:
+        return os.read(pipe, 4096)
+    except BlockingIOError:
+        return b""

@@ -1,0 +1,119 @@
+"""Finds the workflow functions that `module:attribute` names on a command line."""
+
+import importlib
+import inspect
+import os
+import sys
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from operator import attrgetter
+from types import ModuleType
+from typing import Never, TypeAlias, cast
+
+from durable_core import Run
+from durable_core.errors import Misconfigured, shortened
+from durable_flow.jobs._decorator import declared_jobs
+from durable_flow.jobs._job import Job
+from durable_flow.workflows import Workflow
+
+Body: TypeAlias = Callable[[Run[Never]], Awaitable[object]]
+
+
+def make_working_directory_importable() -> None:
+    """Does what `python -m` does, for an installed command."""
+    if os.getcwd() not in sys.path:
+        sys.path.insert(0, os.getcwd())
+
+
+def import_target(target: str) -> object:
+    """Returns the module or the object that `module` or `module:attribute` names.
+
+    What the module raises while it is imported passes, with its traceback.
+    """
+    name, _, attribute = target.partition(":")
+    if name.endswith(".py") or not all(part.isidentifier() for part in name.split(".")):
+        raise Misconfigured(
+            f"{target!r} is not a module name: write shop.flows or shop.flows:order, "
+            "without a path or .py"
+        )
+    try:
+        module = importlib.import_module(name)
+    except ModuleNotFoundError as missing:
+        if not f"{name}.".startswith(f"{missing.name}."):
+            raise
+        raise Misconfigured(
+            f"there is no module {name!r} in {os.getcwd()} or among the installed packages"
+        ) from None
+    try:
+        return attrgetter(attribute)(module) if attribute else module
+    except AttributeError:
+        known = ", ".join(sorted(one.workflow_name for one in workflows_in(module))) or "none"
+        raise Misconfigured(
+            f"the module {name} has no attribute {attribute!r}; its workflows are: {known}"
+        ) from None
+
+
+def load_workflows(targets: Sequence[str]) -> dict[str, Body]:
+    """Returns the workflow functions of all targets by name. Raises: `Misconfigured`."""
+    found: dict[str, Body] = {}
+    for target in targets:
+        named = _named_in(target, import_target(target))
+        if not named:
+            raise Misconfigured(
+                f"{target} has no workflows: decorate them with @workflow or @job, or name one as "
+                "module:function"
+            )
+        for name, body in named:
+            if found.setdefault(name, body) is not body:
+                raise Misconfigured(
+                    f"two workflows are called {name!r}: give one another name= in @workflow or "
+                    "@job"
+                )
+    return found
+
+
+def _named_in(target: str, found: object) -> list[tuple[str, Body]]:
+    if isinstance(found, ModuleType):
+        found = workflows_in(found)
+    if isinstance(found, Mapping):
+        items = cast("Mapping[object, object]", found).items()
+        return [(str(name), _as_body(target, one)) for name, one in items]
+    several = cast("Sequence[object]", found) if isinstance(found, (list, tuple)) else [found]
+    bodies = [_as_body(target, one) for one in several]
+    if not all(hasattr(body, "__name__") for body in bodies):
+        raise Misconfigured(f"{target} has a workflow function without a name: put it in a dict")
+    return [(body.__name__, body) for body in bodies]
+
+
+def workflows_in(module: ModuleType) -> list[Workflow[Never, object]]:
+    """Returns the workflows and jobs that a module has, and the jobs of its imported submodules."""
+    members = [_unwrap_job(one) for one in vars(module).values()]
+    # by `type`: `isinstance` would evaluate a lazy object, such as Django's settings
+    found = [one for one in members if issubclass(type(one), Workflow)]
+    found += [
+        job
+        for job in declared_jobs()
+        if f"{getattr(job.function, '__module__', '')}.".startswith(f"{module.__name__}.")
+    ]
+    return cast("list[Workflow[Never, object]]", list(dict.fromkeys(found)))  # by those checks
+
+
+def _unwrap_job(found: object) -> object:
+    is_job = issubclass(type(found), Job)
+    return cast("Job[..., object, object]", found).workflow if is_job else found
+
+
+def _as_body(target: str, found: object) -> Body:
+    found = _unwrap_job(found)
+    if isinstance(found, type) or not callable(found):
+        raise Misconfigured(
+            f"{target} holds {shortened(found)}: name a workflow, a list or dict of them, or a "
+            "module"
+        )
+    name = getattr(found, "__name__", "")
+    is_named_function = name != "<lambda>" and hasattr(found, "__code__")
+    layers = (found, inspect.unwrap(found))
+    if is_named_function and not any(map(inspect.iscoroutinefunction, layers)):
+        raise Misconfigured(
+            f"{target} holds the plain function {name}: decorate it with `@durable_flow.workflow`"
+        )
+    return cast("Body", found)  # the worker checks its parameters
