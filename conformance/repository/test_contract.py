@@ -23,7 +23,7 @@ CLAUSES = {
         "durable_flow.fork",
         "durable_flow.workflows",
         "durable_flow.worker",
-        "durable_flow.blocking._client",
+        "durable_flow.blocking",
         "durable_flow._body_thread",
         "durable_flow._bridge.store_thread",
     ),

@@ -30,7 +30,7 @@ from durable_core import (
 )
 from durable_core.transactional import TransactionalStep
 from durable_flow import workflow
-from durable_flow._bridge.synchronous import run_here
+from durable_flow._bridge.connection import run_here
 from durable_flow.blocking import BlockingRun
 
 pytestmark = pytest.mark.slow

@@ -11,8 +11,8 @@ from durable_core import Store
 from durable_core.contract import Client, Guest, Host
 from durable_core.drivers import name_of_type
 from durable_core.errors import Misconfigured
+from durable_flow._bridge.connection import run_here
 from durable_flow._bridge.store_thread import StoreThread, refuse_event_loop
-from durable_flow._bridge.synchronous import run_here
 from durable_flow._bridge.writes import BlockingWrites
 
 __all__ = ["JoinedClient"]

@@ -18,7 +18,7 @@ from durable_core.errors import Misconfigured
 from durable_flow.django._client import StoreOptions, client
 from durable_flow.django._settings import configuration
 from durable_flow.jobs._decorator import JobDecorator
-from durable_flow.jobs._eager import EagerRuns
+from durable_flow.jobs._eager_runs import EagerRuns
 from durable_flow.jobs._host import Host
 
 if TYPE_CHECKING:

@@ -1,7 +1,7 @@
 """Plain jobs. The decorator is `durable_flow.django.job`, or `job` of a `BlockingClient`."""
 
 from durable_flow.jobs._decorator import JobDecorator
-from durable_flow.jobs._eager_block import eager
+from durable_flow.jobs._eager_mode import eager
 from durable_flow.jobs._handle import JobHandle
 from durable_flow.jobs._job import Job
 

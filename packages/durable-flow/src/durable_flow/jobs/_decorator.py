@@ -1,10 +1,12 @@
-"""`@job`."""
+"""`@job`: checks a function and its options, and gives the job its name."""
 
 from __future__ import annotations
 
 import inspect
+import sys
 from collections.abc import Callable, Coroutine
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
 from types import FunctionType
 from typing import ParamSpec, TypeAlias, TypeVar, Unpack, cast, overload
 from weakref import WeakValueDictionary
@@ -16,14 +18,13 @@ from durable_core.transactional import TransactionalStep
 from durable_flow.jobs._host import Host
 from durable_flow.jobs._job import Job
 from durable_flow.jobs._long_step import WITHIN, parse_within
-from durable_flow.jobs._naming import name_of
 from durable_flow.jobs._signature import signature_of
 from durable_flow.jobs._workflow import Cron, JobWorkflow, Settings
 from durable_flow.limit import Limit
 from durable_flow.schedule import check_plan
 from durable_flow.schedule._plan import Missed, Overlap, Plan
 from durable_flow.workflows import Workflow
-from durable_flow.workflows._layers import layers_of
+from durable_flow.workflows._inspection import layers_of
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -33,6 +34,7 @@ _ONCE = Retry(attempts=1)
 
 # By module, qualified name and job name, so a module that is reloaded replaces its jobs.
 _declared: WeakValueDictionary[tuple[str, str, str], AnyJobWorkflow] = WeakValueDictionary()
+_SCRIPTS = ("__main__", "__mp_main__")
 
 
 def declared_jobs() -> list[AnyJobWorkflow]:
@@ -122,7 +124,7 @@ class JobDecorator:
         if function is None:
             return JobDecorator(self._host, options)
         function = _checked_function(function)
-        name = name_of(function, options.get("name"))
+        name = _name_of(function, options.get("name"))
         workflow = JobWorkflow[object](name, function, _settings_of(name, options), self._host)
         if workflow.settings.cron is not None and (required := workflow.signature.required):
             raise Misconfigured(
@@ -233,3 +235,44 @@ def _cron_of(name: str, options: JobOptions) -> Cron | None:
     plan = Plan(expression, "UTC" if zone is None else zone, cron.missed, cron.overlap)
     check_plan(name, plan, datetime.now(UTC))  # noqa: TID251 there is no store yet
     return cron
+
+
+def _name_of(function: object, given: object) -> str:
+    """Returns the name of a job: by default where a worker would import its function from."""
+    if given is None:
+        return _default_name(function)
+    if not isinstance(given, str) or not given or "/" in given:
+        raise Misconfigured(
+            f"a job needs a name without a slash, and has {shortened(given)}: write "
+            "@job(name='shop.tasks.export')"
+        )
+    return given
+
+
+def _default_name(function: object) -> str:
+    """Returns the module and the qualified name. Raises: `Misconfigured` if they are not stable."""
+    qualified = str(getattr(function, "__qualname__", "<unnamed>"))
+    module = _importable_name(getattr(function, "__module__", None))
+    if "<" in qualified or module is None:
+        raise Misconfigured(
+            f"the job {qualified} has no name by which a worker could find it: define it at the "
+            "top level of a module, or write @job(name=...)"
+        )
+    return f"{module}.{qualified}"
+
+
+def _importable_name(module: str | None) -> str | None:
+    if module not in _SCRIPTS:
+        return module
+    script = sys.modules[str(module)]
+    if script.__spec__ is not None:  # `python -m`
+        return script.__spec__.name
+    path = Path(getattr(script, "__file__", None) or "")
+    if path.suffix != ".py":  # a prompt or a notebook
+        return None
+    parts = [path.stem]
+    for folder in path.absolute().parents:
+        if not (folder / "__init__.py").exists():
+            break
+        parts.insert(0, folder.name)
+    return ".".join(parts)

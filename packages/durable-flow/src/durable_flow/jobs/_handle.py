@@ -9,7 +9,7 @@ from durable_core import keys
 from durable_core.contract import Failed, Finished, Listed, State
 from durable_core.errors import NotAsked, NotEncodable
 from durable_core.parsing import Parser, parsed
-from durable_flow.jobs._eager import EagerRuns
+from durable_flow.jobs._eager_runs import EagerRuns
 from durable_flow.jobs._step import NOT_STORED
 from durable_flow.jobs._workflow import JobWorkflow
 from durable_flow.workflows import Key

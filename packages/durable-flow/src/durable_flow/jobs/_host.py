@@ -11,7 +11,7 @@ from typing import Protocol, TypeVar, cast
 from durable_core.contract import Client, Failed, Finished, Listed
 from durable_core.parsing import Parser
 from durable_flow._bridge.writes import BlockingWrites
-from durable_flow.jobs._eager import EagerRuns, current_runs
+from durable_flow.jobs._eager_runs import EagerRuns, current_runs
 from durable_flow.jobs._sessions import after_session_commit, call_from_greenlet, session_of
 from durable_flow.joining import Joiner
 

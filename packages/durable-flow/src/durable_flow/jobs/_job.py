@@ -13,8 +13,8 @@ from durable_core.current import current_run
 from durable_core.errors import Misconfigured, shortened
 from durable_core.starting import StartOptions, describe_start
 from durable_flow._bridge.store_thread import is_in_event_loop
-from durable_flow.jobs._eager import EagerRun
-from durable_flow.jobs._eager_call import eager_call
+from durable_flow.jobs._eager_mode import eager_call
+from durable_flow.jobs._eager_runs import EagerRun
 from durable_flow.jobs._handle import JobHandle
 from durable_flow.jobs._long_step import new_key
 from durable_flow.jobs._signature import Arguments

@@ -17,7 +17,7 @@ from durable_core import keys
 from durable_core.errors import Misconfigured, NotEncodable, NotParsed
 from durable_core.parsing import annotation_of, check_parser, parsed
 from durable_flow.jobs._values import as_stored, lost_keys, lost_types, prepared
-from durable_flow.workflows._layers import layers_of
+from durable_flow.workflows._inspection import layers_of
 
 Arguments: TypeAlias = dict[str, object]
 FieldsParser: TypeAlias = Callable[[object], dict[str, object]]

@@ -31,7 +31,7 @@ from durable_flow.jobs._values import as_stored
 from durable_flow.limit import Limit
 from durable_flow.schedule._plan import Missed, Overlap
 from durable_flow.workflows import Key, Workflow
-from durable_flow.workflows._layers import layers_of
+from durable_flow.workflows._inspection import layers_of
 
 K = TypeVar("K", bound=Key)
 T = TypeVar("T")

@@ -32,7 +32,6 @@ from durable_core.execution import BUDGET
 from durable_core.execution import step_context as around_steps
 from durable_flow.inputs import parse_duration
 from durable_flow.jobs._cron import apply_crons
-from durable_flow.worker._observer import open_observer
 from durable_flow.worker._processes.child import Child, is_child
 from durable_flow.worker._processes.command import command_for, count_processes
 from durable_flow.worker._processes.supervisor import supervise
@@ -41,6 +40,7 @@ from durable_flow.worker._targets import (
     import_target,
     load_workflows,
     make_working_directory_importable,
+    open_observer,
 )
 
 __all__ = ["add_arguments", "add_extra_arguments", "main", "run"]

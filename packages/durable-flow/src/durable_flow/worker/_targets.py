@@ -1,16 +1,18 @@
-"""Finds the workflow functions that `module:attribute` names on a command line."""
+"""Loads what `module:attribute` names on a command line: workflow functions, or an observer."""
 
 import importlib
 import inspect
 import os
 import sys
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, AsyncExitStack
 from operator import attrgetter
 from types import ModuleType
 from typing import Never, TypeAlias, cast
 
-from durable_core import Run
+from durable_core import Durable, Run
 from durable_core.errors import Misconfigured, shortened
+from durable_core.events import Observer
 from durable_flow.jobs._decorator import declared_jobs
 from durable_flow.jobs._job import Job
 from durable_flow.workflows import Workflow
@@ -117,3 +119,26 @@ def _as_body(target: str, found: object) -> Body:
             f"{target} holds the plain function {name}: decorate it with `@durable_flow.workflow`"
         )
     return cast("Body", found)  # the worker checks its parameters
+
+
+async def open_observer(factory: object, store: Durable[Never], stack: AsyncExitStack) -> Observer:
+    """Calls the application's function with the store. A context manager is entered on `stack`."""
+    if not callable(factory):
+        raise Misconfigured(
+            f"--observer is {shortened(factory)}: name a function that takes the store"
+        )
+    made: object = factory(store)
+    # Context managers first: those of `contextlib` are callable too. `isinstance` cannot tell what
+    # they yield, hence the casts.
+    if isinstance(made, AbstractAsyncContextManager):
+        made = await stack.enter_async_context(cast("AbstractAsyncContextManager[object]", made))
+    elif isinstance(made, AbstractContextManager):
+        made = stack.enter_context(cast("AbstractContextManager[object]", made))
+    elif inspect.isawaitable(made):
+        made = await made
+    if not callable(made) or inspect.iscoroutinefunction(made):
+        raise Misconfigured(
+            f"the function of --observer gave {shortened(made)}: it must return or yield a plain "
+            "function that takes an event, or an object such as Telemetry(store)"
+        )
+    return made

@@ -39,8 +39,7 @@ from durable_core.run import Again, Run
 from durable_core.starting import StartOptions, pairs_in
 from durable_flow._blocking_run import BlockingRun
 from durable_flow._body_thread import BodyThread
-from durable_flow.workflows._layers import layers_of
-from durable_flow.workflows._run_parameter import RunParameter
+from durable_flow.workflows._inspection import RunParameter, layers_of
 
 __all__ = ["Key", "Workflow", "WorkflowDecorator", "workflow"]
 

@@ -1,7 +1,7 @@
-"""`BlockingClient`: the functions of `durable_core` and the catalog, without `await`.
+"""Workflows and clients for code without an event loop.
 
-[RUN-CLIENT] Any thread may call it, unless that runs an event loop. It connects at first use, and
-    again at the next use if that failed.
+[RUN-CLIENT] Any thread may call a `BlockingClient`, unless that runs an event loop. It connects at
+    first use, and again at the next use if that failed.
 """
 
 from __future__ import annotations
@@ -36,6 +36,7 @@ from durable_core.parsing import Parser
 from durable_core.starting import StartOptions
 from durable_core.tagging import TagValue, tags_in
 from durable_core.urls import normalize
+from durable_flow._blocking_run import BlockingRun
 from durable_flow._bridge.store_thread import StoreThread, Url
 from durable_flow._bridge.writes import AnyWorkflow, BlockingWrites, typed_form
 from durable_flow.fork import fork
@@ -55,6 +56,8 @@ from durable_flow.schedule import (
     trigger,
 )
 from durable_flow.workflows import ASK_TIMEOUT, OMITTED, Key, NoStart, Workflow
+
+__all__ = ["BlockingClient", "BlockingRun", "BlockingWrites"]
 
 A = TypeVar("A")
 P = ParamSpec("P")

@@ -1,7 +1,8 @@
-"""Runs one job in eager mode as its workflow would: serialization, retries and result."""
+"""Eager mode: `delay` runs the job itself, with the serialization and retries of a worker."""
 
 import inspect
-from collections.abc import Callable
+from collections.abc import Callable, Generator
+from contextlib import contextmanager
 from functools import partial
 from itertools import count
 from typing import TypeVar, cast
@@ -10,12 +11,41 @@ from durable_core import keys
 from durable_core.codec import Coding
 from durable_core.contract import CheckpointCodec
 from durable_core.errors import DurableError
+from durable_flow.jobs._eager_runs import EagerRuns, activated
+from durable_flow.jobs._handle import JobHandle
 from durable_flow.jobs._signature import Arguments
 from durable_flow.jobs._step import STEP, record_of, result_in
 from durable_flow.jobs._values import as_stored
 from durable_flow.jobs._workflow import JobWorkflow
 
 T = TypeVar("T")
+
+
+@contextmanager
+def eager() -> Generator[list[JobHandle[object]]]:
+    """For tests: during the block, `delay` runs each job itself, without a store or a worker.
+
+    Arguments and results are serialized as usual, and a job's exception reaches the caller. A job
+    that is enqueued in a transaction runs when that commits. Retries do not wait, and `delay=`,
+    `deadline=`, `timeout=` and `limit=` have no effect. A key runs once in each block.
+
+    It applies to all threads. In Django, the setting `DURABLE = {"EAGER": True}` does the same.
+
+    Yields:
+        A list that gets the handle of each job, in the order in which they are enqueued. A call
+        that is rolled back, or repeats a key, adds none.
+
+    Example:
+        ```python
+        @pytest.fixture(autouse=True)
+        def eager_jobs():
+            with eager() as jobs:
+                yield jobs
+        ```
+    """
+    handles: list[object] = []
+    with activated(EagerRuns(handles)):
+        yield cast("list[JobHandle[object]]", handles)  # what `Job` submits with each run
 
 
 def eager_call(job: JobWorkflow[T], workflow: str, arguments: Arguments) -> Callable[[], object]:

@@ -1,4 +1,4 @@
-"""Eager mode: `delay` runs the job itself, without a store."""
+"""What eager mode has in place of a store and a worker: its jobs, and their order."""
 
 from collections import deque
 from collections.abc import Callable, Generator

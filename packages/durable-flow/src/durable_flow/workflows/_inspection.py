@@ -1,10 +1,11 @@
-"""Refuses a workflow function that has its input where the run belongs, as a Celery task has."""
+"""Inspects a workflow function: looks through its decorators, and checks its first parameter."""
 
 from __future__ import annotations
 
 import inspect
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from types import NoneType, SimpleNamespace, UnionType
 from typing import (
     Annotated,
@@ -28,9 +29,10 @@ _OF_PLAIN_VALUES = ("builtins", "datetime", "decimal", "uuid")  # modules
 
 
 class RunParameter:
-    """The first parameter of a workflow function. [RUN-TYPED]
+    """Refuses a function that has its input where the run belongs, as a Celery task has.
 
     `layers` are the callable and what it calls in turn, down to the function with the annotations.
+    [RUN-TYPED]
     """
 
     def __init__(self, layers: Sequence[object], *, is_async: bool) -> None:
@@ -115,3 +117,14 @@ def _name_of(annotation: object) -> str:
     if isinstance(annotation, (type, NewType)):
         return getattr(annotation, "__name__", "")
     return inspect.formatannotation(annotation)
+
+
+def layers_of(function: Callable[..., object]) -> list[object]:
+    """Returns a callable and what it calls in turn, down to the function with the annotations."""
+    unwrapped = inspect.unwrap(function)
+    if unwrapped is not function:
+        return [function, *layers_of(unwrapped)]
+    if isinstance(function, partial):
+        return [function, *layers_of(function.func)]
+    call = type(function).__call__
+    return [function, *layers_of(call)] if inspect.isfunction(call) else [function]

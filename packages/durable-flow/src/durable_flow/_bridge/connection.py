@@ -1,0 +1,58 @@
+"""What the store needs in order to share the application's connection and its transaction."""
+
+import re
+from collections.abc import Awaitable
+from typing import TypeVar
+
+from durable_core.errors import Misconfigured
+
+T = TypeVar("T")
+
+_COMMENTS = r"(\s|--[^\n]*|/\*.*?\*/)*+"  # tracing tools add them
+_CHECK_ALL = re.compile(
+    rf"{_COMMENTS}SET\s+CONSTRAINTS\s+ALL\s+IMMEDIATE{_COMMENTS};?{_COMMENTS}",
+    re.IGNORECASE | re.DOTALL,
+)
+# without a percent sign or a colon, which some drivers would take for a placeholder
+_CHECK_OTHERS = """
+DO $$
+DECLARE
+    names text;
+BEGIN
+    SELECT string_agg(DISTINCT quote_ident(n.nspname) || '.' || quote_ident(k.conname), ', ')
+    INTO names
+    FROM pg_constraint k
+    JOIN pg_namespace n ON n.oid = k.connamespace
+    JOIN pg_class c ON c.oid = k.conrelid
+    WHERE k.condeferrable AND c.relname !~ '^workflow_guard(_[0-9]+)?$'
+        AND has_schema_privilege(n.oid, 'USAGE') AND NOT pg_is_other_temp_schema(n.oid);
+    IF names IS NOT NULL THEN
+        EXECUTE 'SET CONSTRAINTS ' || names || ' IMMEDIATE';
+    END IF;
+END $$
+"""
+
+
+def sparing_the_guard(statement: str) -> str:
+    """Returns a statement as it is, unless it is `SET CONSTRAINTS ALL IMMEDIATE`.
+
+    On Postgres the store keeps a step from committing with a deferred constraint that is violated
+    until the step's record is written. So a statement that checks all constraints has to leave that
+    one out.
+    """
+    return _CHECK_OTHERS if _CHECK_ALL.fullmatch(statement) else statement
+
+
+def run_here(awaitable: Awaitable[T]) -> T:
+    """Runs a coroutine of the store in the caller's thread, and returns its result.
+
+    On a blocking connection it never suspends. [GST-ANYWHERE]
+    """
+    coroutine = awaitable.__await__()
+    try:
+        coroutine.send(None)
+    except StopIteration as returned:
+        result: T = returned.value
+        return result
+    coroutine.close()
+    raise Misconfigured("this connection is async, and the call is not: use the async form")
