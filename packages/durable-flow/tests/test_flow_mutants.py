@@ -19,7 +19,7 @@ pytestmark = pytest.mark.skipif(
 @pytest.fixture(scope="module")
 def tests(request: pytest.FixtureRequest) -> Mapping[str, Sequence[pytest.Item]]:
     """The quick tests of each clause."""
-    return by_clause(request)
+    return by_clause(request, *sorted(request.path.parent.glob("*/test_*.py")))
 
 
 @pytest.mark.slow

@@ -16,7 +16,6 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 import durable_core
-from durable_conformance.servers.fixtures import postgres_database, shared_postgres  # noqa: F401
 from durable_core import Catalog, DurableError, Finished, Run, Worker
 from durable_core.contract import Queues
 from durable_core.errors import Misconfigured, NotAsked

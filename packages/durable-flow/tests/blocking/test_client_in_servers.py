@@ -1,4 +1,4 @@
-"""`BlockingClient` after a fork without hooks, and under gevent. `servers` has real servers."""
+"""`BlockingClient` after a fork without hooks, and under gevent. See also `test_web_servers`."""
 
 import os
 import signal
@@ -8,7 +8,6 @@ from contextlib import suppress
 
 import pytest
 
-from durable_conformance.servers.fixtures import postgres_database, shared_postgres  # noqa: F401
 from durable_core import DurableError
 from durable_flow._bridge import store_thread
 from durable_flow.blocking import BlockingClient
@@ -72,7 +71,7 @@ def test_a_closed_client_works_after_a_fork_without_hooks(tmp_path):
 
 
 @pytest.mark.slow
-def test_postgres_is_opened_again_after_a_fork_without_hooks(postgres_database):  # noqa: F811
+def test_postgres_is_opened_again_after_a_fork_without_hooks(postgres_database):
     with BlockingClient(postgres_database) as client:
         client.connect()
         assert in_child_without_hooks(lambda: client.start("order/1", 1).first)

@@ -1,4 +1,4 @@
-"""A blocking client in the application's transaction. The tests with ORMs are in `orm`."""
+"""A blocking client in the application's transaction."""
 
 import sqlite3
 import subprocess
