@@ -24,7 +24,7 @@ from durable_conformance import servers
 from durable_core import Finished, Run, Worker, joined, result, send, start
 from durable_core.contract import Pass, Start
 from durable_postgres import PostgresDurable, SqlEffect
-from durable_postgres.schema import printed
+from durable_postgres._schema import printed
 
 T = TypeVar("T")
 Connection = psycopg.AsyncConnection[TupleRow]

@@ -17,7 +17,7 @@ from functools import partial
 from durable_conformance.servers import RedisServer, redis
 from durable_core.contract import Turn
 from durable_redis import LuaEffect, RedisDurable, open
-from durable_redis.schema import OF_WORKFLOW
+from durable_redis._schema import OF_WORKFLOW
 
 HOUR = timedelta(hours=1)
 NOW = timedelta(0)

@@ -30,10 +30,10 @@ from durable_core import Finished, Worker
 from durable_core.errors import SchemaMismatch
 from durable_postgres import PostgresCheckpointer, PostgresScheduler
 from durable_postgres._compat import format1 as postgres_format1
-from durable_postgres.schema import printed
+from durable_postgres._schema import printed
 from durable_split import SplitDurable
 from durable_sqlite import SqliteCheckpointer, SqliteConnection, SqliteScheduler
-from durable_sqlite import schema as sqlite_schema
+from durable_sqlite import _schema as sqlite_schema
 from durable_sqlite.__main__ import main
 from durable_sqlite._compat import format1 as sqlite_format1
 
@@ -537,7 +537,7 @@ async def test_a_kill_at_any_point_loses_nothing(store, url):
 
 KILL_AT = """
 import os, signal, sqlite3, sys
-from durable_sqlite import schema as sqlite_schema
+from durable_sqlite import _schema as sqlite_schema
 from durable_sqlite.__main__ import main
 from durable_sqlite._compat import format1
 seen, connect = set(), format1._connect

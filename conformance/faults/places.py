@@ -182,7 +182,7 @@ class CitusPlace(ServerPlace):
     is_distributed = True
 
     def _first(self) -> Server:
-        from durable_postgres.schema import printed  # each store is there only where it is used
+        from durable_postgres._schema import printed  # each store is there only where it is used
 
         settings = {"wal_level": "logical"}
         self.cluster = self._exits.enter_context(

@@ -24,7 +24,7 @@ from durable_redis import (
     RedisScheduler,
     RedisStreamScheduler,
 )
-from durable_redis.schema import Layout
+from durable_redis._schema import Layout
 from durable_split import SplitDurable
 
 ADD = "redis.call('INCR', KEYS[1]) if ARGV[1] == 'nothing' then return end return ARGV[2]"

@@ -113,7 +113,7 @@ _FIXED = (
     _Constant("An integer", "durable_core._plain_form:MAX_DIGITS", "digits"),
     _Constant("A stored failure reason", "durable_core._failure_report:MAX_REASON", "characters"),
     _Constant("Entries kept in a stream", "durable_core._engine.streams:_KEPT"),
-    _Constant("Redis partitions", "durable_redis.schema:MAX_PARTITIONS"),
+    _Constant("Redis partitions", "durable_redis._schema:MAX_PARTITIONS"),
 )
 _WARNINGS = (
     _Constant("A value", "durable_core.sizes:LARGE_VALUE", "bytes"),
@@ -125,7 +125,7 @@ _DEFAULTS = (
     _Constant("`timeout=` of `ask`", "durable_core.asking:_TIMEOUT"),
     _Constant("Postgres: waiting for a reply", "durable_postgres._connection:ANSWER", "seconds"),
     _Constant("Postgres: waiting for a lock", "durable_postgres._connection:PATIENCE", "seconds"),
-    _Constant("Postgres: a migration", "durable_postgres.schema:MIGRATING", "seconds"),
+    _Constant("Postgres: a migration", "durable_postgres._schema:MIGRATING", "seconds"),
     _Constant("Redis: retrying a call", "durable_redis._server:PATIENCE", "seconds"),
 )
 

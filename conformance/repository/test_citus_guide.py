@@ -16,7 +16,7 @@ from durable_conformance import servers
 from durable_conformance.servers.fixtures import or_say_so
 from durable_core import Finished, Worker, answer, result, start
 from durable_core.errors import Misconfigured
-from durable_postgres.schema import printed
+from durable_postgres._schema import printed
 
 pytestmark = [
     pytest.mark.nightly,  # it needs a Citus cluster, like the other tests of that setting

@@ -5,7 +5,7 @@ import pytest
 from conformance.settings.citus.shop import Shop
 from durable_conformance import servers
 from durable_conformance.servers.fixtures import or_say_so
-from durable_postgres.schema import printed
+from durable_postgres._schema import printed
 
 SETTINGS = {
     "shared_preload_libraries": "citus,pg_stat_statements",

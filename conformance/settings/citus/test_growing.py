@@ -12,7 +12,7 @@ from durable_conformance import servers
 from durable_conformance.servers.fixtures import or_say_so
 from durable_core import start
 from durable_core.errors import Misconfigured, SchemaMismatch
-from durable_postgres.schema import printed, printed_for_coordinator
+from durable_postgres._schema import printed, printed_for_coordinator
 
 pytestmark = pytest.mark.nightly
 needs_programs = pytest.mark.skipif(not shutil.which("psql"), reason="needs psql and pg_dump")

@@ -25,7 +25,7 @@ from durable_core import (
     start,
 )
 from durable_core.errors import SchemaMismatch
-from durable_postgres.schema import printed
+from durable_postgres._schema import printed
 
 pytestmark = pytest.mark.nightly
 

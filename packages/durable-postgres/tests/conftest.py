@@ -17,7 +17,7 @@ from psycopg_pool import AsyncConnectionPool
 from durable_conformance import servers
 from durable_conformance.servers.fixtures import or_say_so
 from durable_postgres import PostgresDurable
-from durable_postgres.schema import printed
+from durable_postgres._schema import printed
 
 Pool = AsyncConnectionPool[AsyncConnection[TupleRow]]
 SETTINGS = {

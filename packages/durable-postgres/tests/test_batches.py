@@ -10,7 +10,7 @@ from psycopg import AsyncConnection
 from durable_core import Run, Worker, result, start, status, told
 from durable_core.contract import Failed, Finished, Recorded, Start
 from durable_core.errors import Fenced, NotAsked, Unread
-from durable_postgres import _notifications, sql
+from durable_postgres import _notifications, _sql
 from durable_postgres._connection import Connections
 
 NOW = timedelta(0)
@@ -20,8 +20,8 @@ LONG = timedelta(hours=1)
 @pytest.fixture
 def sent(monkeypatch) -> list[str]:
     """The names of the statements that the stores run, but for a record that comes alone."""
-    names = {text: name for name, text in vars(sql).items() if isinstance(text, str)}
-    names |= {group: f"{names[text]} group" for text, group in sql.GROUPED.items()}
+    names = {text: name for name, text in vars(_sql).items() if isinstance(text, str)}
+    names |= {group: f"{names[text]} group" for text, group in _sql.GROUPED.items()}
     made, on_spare, seen = Connections._made, Connections._on_spare, []
 
     async def noting(self, connection, text, params, answer):
@@ -295,7 +295,7 @@ async def test_a_caller_does_not_get_an_outcome_from_before_its_call(
 
     async def late(self, connection, text, params, answer):
         rows = await made(self, connection, text, params, answer)
-        if text == sql.FINISH:
+        if text == _sql.FINISH:
             operator.execute("SELECT workflow_discard_v1('w', 'default', true)")
             waiting.append(asyncio.create_task(result(durable, "w", wait=timedelta(seconds=0.2))))
             await until(lambda: sleepers(durable) or waiting[0].done())

@@ -13,7 +13,7 @@ import durable_postgres
 from durable_conformance import servers
 from durable_conformance.servers.fixtures import or_say_so
 from durable_core.errors import Misconfigured, SchemaMismatch
-from durable_postgres import PostgresDurable, _driver_check, schema
+from durable_postgres import PostgresDurable, _driver_check, _schema
 
 
 @pytest.fixture
@@ -37,10 +37,10 @@ async def test_a_role_that_may_not_create_gets_advice(as_app, name) -> None:
 
 @pytest.mark.slow
 async def test_a_role_that_may_not_upgrade_gets_advice(as_app, operator, monkeypatch) -> None:
-    released = schema.migrations()[:2]
+    released = _schema.migrations()[:2]
     with monkeypatch.context() as release:
-        release.setattr(schema, "migrations", lambda: released)
-        operator.execute(schema.printed().encode())
+        release.setattr(_schema, "migrations", lambda: released)
+        operator.execute(_schema.printed().encode())
     operator.execute("GRANT SELECT ON ALL TABLES IN SCHEMA public TO app")
     operator.execute("GRANT CREATE ON SCHEMA public TO app")
     with pytest.raises(SchemaMismatch, match=r"must be owner.* have the owner run"):
@@ -66,7 +66,7 @@ async def test_settings_that_stop_or_endanger_workflows(url, operator) -> None:
     operator.execute(f"{database} SET default_transaction_read_only = on".encode())
     with pytest.raises(SchemaMismatch, match="on a server that accepts writes"):
         await remarks(url)
-    operator.execute(schema.printed().encode())
+    operator.execute(_schema.printed().encode())
     operator.execute(f"{database} SET idle_in_transaction_session_timeout = '9s'".encode())
     (read_only, idle) = await remarks(url)
     assert read_only[0] == "bad"

@@ -13,7 +13,7 @@ import psycopg
 import pytest
 
 from durable_core.contract import Slot, Start
-from durable_postgres import PostgresDurable, _idle_line, _notifications, _takers, sql
+from durable_postgres import PostgresDurable, _idle_line, _notifications, _sql, _takers
 from durable_postgres._connection import Connections
 
 NOW = timedelta(0)
@@ -68,7 +68,7 @@ class Fleet:
         with ExitStack() as exits:
             topics = [exits.enter_context(bell.topic("flush")) for bell in bells]
             connections = self.stores[0].checkpointer.connections
-            await connections.call(sql.NOTIFY, (await bells[0].channel(), "test flush"))
+            await connections.call(_sql.NOTIFY, (await bells[0].channel(), "test flush"))
             await until(lambda: all(topic.notifications for topic in topics))
 
     async def cost(self, client, wake):
@@ -116,7 +116,7 @@ async def fleet(durable, make_pool, monkeypatch):
     once = Connections.once
 
     async def counting(self, text, params, **options):
-        fleet.polls[self] += text == sql.BEGIN
+        fleet.polls[self] += text == _sql.BEGIN
         return await once(self, text, params, **options)
 
     monkeypatch.setattr(Connections, "once", counting)

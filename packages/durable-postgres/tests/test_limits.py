@@ -21,7 +21,7 @@ from psycopg_pool import AsyncConnectionPool
 from durable_conformance import servers
 from durable_conformance.proxy import Proxy
 from durable_core.errors import Misconfigured, SchemaMismatch
-from durable_postgres import PostgresDurable, _catalog, _connection, _writer, checkpointer, schema
+from durable_postgres import PostgresDurable, _catalog, _connection, _schema, _writer, checkpointer
 
 Pool = AsyncConnectionPool[AsyncConnection[TupleRow]]
 MakePool = Callable[..., AbstractAsyncContextManager[Pool]]
@@ -258,7 +258,7 @@ async def test_limits_opening_without_an_answer(
     url: str, make_pool: MakePool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """[ANY-ENDS] The connection goes silent while the store checks its schema."""
-    monkeypatch.setattr(schema, "READING", 0.3)
+    monkeypatch.setattr(_schema, "READING", 0.3)
     with Proxy(url) as proxy:
         proxy.lose_reply(b"has_table_privilege", cut=False)
         async with asyncio.timeout(20), make_pool(at=proxy.url) as pool:
@@ -275,7 +275,7 @@ async def test_limits_opening_a_locked_schema(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """[ANY-ENDS] The error names the open transaction."""
-    monkeypatch.setattr(schema, "PATIENCE", 0.3)
+    monkeypatch.setattr(_schema, "PATIENCE", 0.3)
     with operator.transaction():
         operator.execute("LOCK workflow_schema")
         with pytest.raises(SchemaMismatch, match="a transaction that is open"):

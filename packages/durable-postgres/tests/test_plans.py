@@ -21,7 +21,7 @@ from psycopg.rows import AsyncRowFactory, TupleRow, tuple_row
 from psycopg_pool import AsyncConnectionPool
 
 from durable_core.contract import Slot, Start, Turn, Wait
-from durable_postgres import PostgresDurable, sql
+from durable_postgres import PostgresDurable, _sql
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("lists_wait_for_analysis")]
 
@@ -192,7 +192,7 @@ async def walked_turn(durable: PostgresDurable, plans: Plans, turn: Turn) -> Non
     await cp.transact(holder, "t", effect)
     await asyncio.gather(cp.load(holder.workflow), cp.load(holder.workflow))
     # as when somebody else was first
-    await cp.connections.call(sql.RECORDED, (holder.workflow, "t", holder.token))
+    await cp.connections.call(_sql.RECORDED, (holder.workflow, "t", holder.token))
     await durable.wait_for_guests(holder.workflow)
     plans.check("transact")
     await cp.load(holder.workflow)
@@ -217,8 +217,8 @@ async def walked_turn(durable: PostgresDurable, plans: Plans, turn: Turn) -> Non
     assert [one.number for one in await cp.published(holder.workflow)] == [last - 1, last]
     plans.check("publish, published")
     await durable.result("w/7")
-    await cp.connections.call(sql.RESULT, {"workflow": "w/7"})  # as for a large one
-    await cp.connections.call(sql.CHANGED, ('[["w/7", null], ["w/8", 0]]',))
+    await cp.connections.call(_sql.RESULT, {"workflow": "w/7"})  # as for a large one
+    await cp.connections.call(_sql.CHANGED, ('[["w/7", null], ["w/8", 0]]',))
     await durable.is_listed("w/none")
     await sch.given_up("w/7")
     await durable.failure("w/7")
@@ -336,7 +336,7 @@ def unseen(plans: Plans) -> list[str]:
     beside |= {"COUNTS", "RECENT", "DUE", "ENDED", "WORKERS", "QUEUES", "LIMITS"}
     texts = {
         name: text
-        for name, text in vars(sql).items()
+        for name, text in vars(_sql).items()
         if name.isupper() and name[0] != "_" and isinstance(text, str) and name not in beside
     }
     begins = {

@@ -7,8 +7,8 @@ import re
 import psycopg
 from psycopg.rows import TupleRow
 
-from durable_postgres import PostgresDurable, sql
-from durable_postgres.schema import made, migrations
+from durable_postgres import PostgresDurable, _sql
+from durable_postgres._schema import made, migrations
 
 TABLES = re.compile(r"workflow_(checkpoint|claim|queue|tag|priority)\b(?! %ROWTYPE)")
 NAMED = re.compile(r"workflow = |\(workflow, |g\.id = |workflow_guard|name = name_|\(name, \w+, ")
@@ -28,10 +28,10 @@ SCANNING = {
 
 
 def statements() -> dict[str, str]:
-    """The constants of `sql`."""
+    """The constants of `_sql`."""
     return {
         name: value
-        for name, value in vars(sql).items()
+        for name, value in vars(_sql).items()
         if name.isupper() and name[0] != "_" and isinstance(value, str)
     }
 
@@ -58,7 +58,7 @@ def parts(body: str) -> list[str]:
 def test_every_statement_names_its_workflow_or_is_listed() -> None:
     """What is not in `SCANS` has the workflow among its conditions or arguments."""
     for name, text in statements().items():
-        if name in sql.SCANS:
+        if name in _sql.SCANS:
             continue
         called = re.findall(r"\{schema\}(workflow_\w+_v\d+)\(", text)
         if called:
@@ -73,8 +73,8 @@ def test_the_list_of_scans_holds_nothing_else() -> None:
     work.
     """
     texts = statements()
-    assert texts.keys() >= sql.SCANS
-    for name in sql.SCANS:
+    assert texts.keys() >= _sql.SCANS
+    for name in _sql.SCANS:
         for called in re.findall(r"\{schema\}(workflow_\w+_v\d+)\(", texts[name]):
             assert called in SCANNING, name
 

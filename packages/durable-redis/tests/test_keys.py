@@ -21,7 +21,7 @@ from durable_redis import (
     RedisScheduler,
     RedisStreamScheduler,
 )
-from durable_redis.schema import Layout
+from durable_redis._schema import Layout
 
 HOUR = timedelta(hours=1)
 ids = st.text(

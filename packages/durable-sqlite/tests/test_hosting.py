@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from durable_core.errors import Misconfigured, NotEncodable
-from durable_sqlite import SqliteDurable, _access, _coding, _file, schema
+from durable_sqlite import SqliteDurable, _access, _coding, _file, _schema
 
 APPLICATION, OPERATOR, GROUP = 65534, 65533, 65532
 as_root = pytest.mark.skipif(
@@ -68,7 +68,7 @@ async def test_a_reader_leaves_nothing_that_locks_the_application_out(shared, mo
         async with SqliteDurable.at(shared) as reader:
             assert list(await reader.checkpointer.load("w")) == ["first"]
             await reader.watch("w", timedelta(milliseconds=50))
-            assert schema.missing(str(shared)) == ""
+            assert _schema.missing(str(shared)) == ""
             assert names(shared.parent) == ["shop.db"]
     shared.parent.chmod(0o777)
     with user(APPLICATION):
@@ -122,7 +122,7 @@ async def test_a_read_without_locks_is_repeated_when_a_writer_comes(path, read_o
 
 async def test_a_read_only_file_of_schema_version_1_is_read(path, read_only):
     with closing(sqlite3.connect(path)) as connection:
-        connection.executescript(schema.migrations()[0])
+        connection.executescript(_schema.migrations()[0])
     async with SqliteDurable.at(path, create=False) as store:
         await store.arrive("w", "input", 1)
     with read_only():

@@ -9,7 +9,7 @@ import pytest
 
 from durable_core.contract import Finished, Start
 from durable_core.errors import SchemaMismatch
-from durable_sqlite import SqliteDurable, schema
+from durable_sqlite import SqliteDurable, _schema
 from durable_sqlite.__main__ import main
 
 NOW, MINUTE = timedelta(0), timedelta(minutes=1)
@@ -18,7 +18,7 @@ NOW, MINUTE = timedelta(0), timedelta(minutes=1)
 @pytest.fixture
 def old(path: Path) -> Path:
     with closing(sqlite3.connect(path)) as connection:
-        connection.executescript(schema.migrations()[0])
+        connection.executescript(_schema.migrations()[0])
     return path
 
 
@@ -36,7 +36,7 @@ async def test_workflows_run_on_a_file_that_may_not_be_migrated(old):
         assert await store.tags_of("w") == {}
         assert await store.workflows(tags={"a": "b"}) == []
         assert await store.delete("w") == 2
-    assert "workflow_tag" in schema.missing(str(old))
+    assert "workflow_tag" in _schema.missing(str(old))
 
 
 async def test_what_needs_the_new_tables_is_refused_until_they_are_there(old):
@@ -56,7 +56,7 @@ async def test_what_needs_the_new_tables_is_refused_until_they_are_there(old):
 def test_migrate_says_what_it_did(old, capsys):
     assert main(["migrate", str(old)]) == main(["migrate", str(old)]) == 0
     first, second = capsys.readouterr().out.splitlines()
-    assert first.endswith(f"migrated from schema version 1 to {schema.VERSION}")
+    assert first.endswith(f"migrated from schema version 1 to {_schema.VERSION}")
     assert second.endswith("nothing was changed")
 
 

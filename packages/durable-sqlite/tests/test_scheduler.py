@@ -59,23 +59,23 @@ async def test_next_deep_plans_by_index(scheduler: SqliteScheduler) -> None:
     """[SCH-NEXT-DEEP] What a take touches is found by the index: no statement of it scans or
     sorts.
     """
-    from durable_sqlite import sql
+    from durable_sqlite import _sql
 
     for statement, arguments in (
-        (sql.NEXT_DUE, ("q",)),
-        (sql.NEXT_DELIVERY, ("q", 1, 1)),
-        (sql.TAKE, (1, 1, 1, 0, 1, "w", "q")),
-        (sql.CLAIM_ROW, ("w",)),
-        (sql.DELIVERY_ROW, ("w", "q", 1)),
-        (sql.DONE, ("w", "q")),
-        (sql.LOOK_AGAIN, ("w", 1)),
-        (sql.MOVE_AHEAD, ("q", 1)),
-        (sql.MOVED_AHEAD, ("q", 1)),
-        (sql.EXPIRED, (1, 1)),
-        (sql.LAST_MESSAGE, ("w",)),
-        (sql.SWEEP, (0, "", 1, 10)),
-        (sql.RECORD, ("w", "k", "1", 1, None, None, None, None)),
-        (sql.LOAD, ("w", 1)),
+        (_sql.NEXT_DUE, ("q",)),
+        (_sql.NEXT_DELIVERY, ("q", 1, 1)),
+        (_sql.TAKE, (1, 1, 1, 0, 1, "w", "q")),
+        (_sql.CLAIM_ROW, ("w",)),
+        (_sql.DELIVERY_ROW, ("w", "q", 1)),
+        (_sql.DONE, ("w", "q")),
+        (_sql.LOOK_AGAIN, ("w", 1)),
+        (_sql.MOVE_AHEAD, ("q", 1)),
+        (_sql.MOVED_AHEAD, ("q", 1)),
+        (_sql.EXPIRED, (1, 1)),
+        (_sql.LAST_MESSAGE, ("w",)),
+        (_sql.SWEEP, (0, "", 1, 10)),
+        (_sql.RECORD, ("w", "k", "1", 1, None, None, None, None)),
+        (_sql.LOAD, ("w", 1)),
     ):
         rows = await scheduler.connection.read(
             lambda tx, text, bound: tx.execute("EXPLAIN QUERY PLAN " + text, bound).fetchall(),
@@ -84,7 +84,7 @@ async def test_next_deep_plans_by_index(scheduler: SqliteScheduler) -> None:
         )
         plan = "; ".join(row[3] for row in rows)
         assert "SCAN workflow" not in plan, (statement, plan)
-        assert "TEMP B-TREE" not in plan or statement == sql.SWEEP, (statement, plan)
+        assert "TEMP B-TREE" not in plan or statement == _sql.SWEEP, (statement, plan)
 
 
 async def test_renew_silent_on_what_is_not_current(

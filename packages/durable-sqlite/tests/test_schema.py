@@ -13,7 +13,7 @@ import pytest
 
 from durable_core.errors import SchemaMismatch
 from durable_core.keys import inbox_key
-from durable_sqlite import SqliteDurable, schema
+from durable_sqlite import SqliteDurable, _schema
 from durable_sqlite.effect import Guard
 
 NOW = timedelta(0)
@@ -66,7 +66,7 @@ def test_schema_is_printed_as_it_is_applied(path: Path, tmp_path: Path) -> None:
     assert "usage" in wrong.stderr
 
 
-FOLLOWING = schema.VERSION + 1
+FOLLOWING = _schema.VERSION + 1
 NEXT = """
 CREATE TABLE workflow_note (id INTEGER PRIMARY KEY) STRICT;
 INSERT INTO workflow_schema (version, oldest) VALUES ({version}, {oldest});
@@ -75,10 +75,10 @@ INSERT INTO workflow_schema (version, oldest) VALUES ({version}, {oldest});
 
 def next_release(monkeypatch: pytest.MonkeyPatch, oldest: int) -> None:
     """Turns this code into that of a next version, which `oldest` can still work with."""
-    scripts = (*schema.migrations(), NEXT.format(version=FOLLOWING, oldest=oldest))
-    monkeypatch.setattr(schema, "VERSION", FOLLOWING)
-    monkeypatch.setattr(schema, "USABLE", oldest)
-    monkeypatch.setattr(schema, "migrations", lambda: scripts)
+    scripts = (*_schema.migrations(), NEXT.format(version=FOLLOWING, oldest=oldest))
+    monkeypatch.setattr(_schema, "VERSION", FOLLOWING)
+    monkeypatch.setattr(_schema, "USABLE", oldest)
+    monkeypatch.setattr(_schema, "migrations", lambda: scripts)
 
 
 async def test_two_releases_work_on_one_file(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -118,13 +118,13 @@ def test_schema_prints_what_a_file_lacks(path: Path, monkeypatch: pytest.MonkeyP
     asyncio.run(made(path))
     assert run("schema", str(path)).stdout.strip() == ""
     next_release(monkeypatch, oldest=1)
-    lacking = schema.missing(str(path))
+    lacking = _schema.missing(str(path))
     assert "workflow_note" in lacking
     assert "workflow_claim" not in lacking
     connection = sqlite3.connect(path)
     connection.executescript(lacking)
     connection.close()
-    assert schema.missing(str(path)) == ""
+    assert _schema.missing(str(path)) == ""
     asyncio.run(made_elsewhere(path))
 
 
@@ -132,8 +132,8 @@ def test_schema_numbers_are_explicit(path: Path) -> None:
     """The order of records is a declared key, which SQLite promises to keep; the files are
     numbered as the code says.
     """
-    assert len(schema.migrations()) == schema.VERSION
-    assert "UNIQUE (workflow, key)" in schema.migrations()[0]
+    assert len(_schema.migrations()) == _schema.VERSION
+    assert "UNIQUE (workflow, key)" in _schema.migrations()[0]
 
 
 @pytest.mark.slow
@@ -158,7 +158,7 @@ async def test_schema_is_applied_once_by_whoever_comes_first(
             assert process.wait(30) == 0
         connection = sqlite3.connect(path)
         assert connection.execute("SELECT version FROM workflow_schema").fetchall() == [
-            (version + 1,) for version in range(schema.VERSION)
+            (version + 1,) for version in range(_schema.VERSION)
         ]
         connection.close()
         async with SqliteDurable.at(path) as durable:
@@ -226,7 +226,7 @@ async def test_order_survives_vacuum_and_copies(
             assert await store.checkpointer.load("v") == {}
 
 
-@pytest.mark.parametrize("table", re.findall(r"CREATE TABLE (\w+)", "".join(schema.migrations())))
+@pytest.mark.parametrize("table", re.findall(r"CREATE TABLE (\w+)", "".join(_schema.migrations())))
 def test_effects_may_not_write_to_any_table_of_the_schema(table):
     guard = Guard()
     guard.effect = True

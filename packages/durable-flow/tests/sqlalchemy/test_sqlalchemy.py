@@ -21,7 +21,7 @@ from durable_core._engine.steps import StepAttempt
 from durable_core.errors import Misconfigured, NotAsked
 from durable_flow.blocking import BlockingClient
 from durable_flow.sqlalchemy import include_name, transactional
-from durable_postgres import schema
+from durable_postgres import _schema
 from orm_worker import Row
 
 # ruff: noqa: F811 (the imported fixtures)
@@ -242,7 +242,7 @@ def test_a_blocking_client_refuses_an_async_session(url):
 def test_autogenerate_sees_only_the_applications_tables(url):
     with sa.create_engine(url, poolclass=sa.NullPool).begin() as connection:
         if connection.dialect.name == "postgresql":
-            connection.connection.driver_connection.execute(schema.printed(partitions=2))
+            connection.connection.driver_connection.execute(_schema.printed(partitions=2))
         for name in ("workflow_step", "workflow_claim_archive", "workflow_worker_1"):
             connection.exec_driver_sql(f"CREATE TABLE {name} (id integer)")
     with BlockingClient(url) as client:

@@ -13,7 +13,7 @@ from __future__ import annotations
 import sys
 
 from durable_core.errors import Misconfigured
-from durable_postgres.schema import printed, printed_for_coordinator
+from durable_postgres._schema import printed, printed_for_coordinator
 
 _USAGE = (
     "usage: python -m durable_postgres schema [NAME] "

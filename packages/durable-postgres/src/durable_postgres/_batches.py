@@ -48,7 +48,7 @@ class _Waiting:
 
 
 class Batcher:
-    """Sends the waiting calls of a statement of `sql.GROUPED`, one group at a time.
+    """Sends the waiting calls of a statement of `_sql.GROUPED`, one group at a time.
 
     A call never waits for others to join it. If the server refuses a group, each of its calls is
     retried alone, so only the one that is at fault fails or waits.

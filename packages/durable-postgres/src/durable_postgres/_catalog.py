@@ -19,7 +19,7 @@ from durable_core.contract import (
 )
 from durable_core.deprecation import current_state
 from durable_core.keys import MAX_BYTES, check_limit, check_moment, check_search, check_workflow
-from durable_postgres import sql
+from durable_postgres import _sql
 from durable_postgres._coding import instant, moment, number, tags_as_json, text
 from durable_postgres._connection import READING, Connections
 from durable_postgres._driver import Params, Rows
@@ -65,11 +65,11 @@ class PostgresCatalog:
             return []
         page = state, *_id_range(prefix, after), limit
         if tags or contains:
-            return await self._list(sql.FIND, (*page, tags_as_json(tags), contains))
+            return await self._list(_sql.FIND, (*page, tags_as_json(tags), contains))
         if limit == 1 and state is None:  # as `status` asks, in one statement
-            rows = await self._connections.call(sql.WORKFLOWS, page, answer=READING)
+            rows = await self._connections.call(_sql.WORKFLOWS, page, answer=READING)
             return [_listed(row, self._queue) for row in rows]
-        return await self._list(sql.WORKFLOWS, page)
+        return await self._list(_sql.WORKFLOWS, page)
 
     async def queue_workflows(
         self, /, *, prefix: str = "", after: str | None = None, limit: int = 100
@@ -78,7 +78,7 @@ class PostgresCatalog:
         check_limit(limit)
         if "\0" in prefix:
             return []
-        return await self._list(sql.IN_QUEUE, (self._queue, *_id_range(prefix, after), limit))
+        return await self._list(_sql.IN_QUEUE, (self._queue, *_id_range(prefix, after), limit))
 
     async def _list(self, statement: str, params: Sequence[object]) -> list[Listed]:
         return [_listed(row, self._queue) for row in await self._scan(statement, params)]
@@ -92,18 +92,18 @@ class PostgresCatalog:
     async def is_listed(self, workflow: str, /) -> bool:
         """Returns whether `workflows` would list a workflow. Concurrent calls share a statement."""
         check_workflow(workflow)
-        ((is_listed,),) = await self._connections.call(sql.EXISTS, (workflow,))
+        ((is_listed,),) = await self._connections.call(_sql.EXISTS, (workflow,))
         return bool(is_listed)
 
     async def tags_of(self, workflow: str, /) -> Mapping[str, str]:
         """Returns the tags of a workflow. [TAG-KEPT]"""
         check_workflow(workflow)
-        rows = await self._connections.call(sql.TAGS, (workflow,))
+        rows = await self._connections.call(_sql.TAGS, (workflow,))
         return {text(name): text(value) for name, value in rows}
 
     async def queues(self, /) -> Sequence[QueueSeen]:
         """Returns the queues in the order of their names. [QUE-LIST]"""
-        rows = await self._scan(sql.QUEUES)
+        rows = await self._scan(_sql.QUEUES)
         return [
             QueueSeen(text(queue), bool(paused), number(due), moment(oldest), moment(asked))
             for queue, paused, due, oldest, asked in rows
@@ -111,7 +111,7 @@ class PostgresCatalog:
 
     async def counts(self, /) -> Mapping[State, int]:
         """Returns how many workflows are in each state. [CAT-COUNTS]"""
-        counted = {state: number(count) for state, count in await self._scan(sql.COUNTS)}
+        counted = {state: number(count) for state, count in await self._scan(_sql.COUNTS)}
         return {state: counted.get(state, 0) for state in get_args(State)}
 
     async def recent(
@@ -122,23 +122,23 @@ class PostgresCatalog:
         at, workflow = (
             (None, "") if before is None else (check_moment(before[0], "before"), before[1])
         )
-        return await self._list(sql.RECENT, (at, workflow, limit))
+        return await self._list(_sql.RECENT, (at, workflow, limit))
 
     async def due(self, before: datetime, /, *, limit: int = 100) -> Sequence[Listed]:
         """Returns the workflows that have been due since an instant or longer. [CAT-DUE]"""
         check_limit(limit)
-        return await self._list(sql.DUE, (check_moment(before, "before"), limit))
+        return await self._list(_sql.DUE, (check_moment(before, "before"), limit))
 
     async def ended(self, since: datetime, /) -> Sequence[Minute]:
         """Returns how many workflows finished and failed, per minute. [CAT-ENDED]"""
-        rows = await self._scan(sql.ENDED, {"since": check_moment(since, "since")})
+        rows = await self._scan(_sql.ENDED, {"since": check_moment(since, "since")})
         return [
             Minute(instant(at), number(finished), number(failed)) for at, finished, failed in rows
         ]
 
     async def workers(self, /) -> Sequence[WorkerSeen]:
         """Returns the workers that hold a workflow, or polled recently. [CAT-WORKERS]"""
-        rows = await self._scan(sql.WORKERS)
+        rows = await self._scan(_sql.WORKERS)
         return [WorkerSeen(text(worker), instant(at), number(holds)) for worker, at, holds in rows]
 
     async def failure(self, workflow: str, /) -> Failure | None:
@@ -147,7 +147,7 @@ class PostgresCatalog:
         Clauses: [DUR-PAUSE-SAID] [DUR-FAIL-SAID]
         """
         check_workflow(workflow)
-        for reason, at, trace in await self._connections.call(sql.FAILURE, {"workflow": workflow}):
+        for reason, at, trace in await self._connections.call(_sql.FAILURE, {"workflow": workflow}):
             return Failure(text(reason), instant(at), text(trace))
         return None
 
@@ -159,7 +159,7 @@ class PostgresCatalog:
         before, count = check_moment(finished_before, "finished_before"), 0
         place: tuple[object, object] = _FIRST, ""
         while True:
-            rows = await self._connections.call(sql.SWEEP, (before, *place, _PART))
+            rows = await self._connections.call(_sql.SWEEP, (before, *place, _PART))
             count += sum(1 for row in rows if row[2])
             if len(rows) < _PART:
                 return count

@@ -9,7 +9,7 @@ from durable_core.contract import Entry, Recorded, Start
 from durable_core.deprecation import accepts_former_name
 from durable_core.errors import ReservedKey
 from durable_core.keys import INBOX, LIFE, check_ahead, check_once, check_open_key, check_workflow
-from durable_postgres import sql
+from durable_postgres import _sql
 from durable_postgres._coding import number, span, text
 from durable_postgres._driver import Rows
 from durable_postgres._joined_transactions import (
@@ -58,7 +58,7 @@ class PostgresClient:
         stored, value = self._checkpointer.coding.encode(workflow, key, value)
         params = workflow, self._queue, key, stored, None, asked, span(ahead), self._alone
         _, other = self._checkpointer.added(
-            workflow, key, await self._call(sql.ADD, params, locks=asked)
+            workflow, key, await self._call(_sql.ADD, params, locks=asked)
         )
         return self._checkpointer.recorded(workflow, key, value, other)
 
@@ -74,7 +74,7 @@ class PostgresClient:
         stored, value = self._checkpointer.coding.encode(workflow, INBOX, value)
         params = workflow, self._queue, None, stored, once, asked, span(timedelta(0)), self._alone
         return self._checkpointer.entry(
-            workflow, value, await self._call(sql.ADD, params, locks=asked)
+            workflow, value, await self._call(_sql.ADD, params, locks=asked)
         )
 
     async def start_many(self, starts: Sequence[Start], /) -> Sequence[Recorded]:
@@ -92,7 +92,7 @@ class PostgresClient:
         if not self._alone:
             firsts.sort(key=lambda start: start.workflow)
         groups = in_groups([(*start.params, self._alone) for start in firsts])
-        rows = await self._start_groups([together(sql.START, group) for group in groups])
+        rows = await self._start_groups([together(_sql.START, group) for group in groups])
         inputs = {
             start.workflow: start.stored if earlier is None else text(earlier)
             for start, (earlier,) in zip(firsts, rows, strict=True)
@@ -116,7 +116,7 @@ class PostgresClient:
         life: str | None = None
         while True:  # once more only if the workflow has finished, and each time it did so again
             params = *encoded.params, self._alone, stored, once, token, life
-            ((*added, token),) = await self._call(sql.DELIVER_OR_START, params, locks=True)
+            ((*added, token),) = await self._call(_sql.DELIVER_OR_START, params, locks=True)
             if token is None:
                 return self._checkpointer.entry(workflow, message, [tuple(added)])
             life, _ = coding.encode(workflow, LIFE, token)
@@ -128,9 +128,9 @@ class PostgresClient:
         """
         check_workflow(workflow)
         params = workflow, self._queue, self._alone
-        ((count,),) = await self._call(sql.DELETE, params, locks=True)
+        ((count,),) = await self._call(_sql.DELETE, params, locks=True)
         # A call of its own: whoever has the lock of a list may be waiting for the deleted rows.
-        await self._call(sql.WITHDRAW, (workflow, None, self._alone), locks=False)
+        await self._call(_sql.WITHDRAW, (workflow, None, self._alone), locks=False)
         return number(count)
 
     async def revive(self, workflow: str, /) -> bool:
@@ -139,7 +139,7 @@ class PostgresClient:
         Clauses: [DUR-REVIVE]
         """
         check_workflow(workflow)
-        ((had_failed,),) = await self._call(sql.REVIVE, (workflow, self._alone), locks=False)
+        ((had_failed,),) = await self._call(_sql.REVIVE, (workflow, self._alone), locks=False)
         return bool(had_failed)
 
     async def _start_groups(self, groups: Sequence[tuple[str, Call]]) -> Rows:

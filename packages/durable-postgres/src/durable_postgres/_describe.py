@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import timedelta
 
 from durable_core.contract import Description, Word
-from durable_postgres import sql
+from durable_postgres import _sql
 from durable_postgres._citus_nodes import Durability, durability_of_workers
 from durable_postgres._coding import text
 from durable_postgres._connection import Connections
@@ -14,7 +14,7 @@ from durable_postgres._notifications import Notifier
 
 async def describe(connections: Connections, notifier: Notifier) -> Description:
     """Asks the server how durable a write is that was acknowledged on a pooled connection."""
-    ((version, fsync, commit, pages, standbys),) = await connections.call(sql.SETTINGS)
+    ((version, fsync, commit, pages, standbys),) = await connections.call(_sql.SETTINGS)
     servers: list[Durability | None] = [
         Durability(text(fsync), text(commit), text(pages), bool(standbys))
     ]

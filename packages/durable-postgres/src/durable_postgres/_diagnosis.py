@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from durable_postgres import schema, sql
+from durable_postgres import _schema, _sql
 from durable_postgres._citus_diagnosis import Finding, diagnose_citus
 from durable_postgres._connection import ANSWER, Connections
 from durable_postgres._driver import fetched
@@ -17,16 +17,16 @@ async def diagnose(connections: Connections) -> list[Finding]:
         connections.connection() as connection,
         connections.answering(connection, ANSWER, "the diagnosis"),
     ):
-        (settings,) = await fetched(connection, sql.DIAGNOSIS.encode(), ())
+        (settings,) = await fetched(connection, _sql.DIAGNOSIS.encode(), ())
         is_standby, is_read_only, vacuums, idle_timeout, awaits_standby = settings
         findings = [
             _check_writes(is_standby=bool(is_standby), is_read_only=bool(is_read_only)),
-            _check_functions(await schema.exposure(connection, name)),
+            _check_functions(await _schema.exposure(connection, name)),
             _check_pooler(has_pooler=await is_pooled(connection)),
             _check_vacuum(vacuums=bool(vacuums)),
         ]
         if awaits_standby and not is_standby:
-            rows = await fetched(connection, sql.STANDBYS.encode(), ())
+            rows = await fetched(connection, _sql.STANDBYS.encode(), ())
             findings.append(_check_standbys([state for (state,) in rows]))
         fetch = fetching(connection)
         findings += await diagnose_citus(fetch, await Layout.read(fetch, name))

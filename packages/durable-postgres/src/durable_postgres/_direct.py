@@ -18,7 +18,7 @@ from durable_postgres._statements import quoted
 
 
 class DirectStatement:
-    """A statement of `sql.FREQUENT`, for one schema.
+    """A statement of `_sql.FREQUENT`, for one schema.
 
     Each of its parameters is `None`, a text, or a value that the server reads from its `str`.
     """

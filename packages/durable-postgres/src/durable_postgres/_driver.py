@@ -19,7 +19,7 @@ from psycopg.pq import TransactionStatus
 from psycopg.rows import TupleRow, tuple_row
 from psycopg_pool import AsyncConnectionPool
 
-from durable_postgres import sql
+from durable_postgres import _sql
 from durable_postgres._libpq import Answers
 
 Connection: TypeAlias = AsyncConnection[TupleRow]
@@ -81,9 +81,9 @@ async def in_read_committed(
     try:
         async with connection.pipeline():
             try:
-                await connection.execute(sql.READ_COMMITTED)
+                await connection.execute(_sql.READ_COMMITTED)
                 await cursor.execute(statement, params, binary=True)
-                await connection.execute(sql.COMMIT)
+                await connection.execute(_sql.COMMIT)
             except psycopg.Error as error:
                 # the driver would log a warning for those that did not run after it
                 refused = error

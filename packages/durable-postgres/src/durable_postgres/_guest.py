@@ -12,7 +12,7 @@ from weakref import WeakSet
 from durable_core.contract import Client, Guest, Pass, Recorded, Starter
 from durable_core.errors import DurableError, Fenced, Misconfigured
 from durable_core.keys import check_key, check_workflow
-from durable_postgres import sql
+from durable_postgres import _sql
 from durable_postgres._borrowed import Borrowed, borrow, check_kind, sqlstate_of, table_of
 from durable_postgres._client import PostgresClient
 from durable_postgres._coding import span, text
@@ -106,7 +106,7 @@ class PostgresHost:
         params = (workflow,)
         until = time.monotonic() + PATIENCE
         pause = FIRST_PAUSE
-        while await connections.call(sql.TRY_LOCK, params) != [(True,)]:
+        while await connections.call(_sql.TRY_LOCK, params) != [(True,)]:
             if time.monotonic() > until:
                 raise held("wait_for_guests", params, PATIENCE)
             await asyncio.sleep(pause)

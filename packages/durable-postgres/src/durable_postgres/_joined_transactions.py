@@ -19,7 +19,7 @@ from psycopg.errors import LockNotAvailable
 
 from durable_core.drivers import OpenTransactions
 from durable_core.errors import Misconfigured
-from durable_postgres import sql
+from durable_postgres import _sql
 from durable_postgres._connection import Connections
 from durable_postgres._driver import Rows
 from durable_postgres._notifications import Notifier
@@ -139,7 +139,7 @@ async def _ended(
 
 def workflows_of(statement: str, params: Sequence[object]) -> list[object]:
     """Returns the workflows that a client's statement writes."""
-    if statement not in sql.GROUPED.values():
+    if statement not in _sql.GROUPED.values():
         return [params[0]]
     calls: list[list[object]] = json.loads(str(params[0]))
     return [call[0] for call in calls]
@@ -147,7 +147,7 @@ def workflows_of(statement: str, params: Sequence[object]) -> list[object]:
 
 def woke_others(statement: str, rows: Rows) -> bool:
     """Returns whether a client's statement has woken workflows that it does not name."""
-    return statement == sql.WITHDRAW and bool(rows[0][0])
+    return statement == _sql.WITHDRAW and bool(rows[0][0])
 
 
 # The workflow and the key of the transactional step that the caller is in. The list is emptied when

@@ -24,7 +24,7 @@ from typing import Literal, NamedTuple, Self
 import psycopg
 from psycopg_pool import PoolTimeout
 
-from durable_postgres import sql
+from durable_postgres import _sql
 from durable_postgres._coding import number
 from durable_postgres._connection import READING, Connections
 from durable_postgres._driver import Connection, close, fetched
@@ -213,7 +213,7 @@ class Notifier:
         sleepers = list(self._probes)
         probes = json.dumps(list(self._probes.values()))
         try:
-            rows = await self._connections.call(sql.CHANGED, (probes,), answer=READING)
+            rows = await self._connections.call(_sql.CHANGED, (probes,), answer=READING)
         except Exception:
             return sleepers  # each polls by itself, and raises the error to its caller
         return [sleepers[number(place)] for (place,) in rows]
@@ -272,7 +272,7 @@ class Notifier:
         """Sends as much of what is pending as fits into one notification."""
         if _EVERYTHING in self._pending:
             del self._pending[_EVERYTHING]
-            await self._connections.call(sql.NOTIFY, (channel, f"{self._me} {_EVERYTHING}"))
+            await self._connections.call(_sql.NOTIFY, (channel, f"{self._me} {_EVERYTHING}"))
             return
         self._sent += 1
         payload = f"{self._me} #{self._sent}"
@@ -286,9 +286,9 @@ class Notifier:
             else:
                 payload += f" {name}"
         if changed:
-            await self._connections.call(sql.HINT, (channel, payload, json.dumps(changed)))
+            await self._connections.call(_sql.HINT, (channel, payload, json.dumps(changed)))
         else:
-            await self._connections.call(sql.NOTIFY, (channel, payload))
+            await self._connections.call(_sql.NOTIFY, (channel, payload))
 
     async def _take_census(self) -> None:
         """Finds out whether another process listens. One that begins later announces itself."""
@@ -296,7 +296,7 @@ class Notifier:
         self._next_census = time.monotonic() + _CENSUS
         before = self._listener, self._newcomers
         params = self._listener, f"LISTEN {await self.channel()}"
-        ((others,),) = await self._connections.call(sql.LISTENERS, params)
+        ((others,),) = await self._connections.call(_sql.LISTENERS, params)
         is_current = self.is_listening and before == (self._listener, self._newcomers)
         self._is_alone = is_current and not others
 
@@ -333,7 +333,7 @@ class Notifier:
         channel = await self.channel()
         await connection.execute(f"LISTEN {channel}".encode())
         self._listener = connection.info.backend_pid
-        await self._connections.call(sql.NOTIFY, (channel, self._me))  # a hint without topics
+        await self._connections.call(_sql.NOTIFY, (channel, self._me))  # a hint without topics
         async for _ in connection.notifies(timeout=_PROBE, stop_after=1):
             self.is_listening = True
             self._forget_lines()

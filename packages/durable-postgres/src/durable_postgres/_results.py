@@ -8,7 +8,7 @@ from typing import Self
 from durable_core.codec import Coding
 from durable_core.contract import Failed, Finished
 from durable_core.keys import OUTCOME
-from durable_postgres import sql
+from durable_postgres import _sql
 from durable_postgres._coding import text
 from durable_postgres._connection import READING, Connections
 from durable_postgres._notifications import Notifier, Probe, topic_of
@@ -25,10 +25,12 @@ class Results:
 
     async def read(self, workflow: str) -> Finished[object] | Failed | None:
         """Returns how a workflow ended, or `None`."""
-        ((outcome, reason, is_large),) = await self._connections.call(sql.RESULT_SHORT, (workflow,))
+        ((outcome, reason, is_large),) = await self._connections.call(
+            _sql.RESULT_SHORT, (workflow,)
+        )
         if is_large:
             ((outcome, reason),) = await self._connections.call(
-                sql.RESULT, {"workflow": workflow}, answer=READING
+                _sql.RESULT, {"workflow": workflow}, answer=READING
             )
         if outcome is not None:
             return self.finished(workflow, text(outcome))

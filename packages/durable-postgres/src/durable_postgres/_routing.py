@@ -17,7 +17,7 @@ from weakref import WeakValueDictionary
 
 from psycopg.errors import LockNotAvailable
 
-from durable_postgres import sql
+from durable_postgres import _sql
 from durable_postgres._coding import number
 from durable_postgres._driver import Params, Rows
 from durable_postgres._statements import FIRST_PAUSE, LONGEST_PAUSE, Call, held
@@ -39,12 +39,12 @@ _URGE = _delegated("urge", 2)
 _TAKE = _delegated("take", 6)
 _EXPIRE = _delegated("expire", 2)
 _PACKED = {
-    sql.ADD: _delegated("add", 8),
-    sql.CLAIM: _delegated("claim", 4),
-    sql.DELIVER_OR_START: _delegated("deliver_or_start", 12),
-    sql.FINISH: _delegated("finish", 6),
-    sql.LOAD_SHORT: _delegated("load", 2),
-    sql.RESULT_SHORT: _delegated("result", 1),
+    _sql.ADD: _delegated("add", 8),
+    _sql.CLAIM: _delegated("claim", 4),
+    _sql.DELIVER_OR_START: _delegated("deliver_or_start", 12),
+    _sql.FINISH: _delegated("finish", 6),
+    _sql.LOAD_SHORT: _delegated("load", 2),
+    _sql.RESULT_SHORT: _delegated("result", 1),
 }
 
 
@@ -81,7 +81,7 @@ class _Take(NamedTuple):
     values: list[str] | None
 
     def row(self, workflow: str) -> Call:
-        """Returns it as a row of `sql.BEGIN`."""
+        """Returns it as a row of `_sql.BEGIN`."""
         delivery = self.token, self.at, self.attempt, self.lapses, self.due
         return workflow, *delivery, None, self.keys, self.values
 
@@ -107,7 +107,7 @@ class Admission:
 
 @dataclass(frozen=True, slots=True)
 class Router:
-    """Runs one call of a statement of `sql`, and returns the rows that plain Postgres would."""
+    """Runs one call of a statement of `_sql`, and returns the rows that plain Postgres would."""
 
     sender: Sender
     admission: Admission
@@ -117,19 +117,19 @@ class Router:
 
     async def call(self, text: str, params: Params) -> Rows:
         """Runs the statement, or those that stand for it."""
-        if text == sql.RECORD:
+        if text == _sql.RECORD:
             return await self._record(*params)
-        if text == sql.BEGIN:
+        if text == _sql.BEGIN:
             return await self._begin(*params)
-        if text == sql.SWEEP:
+        if text == _sql.SWEEP:
             return await self._sweep(*params)
-        if text == sql.GROUPED[sql.START]:
+        if text == _sql.GROUPED[_sql.START]:
             (calls,) = params
-            return await self._each(sql.START, json.loads(str(calls)))
+            return await self._each(_sql.START, json.loads(str(calls)))
         if text not in _PACKED:
-            return await self._send(sql.ON_CITUS.get(text, text), params)
+            return await self._send(_sql.ON_CITUS.get(text, text), params)
         row = await self._unpacked(_PACKED[text], params)
-        if text == sql.CLAIM:
+        if text == _sql.CLAIM:
             token, at, _ = row
             row = token, cast("datetime", at).astimezone(UTC)  # a timestamptz
         return [row]
@@ -137,7 +137,7 @@ class Router:
     async def _record(self, workflow: object, *others: object) -> Rows:
         until = time.monotonic() + self.patience
         async with self.admission.recording(workflow):
-            return await self._send(sql.RECORD, (workflow, *others), until)
+            return await self._send(_sql.RECORD, (workflow, *others), until)
 
     async def _send(self, text: str, params: Params, until: float | None = None) -> Rows:
         """Runs a statement. It holds no slot while it waits for a workflow that is locked."""
@@ -172,7 +172,7 @@ class Router:
         return rows
 
     async def _sweep(self, before: object, *place: object) -> Rows:
-        finished = await self._send(sql.SWEEP, (before, *place))
+        finished = await self._send(_sql.SWEEP, (before, *place))
         gone = await self._each(_EXPIRE, [(workflow, before) for _, workflow, _ in finished])
         return [
             (at, workflow, is_gone)
@@ -251,7 +251,7 @@ class _Taking:
         self._has_failed = bool(errors)
 
     def answer(self, due: _Due) -> Rows:
-        """Returns the rows of `sql.BEGIN`. A short result ends with when to poll again."""
+        """Returns the rows of `_sql.BEGIN`. A short result ends with when to poll again."""
         if len(self.rows) == self.most:
             return self.rows
         soonest = min(filter(None, (due.next_due, *self._again)), default=None)

@@ -9,7 +9,7 @@ from typing import TypeAlias
 
 from psycopg.errors import DeadlockDetected, LockNotAvailable, UniqueViolation
 
-from durable_postgres import sql
+from durable_postgres import _sql
 from durable_postgres._driver import Params
 
 Call: TypeAlias = tuple[object, ...]  # the parameters of one call of a statement
@@ -45,11 +45,11 @@ def in_groups(calls: Sequence[Call]) -> Iterator[Sequence[Call]]:
 
 
 def together(text: str, calls: Sequence[Call]) -> tuple[str, Call]:
-    """Returns one statement and its parameters for some calls of a statement of `sql.GROUPED`.
+    """Returns one statement and its parameters for some calls of a statement of `_sql.GROUPED`.
 
     It returns one row for each.
     """
-    return (text, calls[0]) if len(calls) == 1 else (sql.GROUPED[text], (_as_json(calls),))
+    return (text, calls[0]) if len(calls) == 1 else (_sql.GROUPED[text], (_as_json(calls),))
 
 
 def held(text: str, params: Params, patience: float) -> LockNotAvailable:
@@ -65,7 +65,7 @@ def named(called: str, params: Params) -> str:
     function = re.search(r"workflow_(\w+?)(_v\d+)?\b", called)
     name = called if function is None else function.group(1)
     # its parameter holds values, which no message may show
-    is_group = called in sql.GROUPED.values() or called == sql.CHANGED
+    is_group = called in _sql.GROUPED.values() or called == _sql.CHANGED
     first = params[0] if isinstance(params, Sequence) and params and not is_group else ""
     return f"{name!r} of {first!r}" if isinstance(first, str) and first else repr(name)
 

@@ -11,7 +11,7 @@ from typing import cast
 from durable_core.contract import LimitSeen, Pass, Slot, Standing, WaitList, Withdrawals
 from durable_core.errors import Fenced
 from durable_core.keys import MOST_SHOWN, check_limit, check_slots, check_withdrawal
-from durable_postgres import sql
+from durable_postgres import _sql
 from durable_postgres._arrivals import Arrivals
 from durable_postgres._coding import instant, number, span, text
 from durable_postgres._connection import Connections
@@ -36,7 +36,7 @@ class PostgresWaitLists:
         check_slots(holder.workflow, slots, patience)
         params = (holder.workflow, holder.token, self._queue, _as_json(slots), span(patience))
         async with self._arrivals.turn(slots[0].name, holder.workflow):
-            (row,) = await self._connections.call(sql.ACQUIRE, params)
+            (row,) = await self._connections.call(_sql.ACQUIRE, params)
         fenced, has_woken, behind, waited, ask_in = row
         if fenced:
             raise Fenced(holder.workflow, holder.token, slots[0].step)
@@ -50,21 +50,21 @@ class PostgresWaitLists:
         """Gives the slots back, and wakes the next waiters. [LIM-WAKE]"""
         check_slots(holder.workflow, slots, patience)
         params = (holder.workflow, holder.token, _as_json(slots), span(patience))
-        ((has_woken,),) = await self._connections.call(sql.VACATE, params)
+        ((has_woken,),) = await self._connections.call(_sql.VACATE, params)
         if has_woken:
             self._notifier.advanced(slots[0].name)
 
     async def withdraw(self, workflow: str, name: str, /) -> None:
         """Removes a workflow from a wait list. [LIM-WITHDRAW]"""
         check_withdrawal(workflow, name)
-        ((has_woken,),) = await self._connections.call(sql.WITHDRAW, (workflow, name, True))
+        ((has_woken,),) = await self._connections.call(_sql.WITHDRAW, (workflow, name, True))
         if has_woken:
             self._notifier.advanced(name)
 
     async def limits(self, /, *, limit: int = 100) -> Sequence[LimitSeen]:
         """Returns who holds slots and who waits, by name. [LIM-LIST]"""
         check_limit(limit)
-        rows = await self._connections.call(sql.LIMITS, {"limit": limit, "shown": MOST_SHOWN})
+        rows = await self._connections.call(_sql.LIMITS, {"limit": limit, "shown": MOST_SHOWN})
         return [_seen(*row) for row in rows]
 
 

@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 
 from durable_core.contract import Wait
 from durable_core.keys import storable
-from durable_postgres import sql
+from durable_postgres import _sql
 from durable_postgres._coding import span
 from durable_postgres._connection import Connections
 from durable_postgres._notifications import Notifier
@@ -60,7 +60,7 @@ class Wakeups:
             reason,
             storable(trace),
         )
-        ((again,),) = await self._connections.call(sql.END, params)
+        ((again,),) = await self._connections.call(_sql.END, params)
         if again:
             self._notifier.woken((workflow,))
         if given_up is not None:

@@ -14,7 +14,7 @@ from datetime import timedelta
 import psycopg
 
 from durable_core.errors import Fenced
-from durable_postgres import sql
+from durable_postgres import _sql
 from durable_postgres._coding import span, text
 from durable_postgres._connection import PATIENCE, Connections
 from durable_postgres._statements import FIRST_PAUSE, HELD, LONGEST_PAUSE, held, together
@@ -74,7 +74,7 @@ class Writer:
         loop, lasted = self._connections.home.check(), None if took is None else span(took)
         if (self._connections.layout or await self._connections.read_layout()).is_distributed:
             ((found,),) = await self._connections.call(
-                sql.RECORD, (workflow, token, key, value, lasted)
+                _sql.RECORD, (workflow, token, key, value, lasted)
             )
             return _stored_instead(workflow, token, key, None if found is None else text(found))
         if (
@@ -129,7 +129,7 @@ class Writer:
 
     async def _write_group(self, group: Sequence[_Record]) -> None:
         try:
-            statement, params = together(sql.RECORD, [record.params for record in group])
+            statement, params = together(_sql.RECORD, [record.params for record in group])
             rows = await self._connections.write(
                 statement, params, repeat=len(group) > 1 or not group[0].was_sent
             )
@@ -169,7 +169,7 @@ class Writer:
         """Retries after a pause, in which others have the connection."""
         if record.done.done() or time.monotonic() + record.pause > record.until:
             self._held.discard(record.workflow)
-            _fail([record], held(sql.RECORD, record.params, PATIENCE))
+            _fail([record], held(_sql.RECORD, record.params, PATIENCE))
         else:
             self._held.add(record.workflow)
             asyncio.get_running_loop().call_later(record.pause, self._put, record)

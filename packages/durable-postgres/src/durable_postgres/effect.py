@@ -19,7 +19,7 @@ from psycopg.rows import TupleRow, tuple_row
 from durable_core.codec import Coding
 from durable_core.contract import Pass
 from durable_core.errors import Fenced, Misconfigured
-from durable_postgres import sql
+from durable_postgres import _sql
 from durable_postgres._coding import span, text
 from durable_postgres._connection import ANSWER, Connections
 from durable_postgres._driver import Connection, close, idle, undone
@@ -173,7 +173,7 @@ async def transact(
         await connections.give_back(connection)
     # The step was rolled back: another pass took the workflow or recorded the key, and may have
     # deleted it since.
-    for (other,) in await connections.call(sql.RECORDED, (workflow, key, token)):
+    for (other,) in await connections.call(_sql.RECORDED, (workflow, key, token)):
         return coding.decode(workflow, key, text(other))
     raise Fenced(workflow, token, key)
 
@@ -191,7 +191,7 @@ async def _in_one_commit(
     See `workflow_transact_v1` for what the first one returns.
     """
     workflow, token = holder.workflow, holder.token
-    opening = sql.TRANSACT
+    opening = _sql.TRANSACT
     params: tuple[object, ...] = workflow, token, key
     if connections.pins_effects:
         opening, params = PINNED_TRANSACT, (workflow, *params)
@@ -200,7 +200,7 @@ async def _in_one_commit(
         if said == "!":
             raise Fenced(workflow, token, key)
         if said.startswith(":"):
-            await connections.ask(connection, sql.COMMIT, (), ANSWER)  # it counted as a heartbeat
+            await connections.ask(connection, _sql.COMMIT, (), ANSWER)  # it counted as a heartbeat
             return coding.decode(workflow, key, said[1:])
         role, began = said[1:], time.monotonic()
         value = await _Guest(connection).apply(effect)
@@ -210,7 +210,7 @@ async def _in_one_commit(
             async with connections.answering(connection, ANSWER, "the check for Citus nodes"):
                 await layout.check_effects_again(fetching(connection))
         await connections.ask(
-            connection, sql.TRANSACTED, (role, workflow, token, key, encoded, span(took)), _COMMIT
+            connection, _sql.TRANSACTED, (role, workflow, token, key, encoded, span(took)), _COMMIT
         )
         return value
     finally:

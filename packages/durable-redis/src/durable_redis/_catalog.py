@@ -17,9 +17,9 @@ from durable_redis._coding import micros, micros_at, moment, number, parts, text
 from durable_redis._connection import Reply
 from durable_redis._existence import Existence
 from durable_redis._listed import listed, what_was_left
+from durable_redis._schema import OF_WORKFLOW, Layout
 from durable_redis._server import Server, nonce
 from durable_redis._tags import tag_changes, tag_prefixes, tags_in
-from durable_redis.schema import OF_WORKFLOW, Layout
 
 _FIRST_LOOK, _MOST = 100, 5_000  # ids that one script looks for
 _MINUTES = 1_000  # that one script counts

@@ -13,8 +13,8 @@ from redis.exceptions import NoPermissionError, ReadOnlyError, ResponseError
 from durable_core.contract import Description, Word
 from durable_core.errors import Misconfigured
 from durable_redis._coding import parts, text
+from durable_redis._schema import VERSION, Layout
 from durable_redis._server import Server
-from durable_redis.schema import VERSION, Layout
 
 READ_ONLY = (
     "the server is a read-only replica: no workflow can start or run on it. Use the address of the "

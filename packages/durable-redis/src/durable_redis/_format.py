@@ -13,8 +13,8 @@ from durable_core.errors import NotEncodable
 from durable_core.keys import FORMAT
 from durable_redis._coding import RedisCoding, parts, text
 from durable_redis._connection import Reply
+from durable_redis._schema import Layout, tags_of
 from durable_redis._server import Server, together
-from durable_redis.schema import Layout, tags_of
 
 # after the namespace's tag: no workflow of format 1 is left under a tag of its own
 NOTE = ":layout:searched"

@@ -13,8 +13,8 @@ from typing import TypeVar
 from redis.exceptions import RedisClusterException, RedisError
 
 from durable_redis._connection import packed
+from durable_redis._schema import Layout
 from durable_redis._server import Server
-from durable_redis.schema import Layout
 
 T = TypeVar("T")
 logger = logging.getLogger("durable_redis")

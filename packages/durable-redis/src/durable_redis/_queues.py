@@ -8,8 +8,8 @@ from durable_core.contract import Queues, QueueSeen
 from durable_core.keys import check_queue
 from durable_redis._catalog import LATELY
 from durable_redis._coding import micros, moment_of_score, number, parts, text
+from durable_redis._schema import Layout
 from durable_redis._server import Server, together
-from durable_redis.schema import Layout
 
 
 class RedisQueues:

@@ -13,8 +13,8 @@ from durable_core.contract import Pass, Slot
 from durable_core.errors import Fenced
 from durable_redis._coding import micros, number, parts, text
 from durable_redis._connection import Argument, Reply
+from durable_redis._schema import Layout
 from durable_redis._server import Server
-from durable_redis.schema import Layout
 
 _FENCED, _TAKEN = 0, 1  # replies of the script `enter`; any other says that all are taken
 

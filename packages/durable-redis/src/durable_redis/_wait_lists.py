@@ -24,8 +24,8 @@ from durable_core.keys import (
 from durable_redis import _slots
 from durable_redis._coding import micros, moment, number, parts, text
 from durable_redis._connection import Argument, Reply
+from durable_redis._schema import Layout
 from durable_redis._server import Server, together
-from durable_redis.schema import Layout
 
 _IN_LINE = "q:"  # before the name of a wait list: a field of the claim, see `note_line.lua`
 

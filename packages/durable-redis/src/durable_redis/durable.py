@@ -66,6 +66,7 @@ from durable_redis._describe import describe, prepare
 from durable_redis._diagnosis import Finding, diagnose
 from durable_redis._listed import check_asked, listed, what_to_leave
 from durable_redis._queues import RedisQueues
+from durable_redis._schema import Layout
 from durable_redis._server import Client, Server, nonce, together
 from durable_redis._starts import EncodedStart, batches, encoded_start
 from durable_redis._wait_lists import RedisWaitLists
@@ -73,7 +74,6 @@ from durable_redis._watchers import Watchers
 from durable_redis.checkpointer import RedisCheckpointer, entry, message_id
 from durable_redis.effect import LuaEffect
 from durable_redis.scheduler import LEASE, RedisScheduler, receipt_of, seconds_of
-from durable_redis.schema import Layout
 
 _MOST_TURNS = 100  # of one script
 # turns that other partitions may give before a partition gives its first [SCH-NEXT-OLDEST]

@@ -11,7 +11,7 @@ import sqlite3
 import sys
 
 from durable_core.errors import DurableError, Misconfigured
-from durable_sqlite import _access, schema
+from durable_sqlite import _access, _schema
 from durable_sqlite._connection import BUSY_TIMEOUT
 from durable_sqlite._file import open_file
 
@@ -21,9 +21,9 @@ def main(arguments: list[str]) -> int:
     try:
         match arguments:
             case ["schema"]:
-                print(schema.missing(None))
+                print(_schema.missing(None))
             case ["schema", path]:
-                print(schema.missing(path))
+                print(_schema.missing(path))
             case ["migrate", path]:
                 _migrate(path)
             case _:
@@ -49,13 +49,13 @@ def _migrate(path: str) -> None:
 def _change(path: str) -> str:
     """Describes what a migration does to a file."""
     try:
-        version = schema.version_of(path)
-    except schema.Unmigrated:
-        return f"migrated from data format 1 to schema version {schema.VERSION}"
+        version = _schema.version_of(path)
+    except _schema.Unmigrated:
+        return f"migrated from data format 1 to schema version {_schema.VERSION}"
     if version == 0:
-        return f"created the tables of schema version {schema.VERSION}"
-    if version < schema.VERSION:
-        return f"migrated from schema version {version} to {schema.VERSION}"
+        return f"created the tables of schema version {_schema.VERSION}"
+    if version < _schema.VERSION:
+        return f"migrated from schema version {version} to {_schema.VERSION}"
     return f"it has schema version {version}, and nothing was changed"
 
 

@@ -9,7 +9,7 @@ from datetime import datetime
 from typing import get_args
 
 from durable_core.contract import Failure, Listed, Minute, State, Wait, WorkerSeen
-from durable_sqlite import _claims, _records, schema, sql
+from durable_sqlite import _claims, _records, _schema, _sql
 from durable_sqlite._transaction import Tx, moment, moment_or_none
 
 _PART = 200  # workflows that are discarded in one commit
@@ -27,7 +27,7 @@ def find(tx: Tx, workflow: str, own: str | None = None) -> Listed | None:
 
     `own` is the caller's queue. [CAT-LIST]
     """
-    rows = tx.execute(sql.FIND, {"now": tx.now, "workflow": workflow}).fetchall()
+    rows = tx.execute(_sql.FIND, {"now": tx.now, "workflow": workflow}).fetchall()
     if not rows:
         return None
     (
@@ -76,11 +76,11 @@ def _waits(stored: str | None) -> tuple[Wait, ...]:
 @contextmanager
 def one_moment(tx: Tx) -> Generator[None]:
     """Makes all statements in the block read the same snapshot."""
-    tx.execute(sql.SNAPSHOT)
+    tx.execute(_sql.SNAPSHOT)
     try:
         yield
     finally:
-        tx.execute(sql.COMMIT)
+        tx.execute(_sql.COMMIT)
 
 
 def recent(tx: Tx, own: str, before: Place, limit: int) -> list[Listed]:
@@ -89,7 +89,7 @@ def recent(tx: Tx, own: str, before: Place, limit: int) -> list[Listed]:
     with one_moment(tx):
         while len(found) < limit:
             values = {"moved": before[0], "workflow": before[1], "limit": limit}
-            rows: list[Place] = tx.execute(sql.RECENT, values).fetchall()
+            rows: list[Place] = tx.execute(_sql.RECENT, values).fetchall()
             listed = (find(tx, workflow, own) for _, workflow in rows)
             # of an id without records only a claim may be left
             found += [one for one in listed if one is not None]
@@ -106,7 +106,7 @@ def due(tx: Tx, own: str, before: int, limit: int) -> list[Listed]:
     with one_moment(tx):
         while len(found) < limit == looked_at:  # some of the due workflows may be claimed
             values = {"before": min(before, tx.now), "limit": limit, "passed_over": passed_over}
-            ids: list[str] = [workflow for (workflow,) in tx.execute(sql.DUE, values).fetchall()]
+            ids: list[str] = [workflow for (workflow,) in tx.execute(_sql.DUE, values).fetchall()]
             found += [
                 one
                 for workflow in ids
@@ -121,26 +121,26 @@ def counts(tx: Tx) -> dict[State, int]:
     """Returns how many workflows are in each state. [CAT-COUNTS]"""
     now = {"now": tx.now}
     with one_moment(tx):
-        wakeups, one_queue, failed, due, running = tx.execute(sql.WAKEUPS, now).fetchone()
-        retrying: int = tx.execute(sql.RETRYING, now).fetchone()[0]
+        wakeups, one_queue, failed, due, running = tx.execute(_sql.WAKEUPS, now).fetchone()
+        retrying: int = tx.execute(_sql.RETRYING, now).fetchone()[0]
         several: dict[str, int] = (
-            {} if one_queue in (None, 1) else dict(tx.execute(sql.IN_QUEUES).fetchall())
+            {} if one_queue in (None, 1) else dict(tx.execute(_sql.IN_QUEUES).fetchall())
         )
-        not_open: set[str] = {workflow for (workflow,) in tx.execute(sql.NOT_OPEN)}
+        not_open: set[str] = {workflow for (workflow,) in tx.execute(_sql.NOT_OPEN)}
         woken = wakeups - sum(several.values()) + len(several) - len(not_open)
         found: dict[State, int] = {
             "due": due,
             "running": running,
             "retrying": retrying,
             "sleeping": wakeups - failed - due - running - retrying,
-            "waiting": tx.execute(sql.OPEN).fetchone()[0] - woken,
+            "waiting": tx.execute(_sql.OPEN).fetchone()[0] - woken,
             "failed": failed,
-            "finished": tx.execute(sql.FINISHED).fetchone()[0],
+            "finished": tx.execute(_sql.FINISHED).fetchone()[0],
         }
         for workflow in (
-            not_open | several.keys() | {workflow for (workflow,) in tx.execute(sql.HELD)}
+            not_open | several.keys() | {workflow for (workflow,) in tx.execute(_sql.HELD)}
         ):
-            for (state,) in tx.execute(sql.COUNTED_AS, {**now, "workflow": workflow}).fetchall():
+            for (state,) in tx.execute(_sql.COUNTED_AS, {**now, "workflow": workflow}).fetchall():
                 found[state] -= 1
             one = find(tx, workflow)
             if one is not None and one.state != "finished":
@@ -151,8 +151,8 @@ def counts(tx: Tx) -> dict[State, int]:
 def ended(tx: Tx, since: int) -> list[Minute]:
     """Returns how many workflows ended in each minute. [CAT-ENDED]"""
     with one_moment(tx):
-        finished: dict[int, int] = dict(tx.execute(sql.ENDED, {"since": since}).fetchall())
-        failed: dict[int, int] = dict(tx.execute(sql.GIVEN_UP_AT, {"since": since}).fetchall())
+        finished: dict[int, int] = dict(tx.execute(_sql.ENDED, {"since": since}).fetchall())
+        failed: dict[int, int] = dict(tx.execute(_sql.GIVEN_UP_AT, {"since": since}).fetchall())
     minutes = sorted(finished.keys() | failed.keys())
     return [
         Minute(moment(minute * _MINUTE), finished.get(minute, 0), failed.get(minute, 0))
@@ -162,22 +162,22 @@ def ended(tx: Tx, since: int) -> list[Minute]:
 
 def asked(tx: Tx, worker: str, queue: str) -> None:
     """Records that a worker polled a queue. [CAT-WORKERS] [QUE-LIST]"""
-    tx.execute(sql.FORGET_WORKERS, (tx.now - LATELY,))
-    tx.execute(sql.WORKER_ASKED, (worker, tx.now))
-    if schema.is_current(tx):
-        tx.execute(sql.FORGET_QUEUES, (tx.now - LATELY,))
-        tx.execute(sql.QUEUE_ASKED, (queue, tx.now))
+    tx.execute(_sql.FORGET_WORKERS, (tx.now - LATELY,))
+    tx.execute(_sql.WORKER_ASKED, (worker, tx.now))
+    if _schema.is_current(tx):
+        tx.execute(_sql.FORGET_QUEUES, (tx.now - LATELY,))
+        tx.execute(_sql.QUEUE_ASKED, (queue, tx.now))
 
 
 def workers(tx: Tx) -> list[WorkerSeen]:
     """Returns the workers that hold a workflow or polled recently. [CAT-WORKERS]"""
-    rows = tx.execute(sql.WORKERS, {"now": tx.now, "lately": tx.now - LATELY}).fetchall()
+    rows = tx.execute(_sql.WORKERS, {"now": tx.now, "lately": tx.now - LATELY}).fetchall()
     return [WorkerSeen(worker, moment(at), holds) for worker, at, holds in rows]
 
 
 def failure(tx: Tx, workflow: str) -> Failure | None:
     """Returns the last failure, until another pass ends. [DUR-PAUSE-SAID] [DUR-FAIL-SAID]"""
-    rows = tx.execute(sql.FAILURE, (workflow,)).fetchall()
+    rows = tx.execute(_sql.FAILURE, (workflow,)).fetchall()
     return Failure(rows[0][0], moment(rows[0][1]), rows[0][2] or "") if rows else None
 
 
@@ -186,16 +186,16 @@ def sweep(tx: Tx, before: int, place: Place) -> tuple[int, Place | None]:
 
     Clauses: [CAT-SWEEP]
     """
-    rows: list[Place] = tx.execute(sql.SWEEP, (*place, before, _PART)).fetchall()
+    rows: list[Place] = tx.execute(_sql.SWEEP, (*place, before, _PART)).fetchall()
     count = 0
     for _, workflow in rows:
         if (
-            tx.execute(sql.SWEEP_BUSY, (workflow,)).fetchone() is None
+            tx.execute(_sql.SWEEP_BUSY, (workflow,)).fetchone() is None
             and _claims.live_until(tx, workflow) is None
         ):
             _records.discard(tx, workflow)
             count += 1
     if len(rows) == _PART:
         return count, rows[-1]
-    tx.execute(sql.SWEEP_PLACES, (tx.now,))
+    tx.execute(_sql.SWEEP_PLACES, (tx.now,))
     return count, None

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from durable_sqlite import _wakeups, sql
+from durable_sqlite import _sql, _wakeups
 from durable_sqlite._transaction import Tx
 
 
@@ -50,7 +50,7 @@ class Said(NamedTuple):
 
 def find(tx: Tx, workflow: str) -> Claim | None:
     """Returns the claim, whoever has it."""
-    rows = tx.execute(sql.CLAIM_ROW, (workflow,)).fetchall()
+    rows = tx.execute(_sql.CLAIM_ROW, (workflow,)).fetchall()
     return Claim._make(rows[0]) if rows else None
 
 
@@ -72,7 +72,7 @@ def live_until(tx: Tx, workflow: str) -> int | None:
     ahead = claim.seen - tx.now
     if ahead > 0:  # the clock was set back since: count the lease from now
         claim = claim._replace(seen=tx.now, until=claim.until - ahead)
-        tx.execute(sql.KEEP, (claim.until, claim.alive, claim.seen, workflow))
+        tx.execute(_sql.KEEP, (claim.until, claim.alive, claim.seen, workflow))
     lapses = claim.lapses()
     return lapses if tx.now < lapses else None
 
@@ -80,14 +80,14 @@ def live_until(tx: Tx, workflow: str) -> int | None:
 def end_of_dead(tx: Tx) -> None:
     """Ends the claims of dead processes, and lets their workflows run now. [CKP-CLAIM-LAPSE]"""
     for process in dead(tx):
-        tx.execute(sql.DEAD_DELIVERIES, (tx.now, process))
-        tx.execute(sql.DEAD_CLAIMS, (process,))
+        tx.execute(_sql.DEAD_DELIVERIES, (tx.now, process))
+        tx.execute(_sql.DEAD_CLAIMS, (process,))
 
 
 def dead(tx: Tx) -> list[str]:
     """Returns the processes that hold claims and have died."""
     return [
-        process for (process,) in tx.execute(sql.PROCESSES).fetchall() if tx.alive.is_dead(process)
+        process for (process,) in tx.execute(_sql.PROCESSES).fetchall() if tx.alive.is_dead(process)
     ]
 
 
@@ -97,18 +97,18 @@ def count_as_sign_of_life(tx: Tx, workflow: str, claim: Claim) -> None:
     Clauses: [CKP-RECORD-LIVE] [CKP-RELEASE-FINAL]
     """
     if claim.held and tx.now - claim.seen >= claim.alive // 3:
-        tx.execute(sql.SEEN, (tx.now, workflow))
+        tx.execute(_sql.SEEN, (tx.now, workflow))
 
 
 def numbers(tx: Tx, count: int) -> range:
     """Returns the next tokens or receipts. [CKP-CLAIM-RISING]"""
-    last: int = tx.execute(sql.NUMBERS, (count, tx.now)).fetchone()[0]
+    last: int = tx.execute(_sql.NUMBERS, (count, tx.now)).fetchone()[0]
     return range(last - count + 1, last + 1)
 
 
 def grant(tx: Tx, workflow: str, token: int, budget: int, alive: int, worker: str) -> None:
     """Grants the claim to a new pass."""
-    tx.execute(sql.CLAIM, (workflow, token, tx.now + budget, alive, tx.now, worker, tx.alive.name))
+    tx.execute(_sql.CLAIM, (workflow, token, tx.now + budget, alive, tx.now, worker, tx.alive.name))
 
 
 def claim(tx: Tx, workflow: str, budget: int, alive: int, worker: str) -> tuple[int, int] | None:
@@ -147,7 +147,7 @@ def _keep(tx: Tx, workflow: str, claim: Claim, until: int, alive: int) -> None:
     If the claim expires earlier than before, the workers that wait for it check again. [DUR-BEGIN]
     """
     seen = max(claim.seen, tx.now)
-    tx.execute(sql.KEEP, (until, alive, seen, workflow))
+    tx.execute(_sql.KEEP, (until, alive, seen, workflow))
     if claim.wanted and min(seen + alive, until) < claim.lapses():
         _wakeups.look_again(tx, workflow)
 
@@ -165,11 +165,11 @@ def released(tx: Tx, workflow: str, claim: Claim, said: Said | None) -> None:
     Without `said`, the earlier report stays.
     """
     if said is None:
-        tx.execute(sql.RELEASE, (tx.now, workflow))
+        tx.execute(_sql.RELEASE, (tx.now, workflow))
     else:
         failed = None if said.reason is None else tx.now
         tx.execute(
-            sql.RELEASE_SAID,
+            _sql.RELEASE_SAID,
             (tx.now, said.waiting, said.reason, failed, said.trace, said.queue, workflow),
         )
     if claim.wanted:

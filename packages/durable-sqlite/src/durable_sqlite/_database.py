@@ -12,7 +12,7 @@ from collections.abc import Callable
 from types import TracebackType
 from typing import TypeVar, TypeVarTuple
 
-from durable_sqlite import _access, schema, sql
+from durable_sqlite import _access, _schema, _sql
 from durable_sqlite._file import open_file, unless_busy
 from durable_sqlite._process_lock import Alive
 from durable_sqlite._transaction import Changes, Clock, Tx
@@ -104,8 +104,8 @@ class Database:
             if self._writes and writable:
                 self._alive.open()
             self._tx = Tx(connection, self._clock, self._alive)
-            schema.adapt(self._tx)
-            self._clock.go_on_from(self._tx.execute(sql.LAST_NUMBER_AT).fetchall()[0][0])
+            _schema.adapt(self._tx)
+            self._clock.go_on_from(self._tx.execute(_sql.LAST_NUMBER_AT).fetchall()[0][0])
         return self._tx
 
     def _is_outdated(self) -> bool:
@@ -152,7 +152,7 @@ class Database:
         tx = self._opened()
         waited = 0.0 if self.asked is None else time.monotonic() - self.asked
         self.asked = None
-        unless_busy(self._patience - waited, tx.execute, sql.BEGIN)
+        unless_busy(self._patience - waited, tx.execute, _sql.BEGIN)
         tx.changes = Changes()
         return tx
 
@@ -166,12 +166,12 @@ class Database:
         assert tx is not None  # only this thread closes the file, and between transactions
         try:
             if kind is None:
-                tx.execute(sql.COMMIT)
+                tx.execute(_sql.COMMIT)
                 self._store_file.check()  # before the commit is acknowledged
         finally:
             if tx.connection.in_transaction:
                 try:
-                    tx.execute(sql.ROLLBACK)
+                    tx.execute(_sql.ROLLBACK)
                 except sqlite3.Error:
                     pass  # SQLite has rolled back by itself, or will when the connection is closed
         self._commits += 1
@@ -187,7 +187,7 @@ class Database:
             if os.path.getsize(self.path + "-wal") < _LONG_LOG:
                 return
             begun = time.monotonic()
-            while tx.execute(sql.EMPTY_LOG).fetchall()[0][0]:  # a reader still uses it
+            while tx.execute(_sql.EMPTY_LOG).fetchall()[0][0]:  # a reader still uses it
                 if begun < self._no_waiting_before or time.monotonic() > begun + _FOR_READERS:
                     self._no_waiting_before = max(
                         self._no_waiting_before, begun + 10 * _FOR_READERS
@@ -215,9 +215,9 @@ class Database:
         """
         if self._tx is not None and self._alive.name:
             try:
-                if self._tx.execute(sql.HOLDS, (self._alive.name,)).fetchall():
+                if self._tx.execute(_sql.HOLDS, (self._alive.name,)).fetchall():
                     with self as tx:
-                        tx.execute(sql.LEAVE_CLAIMS, (self._alive.name,))
+                        tx.execute(_sql.LEAVE_CLAIMS, (self._alive.name,))
             except sqlite3.Error:
                 pass  # then they end now, as those of a dead process: nobody can use them any more
         self._close()

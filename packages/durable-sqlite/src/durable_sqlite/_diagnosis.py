@@ -7,7 +7,7 @@ import shutil
 import sqlite3
 from typing import Literal, TypeAlias
 
-from durable_sqlite import _access, _file, schema
+from durable_sqlite import _access, _file, _schema
 from durable_sqlite._transaction import Tx
 
 Check: TypeAlias = tuple[Literal["good", "warning", "bad", "unknown"], str]
@@ -81,9 +81,9 @@ def _check_log(path: str) -> Check | None:
 
 
 def _check_schema(tx: Tx, path: str) -> Check | None:
-    if schema.is_current(tx):
+    if _schema.is_current(tx):
         return None
     return "warning", (
-        f"the schema is older than version {schema.VERSION}, so tags, priorities and pausing a "
+        f"the schema is older than version {_schema.VERSION}, so tags, priorities and pausing a "
         f"queue are refused: run `python -m durable_sqlite migrate {shlex.quote(path)}`"
     )

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import NamedTuple, TypeVar, TypeVarTuple
 
 from durable_core.errors import Misconfigured, SchemaMismatch
-from durable_sqlite import _access, schema, sql
+from durable_sqlite import _access, _schema, _sql
 from durable_sqlite.effect import GuardedConnection
 
 T = TypeVar("T")
@@ -52,7 +52,7 @@ def open_file(path: str, synchronous: str, patience: float, create: bool) -> Ope
     mode = "mode=rwc" if create else "mode=rw"
     try:
         connection = _connect(path, mode, synchronous, patience, create)
-    except schema.Unmigrated:
+    except _schema.Unmigrated:
         if not create:
             raise
         from durable_sqlite._compat import format1
@@ -193,21 +193,21 @@ def _refuse_orphan(path: str) -> None:
 def _set_up(
     connection: sqlite3.Connection, path: str, synchronous: str, create: bool, writable: bool
 ) -> None:
-    connection.execute(sql.SYNCHRONOUS[synchronous])
-    connection.execute(sql.FULL_SYNC)
-    connection.execute(sql.CACHE_SIZE)
+    connection.execute(_sql.SYNCHRONOUS[synchronous])
+    connection.execute(_sql.FULL_SYNC)
+    connection.execute(_sql.CACHE_SIZE)
     # it waits for the disk only when the log is copied into the file, so do that less often
     if synchronous == "NORMAL":
-        connection.execute(sql.LONGER_LOG)
+        connection.execute(_sql.LONGER_LOG)
     if writable:
-        mode: str = connection.execute(sql.JOURNAL_MODE).fetchall()[0][0]
+        mode: str = connection.execute(_sql.JOURNAL_MODE).fetchall()[0][0]
         if mode != "wal":
             raise Misconfigured(
                 f"{path!r} cannot use SQLite's write-ahead log: its journal mode is still {mode!r}"
             )
     if create:
-        schema.create(connection, path)
-    elif not schema.verify(connection, path):
+        _schema.create(connection, path)
+    elif not _schema.verify(connection, path):
         raise SchemaMismatch(
             f"{path!r} lacks tables that the store needs: apply `python -m durable_sqlite schema "
             f"{path}`, or use create=True"

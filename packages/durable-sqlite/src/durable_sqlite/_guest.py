@@ -15,7 +15,7 @@ from durable_core.contract import Client, Guest, Pass, Recorded, Starter
 from durable_core.drivers import abandon, is_of_orm
 from durable_core.errors import Fenced, Misconfigured
 from durable_core.keys import check_key, check_workflow
-from durable_sqlite import _claims, _records, schema, sql
+from durable_sqlite import _claims, _records, _schema, _sql
 from durable_sqlite._borrowed import Borrowed
 from durable_sqlite._client import ClientHalf
 from durable_sqlite._coding import SqliteCoding, Stored
@@ -77,41 +77,41 @@ class SqliteGuest:
 
     def _write(self, borrowed: Borrowed, work: Callable[[Tx], T]) -> T:
         tx = self._check(borrowed)
-        tx.execute(sql.JOINED)
+        tx.execute(_sql.JOINED)
         try:
             # After a read SQLite would not wait for the lock, and fail immediately.
-            tx.execute(sql.LOCK)
+            tx.execute(_sql.LOCK)
             self._verify_schema(tx)
-            schema.adapt(tx)
+            _schema.adapt(tx)
             tx.tick()
             value = work(tx)
         except BaseException:
             if tx.connection.in_transaction:  # else SQLite has rolled back all of it
-                tx.execute(sql.JOINED_UNDONE)
-                tx.execute(sql.JOINED_KEPT)
+                tx.execute(_sql.JOINED_UNDONE)
+                tx.execute(_sql.JOINED_KEPT)
             raise
-        tx.execute(sql.JOINED_KEPT)
+        tx.execute(_sql.JOINED_KEPT)
         return value
 
     def _check(self, borrowed: Borrowed) -> Tx:
         """Returns the open transaction. It reads no table, unless it raises `Misconfigured`."""
         borrowed.need_transaction()
         tx = Tx(borrowed.connection, self._clock, Alive(self.path))
-        files = {name: path for _, name, path in tx.execute(sql.DATABASES).fetchall()}
+        files = {name: path for _, name, path in tx.execute(_sql.DATABASES).fetchall()}
         if not os.path.exists(files["main"]) or not os.path.samefile(files["main"], self.path):
             raise Misconfigured(
                 "joined() and transactional steps take a connection whose main database is "
                 f"{self.path!r}, not {files['main'] or ':memory:'!r}: no commit can hold both"
             )
         try:
-            tx.execute(f"EXPLAIN {sql.LOCK}").fetchall()
+            tx.execute(f"EXPLAIN {_sql.LOCK}").fetchall()
         except sqlite3.OperationalError:
             self._verify_schema(tx)
             raise
         return tx
 
     def _verify_schema(self, tx: Tx) -> None:
-        if not schema.verify(tx.connection, self.path):
+        if not _schema.verify(tx.connection, self.path):
             raise Misconfigured(f"{self.path!r} has no schema yet: prepare the store first")
 
 

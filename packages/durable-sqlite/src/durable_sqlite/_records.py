@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from durable_core.contract import Pass
 from durable_core.errors import Fenced
 from durable_core.keys import INPUT, LIFE, MAX_INBOX, OUTCOME, inbox_key, inbox_number
-from durable_sqlite import _claims, _wakeups, sql
+from durable_sqlite import _claims, _sql, _wakeups
 from durable_sqlite._claims import Claim, Said
 from durable_sqlite._coding import Stored
 from durable_sqlite._transaction import Tx
@@ -25,12 +25,12 @@ def load(tx: Tx, workflow: str, skip: int) -> dict[str, Stored]:
 
     Clauses: [CKP-LOAD-ORDER] [CKP-LOAD-PREFIX] [CKP-LOAD-SKIP]
     """
-    return dict(tx.execute(sql.LOAD, (workflow, skip)))
+    return dict(tx.execute(_sql.LOAD, (workflow, skip)))
 
 
 def load_last(tx: Tx, workflow: str, count: int) -> dict[str, Stored]:
     """Returns the last `count` records, in order."""
-    return dict(reversed(tx.execute(sql.LOAD_LAST, (workflow, count)).fetchall()))
+    return dict(reversed(tx.execute(_sql.LOAD_LAST, (workflow, count)).fetchall()))
 
 
 def excerpt(
@@ -41,7 +41,7 @@ def excerpt(
     Clauses: [CKP-EXCERPT] [CKP-EXCERPT-COST]
     """
     arguments = (workflow, json.dumps(list(keys)), json.dumps(texts), min(last, MAX_INBOX))
-    return dict(tx.execute(sql.EXCERPT, arguments))
+    return dict(tx.execute(_sql.EXCERPT, arguments))
 
 
 def load_some(tx: Tx, workflow: str, records: int, size: int) -> dict[str, Stored] | None:
@@ -52,7 +52,7 @@ def load_some(tx: Tx, workflow: str, records: int, size: int) -> dict[str, Store
     Clauses: [DUR-BEGIN-FRESH]
     """
     found: dict[str, Stored] = {}
-    for key, value in tx.execute(sql.LOAD_SOME, (workflow, records + 1)):
+    for key, value in tx.execute(_sql.LOAD_SOME, (workflow, records + 1)):
         found[key] = value
         size -= len(value)
         if size < 0:
@@ -67,7 +67,7 @@ def history(
 
     Clauses: [CKP-HISTORY-SAME] [CKP-HISTORY-MAKER]
     """
-    return tx.execute(sql.HISTORY, (workflow,)).fetchall()
+    return tx.execute(_sql.HISTORY, (workflow,)).fetchall()
 
 
 def record(tx: Tx, holder: Pass, key: str, value: Stored, took: int | None) -> Stored | None:
@@ -79,7 +79,7 @@ def record(tx: Tx, holder: Pass, key: str, value: Stored, took: int | None) -> S
     if (
         key != OUTCOME
         and tx.execute(
-            sql.RECORD_USUAL, (workflow, key, value, tx.now, took, token, holder.worker)
+            _sql.RECORD_USUAL, (workflow, key, value, tx.now, took, token, holder.worker)
         ).rowcount
     ):
         return None
@@ -113,16 +113,16 @@ def write(
     """Writes a record without waking anybody. [CKP-RECORD-STILL]"""
     token, worker = (None, None) if claim is None else (claim.token, claim.worker)
     if (
-        tx.execute(sql.RECORD, (workflow, key, value, tx.now, took, token, worker, None)).rowcount
+        tx.execute(_sql.RECORD, (workflow, key, value, tx.now, took, token, worker, None)).rowcount
         == 1
     ):
         if key == OUTCOME:
-            tx.execute(sql.CLOSED, (workflow,))
+            tx.execute(_sql.CLOSED, (workflow,))
             tx.changes.ended.add(workflow)
         elif claim is None or not claim.listed:
-            tx.execute(sql.OPENED, (workflow,))
+            tx.execute(_sql.OPENED, (workflow,))
             if claim is not None:
-                tx.execute(sql.LISTED, (workflow,))
+                tx.execute(_sql.LISTED, (workflow,))
         return None
     stored = recorded(tx, workflow, key)
     assert stored is not None
@@ -131,7 +131,7 @@ def write(
 
 def recorded(tx: Tx, workflow: str, key: str) -> Stored | None:
     """Returns what is stored under a key."""
-    row: tuple[Stored] | None = tx.execute(sql.RECORDED, (workflow, key)).fetchone()
+    row: tuple[Stored] | None = tx.execute(_sql.RECORDED, (workflow, key)).fetchone()
     return None if row is None else row[0]
 
 
@@ -140,8 +140,8 @@ def sent(tx: Tx, workflow: str, once: str) -> tuple[str, Stored | None] | None:
 
     Clauses: [DUR-RESTART-ONCE]
     """
-    first: tuple[str, Stored | None] | None = tx.execute(sql.APPENDED, (workflow, once)).fetchone()
-    return first or tx.execute(sql.SENT_BEFORE, (workflow, once)).fetchone()
+    first: tuple[str, Stored | None] | None = tx.execute(_sql.APPENDED, (workflow, once)).fetchone()
+    return first or tx.execute(_sql.SENT_BEFORE, (workflow, once)).fetchone()
 
 
 def append(tx: Tx, workflow: str, value: Stored, once: str | None) -> tuple[str, Stored]:
@@ -152,7 +152,7 @@ def append(tx: Tx, workflow: str, value: Stored, once: str | None) -> tuple[str,
     if once is not None and (first := sent(tx, workflow, once)) is not None:
         key, other = first
         return key, value if other is None else other
-    last: str | None = tx.execute(sql.LAST_NUMBERED, (workflow,)).fetchone()[0]
+    last: str | None = tx.execute(_sql.LAST_NUMBERED, (workflow,)).fetchone()[0]
     number = inbox_number(last) + 1 if last else 1
     if number >= MAX_INBOX:
         raise ValueError(
@@ -160,14 +160,14 @@ def append(tx: Tx, workflow: str, value: Stored, once: str | None) -> tuple[str,
             "limit is 2^53"
         )
     key = inbox_key(number)
-    tx.execute(sql.RECORD, (workflow, key, value, tx.now, None, None, None, once))
-    tx.execute(sql.OPENED, (workflow,))
+    tx.execute(_sql.RECORD, (workflow, key, value, tx.now, None, None, None, once))
+    tx.execute(_sql.OPENED, (workflow,))
     return key, value
 
 
 def last_message(tx: Tx, workflow: str) -> str:
     """Returns the key of the last entry in the inbox, or an empty text."""
-    row: tuple[str | None] = tx.execute(sql.LAST_MESSAGE, (workflow,)).fetchone()
+    row: tuple[str | None] = tx.execute(_sql.LAST_MESSAGE, (workflow,)).fetchone()
     return row[0] or ""
 
 
@@ -180,13 +180,13 @@ def restart(tx: Tx, workflow: str, token: int, value: Stored, life: Stored, afte
     """
     claim = _claims.unless_fenced(tx, workflow, token)
     if claim is None or not claim.held or recorded(tx, workflow, OUTCOME) is not None:
-        if tx.execute(sql.BEGAN_BY, (workflow,)).fetchone() != (token,):
+        if tx.execute(_sql.BEGAN_BY, (workflow,)).fetchone() != (token,):
             raise Fenced(workflow, token, INPUT)
         return  # this restart was already applied
-    staying = tx.execute(sql.STAYING, (workflow, after)).fetchall()
+    staying = tx.execute(_sql.STAYING, (workflow, after)).fetchall()
     clear(tx, workflow, after)
     for key, message, at, once in staying:
-        tx.execute(sql.RECORD, (workflow, key, message, at, None, None, None, once))
+        tx.execute(_sql.RECORD, (workflow, key, message, at, None, None, None, once))
     write(tx, workflow, INPUT, value, claim)
     write(tx, workflow, LIFE, life, claim)
     _claims.released(tx, workflow, claim, Said())
@@ -198,10 +198,10 @@ def clear(tx: Tx, workflow: str, last_read: str | None = None) -> None:
     It remembers the senders' ids of the messages up to `last_read`, or of all.
     """
     last = last_message(tx, workflow) if last_read is None else last_read
-    tx.execute(sql.FORGET_SENT, (workflow, tx.now - _REMEMBERED))
-    tx.execute(sql.SENT, (tx.now, workflow, last))
-    tx.execute(sql.LAST_GONE, (workflow,))
-    tx.execute(sql.DISCARD, (workflow,))
+    tx.execute(_sql.FORGET_SENT, (workflow, tx.now - _REMEMBERED))
+    tx.execute(_sql.SENT, (tx.now, workflow, last))
+    tx.execute(_sql.LAST_GONE, (workflow,))
+    tx.execute(_sql.DISCARD, (workflow,))
 
 
 def discard(tx: Tx, workflow: str) -> int:
@@ -211,10 +211,10 @@ def discard(tx: Tx, workflow: str) -> int:
 
     Clauses: [CKP-DISCARD-ALL] [CKP-DISCARD-FENCE]
     """
-    count = tx.execute(sql.DISCARD, (workflow,)).rowcount
-    tx.execute(sql.CLOSED, (workflow,))
-    tx.execute(sql.DISCARD_SENT, (workflow,))
-    tx.execute(sql.DISCARD_STREAM, (workflow,))
-    if tx.execute(sql.DISCARD_CLAIM, (workflow,)).rowcount:
+    count = tx.execute(_sql.DISCARD, (workflow,)).rowcount
+    tx.execute(_sql.CLOSED, (workflow,))
+    tx.execute(_sql.DISCARD_SENT, (workflow,))
+    tx.execute(_sql.DISCARD_STREAM, (workflow,))
+    if tx.execute(_sql.DISCARD_CLAIM, (workflow,)).rowcount:
         _wakeups.look_again(tx, workflow)
     return count

@@ -6,7 +6,7 @@ import time
 from datetime import timedelta
 
 from durable_core.keys import check_duration
-from durable_sqlite import _records, _wakeups, sql
+from durable_sqlite import _records, _sql, _wakeups
 from durable_sqlite._connection import SqliteConnection
 from durable_sqlite._transaction import Tx, micros
 
@@ -41,7 +41,7 @@ class Retention:
 
 
 def _expire(tx: Tx, period: int) -> int:
-    rows: list[tuple[str]] = tx.execute(sql.EXPIRED, (tx.now - period, _PART)).fetchall()
+    rows: list[tuple[str]] = tx.execute(_sql.EXPIRED, (tx.now - period, _PART)).fetchall()
     for (workflow,) in rows:
         _wakeups.cancel_everywhere(tx, workflow)
         _records.discard(tx, workflow)

@@ -8,7 +8,7 @@ from itertools import islice
 from typing import NamedTuple
 
 from durable_core.contract import Listed, State
-from durable_sqlite import _catalog, sql
+from durable_sqlite import _catalog, _sql
 from durable_sqlite._transaction import Tx
 
 _HIGHEST = "\U0010ffff\U0010ffff"  # after a prefix: above all ids that have it
@@ -57,7 +57,7 @@ def of_queue(tx: Tx, own: str, prefix: str, after: str | None, limit: int) -> li
     """Returns a page of the unfinished workflows in the caller's queue. [QUE-WORKFLOWS]"""
     values = {"queue": own, "high": prefix + _HIGHEST, "contains": ""}
     with _catalog.one_moment(tx):
-        ids = _in_all([SortedIds(tx, sql.IDS_OF_QUEUE, values, limit)], _lowest(prefix, after))
+        ids = _in_all([SortedIds(tx, _sql.IDS_OF_QUEUE, values, limit)], _lowest(prefix, after))
         listed = filter(None, (_catalog.find(tx, workflow, own) for workflow in ids))
         matches = (one for one in listed if one.state != "finished" and not one.other_queue)
         return list(islice(matches, limit))
@@ -72,12 +72,12 @@ def _sources(tx: Tx, filters: Filters, size: int) -> list[SortedIds]:
     high = filters.prefix + _HIGHEST
     values = {"now": tx.now, "high": high, "contains": filters.contains}
     sources = [
-        SortedIds(tx, sql.IDS_TAGGED, {**values, "name": name, "value": value}, size)
+        SortedIds(tx, _sql.IDS_TAGGED, {**values, "name": name, "value": value}, size)
         for name, value in filters.tags.items()
     ]
     if filters.state is not None:
-        sources.append(SortedIds(tx, sql.IDS_IN[filters.state], values, size))
-    every_id = sql.IDS_CONTAINING if filters.contains else sql.IDS
+        sources.append(SortedIds(tx, _sql.IDS_IN[filters.state], values, size))
+    every_id = _sql.IDS_CONTAINING if filters.contains else _sql.IDS
     return sources or [SortedIds(tx, every_id, values, size)]
 
 

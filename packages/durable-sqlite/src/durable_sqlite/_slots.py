@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from durable_core.contract import Pass, Slot
 from durable_core.errors import Fenced
-from durable_sqlite import _claims, sql
+from durable_sqlite import _claims, _sql
 from durable_sqlite._transaction import Tx, micros
 
 
@@ -26,7 +26,7 @@ def enter(tx: Tx, holder: Pass, slot: Slot) -> int | None:
 
 def leave(tx: Tx, workflow: str, token: int, name: str, step: str) -> None:
     """Releases a slot, unless it was taken for a fixed time. [PLC-END]"""
-    tx.execute(sql.LEAVE, (name, workflow, token, step))
+    tx.execute(_sql.LEAVE, (name, workflow, token, step))
 
 
 def check_holder(tx: Tx, workflow: str, token: int, step: str) -> None:
@@ -37,28 +37,28 @@ def check_holder(tx: Tx, workflow: str, token: int, step: str) -> None:
 
 def remove_ended(tx: Tx, name: str) -> None:
     """Removes the expired slots of a limit. [PLC-END]"""
-    tx.execute(sql.PLACES_OVER, (name, tx.now))
-    for workflow, token in tx.execute(sql.PLACES_HELD, (name,)).fetchall():
+    tx.execute(_sql.PLACES_OVER, (name, tx.now))
+    for workflow, token in tx.execute(_sql.PLACES_HELD, (name,)).fetchall():
         if _lapses(tx, workflow, token) is None:
-            tx.execute(sql.LEAVE_ALL, (name, workflow, token))
+            tx.execute(_sql.LEAVE_ALL, (name, workflow, token))
 
 
 def is_taken(tx: Tx, holder: Pass, slot: Slot) -> bool:
     """Returns whether the step of a pass has its slot."""
     values = (slot.name, holder.workflow, holder.token, slot.step)
-    return bool(tx.execute(sql.PLACE, values).fetchall())
+    return bool(tx.execute(_sql.PLACE, values).fetchall())
 
 
 def taken(tx: Tx, name: str) -> tuple[int, int]:
     """Returns how many slots of a limit are taken, and when the first of them expires."""
-    ((count, first_end),) = tx.execute(sql.PLACES_TAKEN, {"name": name, "now": tx.now}).fetchall()
+    ((count, first_end),) = tx.execute(_sql.PLACES_TAKEN, {"name": name, "now": tx.now}).fetchall()
     return count, first_end or 0
 
 
 def take(tx: Tx, holder: Pass, slot: Slot) -> None:
     """Takes a slot that is known to be free."""
     until = 0 if slot.keep is None else tx.now + micros(slot.keep)
-    tx.execute(sql.ENTER, (slot.name, until, holder.workflow, holder.token, slot.step))
+    tx.execute(_sql.ENTER, (slot.name, until, holder.workflow, holder.token, slot.step))
 
 
 def _lapses(tx: Tx, workflow: str, token: int) -> int | None:

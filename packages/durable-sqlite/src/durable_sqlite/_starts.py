@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from durable_core.contract import Start
 from durable_core.keys import ENDING, INPUT, LIFE, OUTCOME, STARTED, check_start
-from durable_sqlite import _claims, _records, _tags, _turns, _wakeups, schema, sql
+from durable_sqlite import _claims, _records, _schema, _sql, _tags, _turns, _wakeups
 from durable_sqlite._coding import SqliteCoding, Stored
 from durable_sqlite._transaction import Tx, micros
 
@@ -50,7 +50,7 @@ def start_many(tx: Tx, starts: Sequence[Encoded]) -> list[Stored | None]:
     _check_schema(tx, starts)
     others: list[Stored | None] = []
     for start in starts:
-        stored, was_woken = tx.execute(sql.BEFORE_START, (start.workflow,)).fetchone()
+        stored, was_woken = tx.execute(_sql.BEFORE_START, (start.workflow,)).fetchone()
         if stored is None:
             _start(tx, start, was_woken=was_woken)
         others.append(None if stored == start.value else stored)
@@ -90,14 +90,14 @@ def _stop_ending_pass(tx: Tx, workflow: str) -> None:
 
 def _check_schema(tx: Tx, starts: Sequence[Encoded]) -> None:
     if any(start.tags or start.ahead for start in starts):
-        schema.require(tx, "a start with tags or a priority")
+        _schema.require(tx, "a start with tags or a priority")
 
 
 def _begin_anew(tx: Tx, start: Encoded, coding: SqliteCoding) -> None:
     (token,) = _claims.numbers(tx, 1)
     life, _ = coding.encode(start.workflow, LIFE, token)
     _records.clear(tx, start.workflow)
-    tx.execute(sql.DISCARD_CLAIM, (start.workflow,))  # with its tags and its priority
+    tx.execute(_sql.DISCARD_CLAIM, (start.workflow,))  # with its tags and its priority
     _records.write(tx, start.workflow, LIFE, life, None)
     _start(tx, start, was_woken=True)
 
@@ -110,11 +110,11 @@ def _start(tx: Tx, start: Encoded, *, was_woken: bool) -> None:
     workflow = start.workflow
     if was_woken:
         _wakeups.cancel_everywhere(tx, workflow)
-        tx.execute(sql.MOVE_TO_QUEUE, (start.queue, workflow))
+        tx.execute(_sql.MOVE_TO_QUEUE, (start.queue, workflow))
     if start.note is not None:
         _records.write(tx, workflow, STARTED, start.note, None)
     _records.write(tx, workflow, INPUT, start.value, None)
     _tags.write(tx, workflow, start.tags)
     if start.ahead:
-        tx.execute(sql.PRIORITY, (workflow, start.ahead))
+        tx.execute(_sql.PRIORITY, (workflow, start.ahead))
     _wakeups.add(tx, workflow, start.queue, tx.now + start.delay, start.ahead)

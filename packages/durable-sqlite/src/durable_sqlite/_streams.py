@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from durable_core.errors import Fenced
-from durable_sqlite import _claims, sql
+from durable_sqlite import _claims, _sql
 from durable_sqlite._coding import Stored
 from durable_sqlite._transaction import Tx
 
@@ -23,16 +23,16 @@ def publish(
     if claim is None:
         raise Fenced(workflow, token, step)
     _claims.count_as_sign_of_life(tx, workflow, claim)
-    last: int | None = tx.execute(sql.LAST_PUBLISHED, (workflow,)).fetchone()[0]
+    last: int | None = tx.execute(_sql.LAST_PUBLISHED, (workflow,)).fetchone()[0]
     number = tx.now if last is None else last
     for value in values:
         number += 1
-        tx.execute(sql.PUBLISH, (workflow, number, tx.now, step, token, value))
-    tx.execute(sql.FORGET_PUBLISHED, (workflow, number - keep))
+        tx.execute(_sql.PUBLISH, (workflow, number, tx.now, step, token, value))
+    tx.execute(_sql.FORGET_PUBLISHED, (workflow, number - keep))
     tx.changes.published[workflow] = number
     return number
 
 
 def published(tx: Tx, workflow: str, after: int, limit: int) -> list[Row]:
     """Returns the entries after a number. [STR-READ]"""
-    return tx.execute(sql.PUBLISHED, (workflow, after, limit)).fetchall()
+    return tx.execute(_sql.PUBLISHED, (workflow, after, limit)).fetchall()

@@ -12,7 +12,7 @@ from durable_core.codec import Decoded
 from durable_core.contract import Pass, Turn
 from durable_core.errors import Fenced, NotAsked, Unread
 from durable_core.keys import OUTCOME, is_for_engine
-from durable_sqlite import _catalog, _claims, _records, _wait_lists, _wakeups, sql
+from durable_sqlite import _catalog, _claims, _records, _sql, _wait_lists, _wakeups
 from durable_sqlite._claims import Said
 from durable_sqlite._coding import SqliteCoding, Stored
 from durable_sqlite._transaction import Tx, moment
@@ -55,7 +55,7 @@ def _home(tx: Tx, workflow: str, queue: str) -> str:
 
     Clauses: [DUR-ARRIVE-QUEUE]
     """
-    rows: list[tuple[str]] = tx.execute(sql.PAUSED_IN, (workflow,)).fetchall()
+    rows: list[tuple[str]] = tx.execute(_sql.PAUSED_IN, (workflow,)).fetchall()
     return rows[0][0] if rows else queue
 
 
@@ -98,7 +98,7 @@ def revive(tx: Tx, workflow: str) -> bool:
 
     Clauses: [DUR-REVIVE]
     """
-    queues: list[tuple[str]] = tx.execute(sql.FAILED_IN, (workflow,)).fetchall()
+    queues: list[tuple[str]] = tx.execute(_sql.FAILED_IN, (workflow,)).fetchall()
     for (queue,) in queues:
         _wakeups.make_due(tx, workflow, queue, revive=True)
     return bool(queues)
@@ -170,7 +170,7 @@ def renew(
     if not _claims.renew(tx, holder.workflow, holder.token, lease):
         return False
     if waiting is not None:
-        tx.execute(sql.WAITS, (waiting, holder.workflow))
+        tx.execute(_sql.WAITS, (waiting, holder.workflow))
     _wakeups.renew(tx, workflow, queue, receipt, lease)
     return True
 
@@ -266,5 +266,5 @@ def give_up(
 
 def results(tx: Tx, workflows: Sequence[str]) -> dict[str, tuple[Stored | None, str | None]]:
     """Returns the outcome and the reason of failure, for each that has either. [DUR-RESULT]"""
-    rows = tx.execute(sql.RESULTS, (sql.listed(workflows),)).fetchall()
+    rows = tx.execute(_sql.RESULTS, (_sql.listed(workflows),)).fetchall()
     return {workflow: (outcome, reason) for workflow, outcome, reason in rows}

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from durable_core.contract import LimitSeen, Pass, Slot, Standing
 from durable_core.keys import FORGOTTEN_AFTER, MOST_SHOWN, MOST_WOKEN, WAKE_SLACK
-from durable_sqlite import _slots, _wakeups, schema, sql
+from durable_sqlite import _schema, _slots, _sql, _wakeups
 from durable_sqlite._transaction import Tx, micros, moment
 
 _POLL = timedelta(seconds=1)  # how often a waiter polls where the schema has no wait lists
@@ -33,18 +33,18 @@ def acquire(
         return None
     name = slots[0].name
     vacancy = _vacancy(tx, lacking, patience)
-    has_line = bool(tx.execute(sql.WAITERS, (name, -1, 1)).fetchall())
+    has_line = bool(tx.execute(_sql.WAITERS, (name, -1, 1)).fetchall())
     ahead = 0
     if has_line:
         values = (name, holder.workflow, tx.now - patience, vacancy.free + 1)
-        ahead = tx.execute(sql.WAITERS_AHEAD, values).fetchall()[0][0]
+        ahead = tx.execute(_sql.WAITERS_AHEAD, values).fetchall()[0][0]
     standing = None
     if ahead < vacancy.free:
         for slot in lacking:
             _slots.take(tx, holder, slot)
         if has_line:
-            tx.execute(sql.DROP_WAITER, (name, holder.workflow))
-    elif schema.is_current(tx):
+            tx.execute(_sql.DROP_WAITER, (name, holder.workflow))
+    elif _schema.is_current(tx):
         asks = vacancy.soon if ahead == vacancy.free else None
         standing = _join(tx, name, holder.workflow, queue, asks)
     else:
@@ -58,7 +58,7 @@ def vacate(tx: Tx, holder: Pass, slots: Sequence[Slot], patience: int) -> None:
     """Releases the slots, and wakes the next waiters. [LIM-WAKE]"""
     for slot in slots:
         _slots.leave(tx, holder.workflow, holder.token, slot.name, slot.step)
-    if tx.execute(sql.WAITERS, (slots[0].name, -1, 1)).fetchall():
+    if tx.execute(_sql.WAITERS, (slots[0].name, -1, 1)).fetchall():
         for slot in slots:
             _slots.remove_ended(tx, slot.name)
         _advance(tx, slots, patience)
@@ -66,23 +66,23 @@ def vacate(tx: Tx, holder: Pass, slots: Sequence[Slot], patience: int) -> None:
 
 def withdraw(tx: Tx, workflow: str, name: str) -> None:
     """Removes a workflow from a list, and passes its wakeup on to the next. [LIM-WITHDRAW]"""
-    rows = tx.execute(sql.WAITER, (name, workflow)).fetchall()
+    rows = tx.execute(_sql.WAITER, (name, workflow)).fetchall()
     if not rows:
         return
     ((ticket, asks),) = rows
-    tx.execute(sql.DROP_WAITER, (name, workflow))
+    tx.execute(_sql.DROP_WAITER, (name, workflow))
     if asks is None:
         return
     due = max(asks, tx.now)
-    while rows := tx.execute(sql.WAITERS, (name, ticket, 1)).fetchall():
+    while rows := tx.execute(_sql.WAITERS, (name, ticket, 1)).fetchall():
         waiter = Waiter._make(rows[0])
         ticket = waiter.ticket
         if waiter.asks is not None and waiter.asks <= due:
             continue
         if _wakeups.bring_forward(tx, waiter.workflow, waiter.queue, due):
-            tx.execute(sql.WAITER_ASKS, (due, name, ticket))
+            tx.execute(_sql.WAITER_ASKS, (due, name, ticket))
             return
-        tx.execute(sql.DROP_WAITER, (name, waiter.workflow))
+        tx.execute(_sql.DROP_WAITER, (name, waiter.workflow))
 
 
 def withdraw_everywhere(tx: Tx, workflow: str) -> None:
@@ -90,18 +90,18 @@ def withdraw_everywhere(tx: Tx, workflow: str) -> None:
 
     No index begins with the workflow, so this looks into each list that has a waiter.
     """
-    for (name,) in tx.execute(sql.WAIT_LISTS_OF, (workflow,)).fetchall():
+    for (name,) in tx.execute(_sql.WAIT_LISTS_OF, (workflow,)).fetchall():
         withdraw(tx, workflow, name)
 
 
 def limits(tx: Tx, limit: int) -> list[LimitSeen]:
     """Returns who holds slots and who waits, by name. [LIM-LIST]"""
     seen = list[LimitSeen]()
-    names = tx.execute(sql.LIMITS, {"now": tx.now, "limit": limit}).fetchall()
+    names = tx.execute(_sql.LIMITS, {"now": tx.now, "limit": limit}).fetchall()
     for name, taken, waiting in names:
         values = {"name": name, "now": tx.now, "limit": MOST_SHOWN}
-        holders = tuple(tx.execute(sql.SLOT_HOLDERS, values).fetchall())
-        rows = tx.execute(sql.WAITERS, (name, -1, MOST_SHOWN)).fetchall()
+        holders = tuple(tx.execute(_sql.SLOT_HOLDERS, values).fetchall())
+        rows = tx.execute(_sql.WAITERS, (name, -1, MOST_SHOWN)).fetchall()
         waiters = tuple((row.workflow, moment(row.since)) for row in map(Waiter._make, rows))
         seen.append(LimitSeen(name, taken, waiting, holders, waiters))
     return seen
@@ -130,8 +130,8 @@ def _vacancy(tx: Tx, slots: Sequence[Slot], patience: int) -> Vacancy:
 
 def _join(tx: Tx, name: str, workflow: str, queue: str, asks: int | None) -> Standing:
     values = (name, workflow, queue, tx.now, asks)
-    ((ticket, since),) = tx.execute(sql.JOIN_WAITERS, values).fetchall()
-    first = Waiter._make(tx.execute(sql.WAITERS, (name, -1, 1)).fetchall()[0])
+    ((ticket, since),) = tx.execute(_sql.JOIN_WAITERS, values).fetchall()
+    first = Waiter._make(tx.execute(_sql.WAITERS, (name, -1, 1)).fetchall()[0])
     ask_in = None if asks is None else timedelta(microseconds=asks - tx.now)
     return Standing(ticket - first.ticket, timedelta(microseconds=tx.now - since), ask_in)
 
@@ -145,21 +145,21 @@ def _advance(tx: Tx, slots: Sequence[Slot], patience: int) -> None:
     vacancy = _vacancy(tx, slots, patience)
     left = min(vacancy.free, MOST_WOKEN)
     ticket = -1
-    while rows := tx.execute(sql.WAITERS, (name, ticket, left + 1)).fetchall():
+    while rows := tx.execute(_sql.WAITERS, (name, ticket, left + 1)).fetchall():
         for waiter in map(Waiter._make, rows):
             ticket = waiter.ticket
             if waiter.asks is not None and waiter.asks < tx.now - patience:
                 if waiter.asks < tx.now - patience * FORGOTTEN_AFTER:
-                    tx.execute(sql.DROP_WAITER, (name, waiter.workflow))
+                    tx.execute(_sql.DROP_WAITER, (name, waiter.workflow))
                 continue
             asks = tx.now if left else vacancy.soon
             latest = asks if left else asks + micros(WAKE_SLACK)
             if waiter.asks is None or waiter.asks > latest:
                 due = asks - patience if left else asks
                 if not _wakeups.bring_forward(tx, waiter.workflow, waiter.queue, due):
-                    tx.execute(sql.DROP_WAITER, (name, waiter.workflow))
+                    tx.execute(_sql.DROP_WAITER, (name, waiter.workflow))
                     continue
-                tx.execute(sql.WAITER_ASKS, (asks, name, ticket))
+                tx.execute(_sql.WAITER_ASKS, (asks, name, ticket))
             if not left:
                 return
             left -= 1

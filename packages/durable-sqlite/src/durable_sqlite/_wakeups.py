@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from durable_core.contract import Delivery
-from durable_sqlite import sql
+from durable_sqlite import _sql
 from durable_sqlite._transaction import Tx, moment
 
 
@@ -33,7 +33,7 @@ class Taken(NamedTuple):
 def add(tx: Tx, workflow: str, queue: str, when: int, ahead: int) -> None:
     """Makes the wakeup of a workflow that has none."""
     look = _look_at(tx, workflow, queue, when, ahead)
-    tx.execute(sql.ADD_WAKEUP, (workflow, queue, when, look))
+    tx.execute(_sql.ADD_WAKEUP, (workflow, queue, when, look))
     tx.changes.due.add(queue)
 
 
@@ -43,20 +43,20 @@ def make_due(tx: Tx, workflow: str, queue: str, revive: bool = False, ahead: int
     Clauses: [SCH-READY-COALESCE] [DUR-ARRIVE-AHEAD]
     """
     if revive:
-        tx.execute(sql.REVIVE, (workflow, queue))
-    tx.execute(sql.MAKE_DUE, (workflow, queue, tx.now, ahead))
+        tx.execute(_sql.REVIVE, (workflow, queue))
+    tx.execute(_sql.MAKE_DUE, (workflow, queue, tx.now, ahead))
     tx.changes.due.add(queue)
 
 
 def bring_forward(tx: Tx, workflow: str, queue: str, due: int) -> bool:
     """Makes a workflow due then at the latest, and returns whether it can run. [LIM-GONE]"""
     tx.changes.due.add(queue)
-    return tx.execute(sql.BRING_FORWARD, (workflow, queue, due)).rowcount > 0
+    return tx.execute(_sql.BRING_FORWARD, (workflow, queue, due)).rowcount > 0
 
 
 def next_due(tx: Tx, queue: str) -> int | None:
     """Returns when a worker of the queue should poll again. [SCH-NEXT-DEEP]"""
-    earliest: int | None = tx.execute(sql.NEXT_DUE, (queue,)).fetchall()[0][0]
+    earliest: int | None = tx.execute(_sql.NEXT_DUE, (queue,)).fetchall()[0][0]
     return earliest
 
 
@@ -70,14 +70,14 @@ def in_order(tx: Tx, queue: str, limit: int) -> list[Due]:
     """Returns the first due wakeups, after moving the urgent ones ahead. [STA-AHEAD]"""
     rows = _first_due(tx, queue, limit)
     if rows and rows[0].is_unsorted:
-        tx.execute(sql.MOVE_AHEAD, (queue, tx.now))
-        tx.execute(sql.MOVED_AHEAD, (queue, tx.now))
+        tx.execute(_sql.MOVE_AHEAD, (queue, tx.now))
+        tx.execute(_sql.MOVED_AHEAD, (queue, tx.now))
         return _first_due(tx, queue, limit)
     return rows
 
 
 def _first_due(tx: Tx, queue: str, limit: int) -> list[Due]:
-    return list(map(Due._make, tx.execute(sql.NEXT_DELIVERY, (queue, tx.now, limit))))
+    return list(map(Due._make, tx.execute(_sql.NEXT_DELIVERY, (queue, tx.now, limit))))
 
 
 def take(tx: Tx, queue: str, row: Due, receipt: int, lease: int) -> Delivery:
@@ -86,14 +86,14 @@ def take(tx: Tx, queue: str, row: Due, receipt: int, lease: int) -> Delivery:
     attempt, lapses = row.attempt + lapsed, row.lapses + lapsed
     until = tx.now + lease
     look = _look_at(tx, row.workflow, queue, until, row.ahead)
-    tx.execute(sql.TAKE, (until, look, attempt, lapses, receipt, row.workflow, queue))
+    tx.execute(_sql.TAKE, (until, look, attempt, lapses, receipt, row.workflow, queue))
     return Delivery(row.workflow, str(receipt), attempt, lapses, moment(row.due))
 
 
 def renew(tx: Tx, workflow: str, queue: str, receipt: int, lease: int) -> None:
     """Renews the lease of a delivery. [SCH-RENEW-SILENT]"""
     until = tx.now + lease
-    tx.execute(sql.RENEW_DELIVERY, (until, until, workflow, queue, receipt))
+    tx.execute(_sql.RENEW_DELIVERY, (until, until, workflow, queue, receipt))
 
 
 def wake_at(
@@ -107,7 +107,7 @@ def wake_at(
     if taken is not None:
         when = min(when, tx.now) if taken.newer else when
         look = _look_at(tx, workflow, queue, when, taken.ahead)
-        tx.execute(sql.WAKE_AT, (when, look, attempt, lapses, workflow, queue))
+        tx.execute(_sql.WAKE_AT, (when, look, attempt, lapses, workflow, queue))
         tx.changes.due.add(queue)
 
 
@@ -118,15 +118,15 @@ def done(tx: Tx, workflow: str, queue: str, receipt: int) -> None:
         return
     if taken.newer:
         look = _look_at(tx, workflow, queue, tx.now, taken.ahead)
-        tx.execute(sql.WAKE_AT, (tx.now, look, 1, 0, workflow, queue))
+        tx.execute(_sql.WAKE_AT, (tx.now, look, 1, 0, workflow, queue))
         tx.changes.due.add(queue)
     else:
-        tx.execute(sql.DONE, (workflow, queue))
+        tx.execute(_sql.DONE, (workflow, queue))
 
 
 def finish(tx: Tx, workflow: str, queue: str, receipt: int) -> None:
     """Acknowledges for a finished workflow, whatever has arrived since. [DUR-FINISH]"""
-    tx.execute(sql.ANSWERED, (workflow, queue, receipt))
+    tx.execute(_sql.ANSWERED, (workflow, queue, receipt))
 
 
 def give_up(tx: Tx, workflow: str, queue: str, receipt: int, reason: str) -> None:
@@ -134,24 +134,24 @@ def give_up(tx: Tx, workflow: str, queue: str, receipt: int, reason: str) -> Non
 
     Clauses: [SCH-BURY-KEEPS] [SCH-BURY-CANCELLED] [SCH-BURY-STALE]
     """
-    if tx.execute(sql.GIVE_UP, (reason, workflow, queue, receipt)).rowcount:
+    if tx.execute(_sql.GIVE_UP, (reason, workflow, queue, receipt)).rowcount:
         tx.changes.ended.add(workflow)
 
 
 def given_up(tx: Tx, workflow: str, queue: str) -> str | None:
     """Returns the reason why the workflow has failed."""
-    rows: list[tuple[str | None]] = tx.execute(sql.GIVEN_UP, (workflow, queue)).fetchall()
+    rows: list[tuple[str | None]] = tx.execute(_sql.GIVEN_UP, (workflow, queue)).fetchall()
     return rows[0][0] if rows else None
 
 
 def cancel(tx: Tx, workflow: str, queue: str) -> None:
     """Deletes the wakeup, in any state. [SCH-CANCEL-ALL]"""
-    tx.execute(sql.DONE, (workflow, queue))
+    tx.execute(_sql.DONE, (workflow, queue))
 
 
 def cancel_everywhere(tx: Tx, workflow: str) -> None:
     """Deletes the workflow's wakeups in all queues."""
-    tx.execute(sql.DONE_EVERYWHERE, (workflow,))
+    tx.execute(_sql.DONE_EVERYWHERE, (workflow,))
 
 
 def put_off(tx: Tx, workflow: str, queue: str, lapses: int) -> None:
@@ -159,8 +159,8 @@ def put_off(tx: Tx, workflow: str, queue: str, lapses: int) -> None:
 
     Clauses: [DUR-BEGIN]
     """
-    tx.execute(sql.PUT_OFF, (lapses, workflow, queue))
-    tx.execute(sql.WANTED, (workflow,))
+    tx.execute(_sql.PUT_OFF, (lapses, workflow, queue))
+    tx.execute(_sql.WANTED, (workflow,))
 
 
 def look_again(tx: Tx, workflow: str) -> None:
@@ -168,13 +168,13 @@ def look_again(tx: Tx, workflow: str) -> None:
 
     Clauses: [DUR-BEGIN]
     """
-    rows: list[tuple[str]] = tx.execute(sql.LOOK_AGAIN, (workflow, tx.now)).fetchall()
+    rows: list[tuple[str]] = tx.execute(_sql.LOOK_AGAIN, (workflow, tx.now)).fetchall()
     tx.changes.due.update(queue for (queue,) in rows)
 
 
 def _taken(tx: Tx, workflow: str, queue: str, receipt: int) -> Taken | None:
     """Returns the wakeup that was delivered under a receipt, or `None` if that is stale."""
-    row = tx.execute(sql.DELIVERY_ROW, (workflow, queue, receipt)).fetchone()
+    row = tx.execute(_sql.DELIVERY_ROW, (workflow, queue, receipt)).fetchone()
     return None if row is None else Taken._make(row)
 
 
@@ -186,5 +186,5 @@ def _look_at(tx: Tx, workflow: str, queue: str, when: int, ahead: int) -> int:
     if not ahead:
         return when
     is_due = when <= tx.now
-    tx.execute(sql.MOVE_AHEAD_AT, (queue, None if is_due else when, workflow))
+    tx.execute(_sql.MOVE_AHEAD_AT, (queue, None if is_due else when, workflow))
     return when - ahead if is_due else when

@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import NamedTuple
 
-from durable_sqlite import sql
+from durable_sqlite import _sql
 from durable_sqlite._channel import Channel
 from durable_sqlite._notifications import POLL, LogWatcher
 from durable_sqlite._reader import Reader
@@ -34,7 +34,7 @@ class Topic:
 
     def read(self, tx: Tx, workflows: Sequence[str]) -> dict[str, int]:
         """Returns the numbers of the workflows that have one. It runs in the reading thread."""
-        return dict(tx.execute(self._statement, (sql.listed(workflows),)).fetchall())
+        return dict(tx.execute(self._statement, (_sql.listed(workflows),)).fetchall())
 
     def add(self, workflow: str, future: asyncio.Future[None], after: int) -> None:
         """Lets a future wait."""
@@ -84,7 +84,7 @@ class Watchers:
         channel: Channel,
     ) -> None:
         self._loop, self._reader, self._on_writer, self._channel = loop, reader, on_writer, channel
-        self._results, self._streams = Topic(sql.HAVE_ENDED), Topic(sql.HAVE_PUBLISHED)
+        self._results, self._streams = Topic(_sql.HAVE_ENDED), Topic(_sql.HAVE_PUBLISHED)
         self._log = LogWatcher(path)
         self._version: object = None
         self._poll_timer: asyncio.TimerHandle | None = None
@@ -203,7 +203,7 @@ class Watchers:
 
 def _version(tx: Tx) -> object:
     """Returns what differs after a commit of another connection. Each connection counts anew."""
-    return tx, tx.execute(sql.DATA_VERSION).fetchall()[0][0]
+    return tx, tx.execute(_sql.DATA_VERSION).fetchall()[0][0]
 
 
 def _wake(future: asyncio.Future[None]) -> None:

@@ -12,7 +12,7 @@ from functools import partial
 
 from durable_core.drivers import OrmConnection, sqlite_connections
 from durable_core.errors import Misconfigured
-from durable_sqlite import sql
+from durable_sqlite import _sql
 from durable_sqlite._borrowed import Borrowed
 
 # SQLite's busy handler sleeps for up to 0.1 s, so a writer that uses it would miss the short gaps
@@ -92,7 +92,7 @@ def _is_writing(connection: sqlite3.Connection, path: str) -> bool:
     """
     with closing(connection.cursor()) as cursor:
         cursor.row_factory = None
-        files = {name: file for _, name, file in cursor.execute(sql.DATABASES)}
+        files = {name: file for _, name, file in cursor.execute(_sql.DATABASES)}
     if not os.path.exists(files["main"]) or not os.path.samefile(files["main"], path):
         return False
     statuses: list[int] = []

@@ -28,7 +28,7 @@ from psycopg.errors import (
 )
 
 from durable_core.errors import SchemaMismatch
-from durable_postgres import schema, sql
+from durable_postgres import _schema, _sql
 from durable_postgres._coding import number, text
 from durable_postgres._connection import READING, Connections
 from durable_postgres._driver import Rows, fetched
@@ -68,15 +68,15 @@ def around(migration: str, name: str, partitions: int) -> str:
     template = (resources.files("durable_postgres._compat") / "format1.sql").read_text("utf-8")
     marks = {
         "@leases@": _LEASES,
-        "@relations@": _listed(schema.made("table", "view")),
-        "@functions@": _listed(schema.made("function")),
+        "@relations@": _listed(_schema.made("table", "view")),
+        "@functions@": _listed(_schema.made("function")),
         "@partitions@": str(partitions),
         "@part@": str(PART),
         "@progress@": str(PROGRESS),
     }
     filled = re.sub("|".join(marks), lambda mark: marks[mark.group()], template)
     before, _, after = filled.partition("@migration@")
-    return schema.rendered(before, name) + migration + schema.rendered(after, name)
+    return _schema.rendered(before, name) + migration + _schema.rendered(after, name)
 
 
 def _listed(names: Iterable[str]) -> str:
@@ -92,7 +92,7 @@ class OldSchema(NamedTuple):
 
     @classmethod
     def from_rows(cls, rows: Rows) -> OldSchema:
-        """Parses the result of `sql.FORMAT1`."""
+        """Parses the result of `_sql.FORMAT1`."""
         ((database, name, partitions),) = rows
         return cls(text(database), text(name), number(partitions))
 
@@ -135,7 +135,7 @@ class Migration:
                 if not await self._is_leased():
                     return await self._apply()
             except (LockNotAvailable, DeadlockDetected) as error:
-                if time.monotonic() - self._began > schema.MIGRATING:
+                if time.monotonic() - self._began > _schema.MIGRATING:
                     raise self._old.error(
                         "another transaction holds its tables. Let that finish."
                     ) from error
@@ -154,13 +154,13 @@ class Migration:
 
         Raises: `SchemaMismatch` after a heartbeat, and when time is up.
         """
-        statement = schema.rendered(_LEASES, self._old.name).replace("%", "%%").encode()
-        async with schema.transaction(
+        statement = _schema.rendered(_LEASES, self._old.name).replace("%", "%%").encode()
+        async with _schema.transaction(
             self._connections, READING, "the search for old workers"
         ) as connection:
             # so that nobody migrates between the next two statements
             await connection.execute(_LOCK)
-            if not await fetched(connection, sql.FORMAT1.encode(), (self._old.name,)):
+            if not await fetched(connection, _sql.FORMAT1.encode(), (self._old.name,)):
                 return False
             leases = await fetched(connection, statement, ())
         if self._first_leases is None:
@@ -183,14 +183,14 @@ class Migration:
         return True
 
     async def _apply(self) -> None:
-        statement = schema.printed(self._old.name, partitions=self._old.partitions)
+        statement = _schema.printed(self._old.name, partitions=self._old.partitions)
         self._applied = time.monotonic()
-        async with schema.transaction(
-            self._connections, schema.MIGRATING, "the migration"
+        async with _schema.transaction(
+            self._connections, _schema.MIGRATING, "the migration"
         ) as connection:
             connection.add_notice_handler(self._noticed)
             try:
-                await schema.apply(connection, statement)
+                await _schema.apply(connection, statement)
             finally:
                 connection.remove_notice_handler(self._noticed)
         log.info("migrated schema %r from data format 1", self._old.name)
@@ -213,9 +213,9 @@ class Migration:
                 f"an object of the application conflicts with it ({detail}). Rename or drop that "
                 "first."
             ) from error
-        if self._applied is not None and time.monotonic() - self._applied >= schema.MIGRATING:
+        if self._applied is not None and time.monotonic() - self._applied >= _schema.MIGRATING:
             raise self._old.error(
-                f"its migration was rolled back after {schema.MIGRATING:.0f} s. Keep the workers "
+                f"its migration was rolled back after {_schema.MIGRATING:.0f} s. Keep the workers "
                 "stopped."
             ) from error
 

@@ -18,8 +18,8 @@ from durable_redis._coding import RedisCoding
 from durable_redis._compat.migration import Migration
 from durable_redis._format import FormatCheck
 from durable_redis._open import client_of
+from durable_redis._schema import Layout
 from durable_redis._server import Server
-from durable_redis.schema import Layout
 
 
 def main(arguments: Sequence[str] | None = None) -> int:

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from urllib.parse import unquote
 
 from durable_redis._format import own_tag
-from durable_redis.schema import Layout
+from durable_redis._schema import Layout
 
 _KEY = re.compile(rb"(\{[^}]*\})(.*)", re.DOTALL)
 _OF_WORKFLOW = re.compile(r":([rcal]):(.+)", re.DOTALL)

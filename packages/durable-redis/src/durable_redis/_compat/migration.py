@@ -25,7 +25,7 @@ from durable_redis._compat.queues import Wakeups, migrate_queue
 from durable_redis._compat.session import Session, Superseded, logger
 from durable_redis._compat.workflows import migrate_application_key, migrate_workflow
 from durable_redis._format import NOTE, FormatCheck, Found, glob_escaped
-from durable_redis.schema import MIGRATING, VERSION, tags_of
+from durable_redis._schema import MIGRATING, VERSION, tags_of
 
 _PARTITIONS = re.compile(r"partitions (\d+)")
 _POSSIBLE_IN_FORMAT_2 = re.compile(r"\{[^:]*(:\d+)?\}")

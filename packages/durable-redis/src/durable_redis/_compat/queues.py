@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from durable_redis._compat.inventory import OldQueue
 from durable_redis._compat.session import Session
-from durable_redis.schema import Layout
+from durable_redis._schema import Layout
 
 
 @dataclass(frozen=True)

@@ -13,8 +13,8 @@ from redis.exceptions import RedisError
 
 from durable_redis._coding import parts
 from durable_redis._connection import Argument, Keys, Reply
+from durable_redis._schema import Layout
 from durable_redis._server import Server, nonce, together
-from durable_redis.schema import Layout
 
 T = TypeVar("T")
 

@@ -20,7 +20,7 @@ from durable_redis._compat.inventory import ApplicationKey, OldWorkflow
 from durable_redis._compat.session import PAGE, Session, logger
 from durable_redis._connection import Argument
 from durable_redis._listed import APART
-from durable_redis.schema import OF_WORKFLOW
+from durable_redis._schema import OF_WORKFLOW
 
 _STORED = re.compile(rb"(\d+):(\d+):([vbt])(.*)", re.DOTALL)
 _MARKS = {b"v": b" ", b"b": b"b", b"t": b"t"}

@@ -6,7 +6,7 @@ import sqlite3
 from collections.abc import Mapping, Set
 from typing import NamedTuple
 
-from durable_sqlite.schema import unmigrated
+from durable_sqlite._schema import unmigrated
 
 _OBJECTS = (
     "SELECT type, name, tbl_name, sql FROM sqlite_schema WHERE sql IS NOT NULL ORDER BY rowid"

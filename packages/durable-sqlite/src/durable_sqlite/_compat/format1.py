@@ -9,7 +9,7 @@ from contextlib import closing
 from importlib.resources import files
 from typing import NamedTuple
 
-from durable_sqlite import schema, sql
+from durable_sqlite import _schema, _sql
 from durable_sqlite._compat.dependents import Dependents
 from durable_sqlite._transaction import clock, moment
 
@@ -105,8 +105,8 @@ def migrate(path: str) -> None:
             return
         _refuse_renewed(path, _live_leases(connection), abandoned)
         _convert(connection, path, progress)
-        connection.execute(sql.COMMIT)
-        connection.execute(sql.EMPTY_LOG)  # it is as large as the data
+        connection.execute(_sql.COMMIT)
+        connection.execute(_sql.EMPTY_LOG)  # it is as large as the data
     # it is only for processes that have the file open
     _run_alone(path, "DROP TRIGGER IF EXISTS workflow_format1_fence")
     log.info("migrated %r from data format 1", path)
@@ -129,13 +129,13 @@ def _run_alone(path: str, statement: str) -> bool:
     with closing(_connect(path, busy_timeout=0)) as connection:
         try:
             connection.execute("PRAGMA locking_mode = EXCLUSIVE")
-            connection.execute(sql.BEGIN)
+            connection.execute(_sql.BEGIN)
         except sqlite3.OperationalError as error:
             if not _is_busy(error):
                 raise
             return False
         connection.execute(statement).fetchall()
-        connection.execute(sql.COMMIT)
+        connection.execute(_sql.COMMIT)
     return True
 
 
@@ -146,7 +146,7 @@ def _wait_for_leases(path: str, progress: Progress) -> set[Lease]:
     """Waits until no worker can be inside a step; returns the leases of stopped workers."""
     deadline = time.monotonic() + LEASES
     leases = first = _read_leases(path)
-    while leases and not _run_alone(path, sql.SCHEMA_EXISTS):
+    while leases and not _run_alone(path, _sql.SCHEMA_EXISTS):
         _refuse_renewed(path, leases, first)
         last = max(leases)
         until = moment(last.ends).isoformat(timespec="seconds")
@@ -154,7 +154,7 @@ def _wait_for_leases(path: str, progress: Progress) -> set[Lease]:
             obstacle = (
                 f"a worker of the first release holds workflow {last.workflow!r} until {until}"
             )
-            raise schema.unmigrated(path, obstacle, "stop all programs that have the file open")
+            raise _schema.unmigrated(path, obstacle, "stop all programs that have the file open")
         progress.report(
             "waiting until %s for the lease on workflow %r to expire", until, last.workflow
         )
@@ -166,7 +166,7 @@ def _wait_for_leases(path: str, progress: Progress) -> set[Lease]:
 def _refuse_renewed(path: str, leases: set[Lease], earlier: set[Lease]) -> None:
     if renewed := leases - earlier:
         workflow = min(renewed).workflow
-        raise schema.unmigrated(
+        raise _schema.unmigrated(
             path,
             f"a worker of the first release is running workflow {workflow!r}",
             "stop those workers",
@@ -175,8 +175,8 @@ def _refuse_renewed(path: str, leases: set[Lease], earlier: set[Lease]) -> None:
 
 def _read_leases(path: str) -> set[Lease]:
     with closing(_connect(path)) as connection:
-        connection.execute(sql.SNAPSHOT)
-        return _live_leases(connection) if schema.has_format1(connection) else set()
+        connection.execute(_sql.SNAPSHOT)
+        return _live_leases(connection) if _schema.has_format1(connection) else set()
 
 
 def _live_leases(connection: sqlite3.Connection) -> set[Lease]:
@@ -191,26 +191,26 @@ def _lock(connection: sqlite3.Connection, path: str, progress: Progress) -> bool
 
     Returns `False` if another process has migrated the file meanwhile.
     """
-    connection.execute(sql.SYNCHRONOUS["FULL"])
-    connection.execute(sql.FULL_SYNC)
-    connection.execute(sql.CACHE_SIZE)
+    connection.execute(_sql.SYNCHRONOUS["FULL"])
+    connection.execute(_sql.FULL_SYNC)
+    connection.execute(_sql.CACHE_SIZE)
     # With these two, renaming a table leaves the views, triggers and foreign keys that name it as
     # they are.
     connection.execute("PRAGMA foreign_keys = OFF")
     connection.execute("PRAGMA legacy_alter_table = ON")
     deadline = time.monotonic() + WRITE_LOCK
-    while schema.has_format1(connection):
+    while _schema.has_format1(connection):
         try:
-            connection.execute(sql.BEGIN)
+            connection.execute(_sql.BEGIN)
         except sqlite3.OperationalError as error:
             if not _is_busy(error):
                 raise
             if time.monotonic() > deadline:
                 obstacle = f"another connection has held its write lock for {WRITE_LOCK:.0f} s"
-                raise schema.unmigrated(path, obstacle, "let that finish") from error
+                raise _schema.unmigrated(path, obstacle, "let that finish") from error
             progress.report("waiting for another connection, which holds the write lock")
         else:
-            return schema.has_format1(connection)
+            return _schema.has_format1(connection)
     return False
 
 
@@ -220,7 +220,7 @@ def _convert(connection: sqlite3.Connection, path: str, progress: Progress) -> N
             f"workflow {marked[0][0]!r} has a step named 'life:format', which the migration needs "
             "for itself"
         )
-        raise schema.unmigrated(
+        raise _schema.unmigrated(
             path, obstacle, "finish and delete that workflow with the first release"
         )
     for index in _INDEXES:
@@ -231,9 +231,9 @@ def _convert(connection: sqlite3.Connection, path: str, progress: Progress) -> N
         connection.execute(
             f"ALTER TABLE {table} RENAME TO {table.replace('workflow_', 'format1_')}"
         )
-    schema.apply(connection, path, schema.migrations())
+    _schema.apply(connection, path, _schema.migrations())
     _copy_records(connection, progress)
-    for statement in schema.statements(
+    for statement in _schema.statements(
         (files("durable_sqlite._compat") / "format1.sql").read_text(encoding="utf-8")
     ):
         connection.execute(statement)

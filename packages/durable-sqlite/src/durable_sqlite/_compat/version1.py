@@ -9,7 +9,7 @@ import sqlite3
 from collections.abc import Callable
 from functools import cache
 
-from durable_sqlite import sql
+from durable_sqlite import _sql
 
 _COLUMNS = {
     "workflow_asked": ("queue", "at"),
@@ -25,7 +25,7 @@ def adapted(execute: Callable[..., sqlite3.Cursor]) -> Callable[..., sqlite3.Cur
 
     def execute_adapted(statement: str, values: object = ()) -> sqlite3.Cursor:
         rewritten = _without_tables(statement)
-        if rewritten != statement and execute(sql.SCHEMA_VERSION).fetchall()[0][0] == 1:
+        if rewritten != statement and execute(_sql.SCHEMA_VERSION).fetchall()[0][0] == 1:
             return execute(rewritten, values)
         return execute(statement, values)
 

@@ -664,4 +664,4 @@ SWEEP_BUSY = "SELECT 1 FROM workflow_queue WHERE workflow = ?"
 
 
 if not TYPE_CHECKING:  # or type checkers would accept any name
-    __getattr__ = former_names(__name__, "durable_sqlite._compat.statements")
+    __getattr__ = former_names("durable_sqlite.sql", "durable_sqlite._compat.statements")

@@ -24,7 +24,7 @@ from psycopg.errors import (
 )
 
 from durable_core.errors import Misconfigured, SchemaMismatch
-from durable_postgres import sql
+from durable_postgres import _sql
 from durable_postgres._coding import number
 from durable_postgres._connection import PATIENCE, READING, Connections
 from durable_postgres._driver import Connection, fetched
@@ -364,7 +364,7 @@ def _not_permitted(schema: str, layout: LayoutName | None, error: psycopg.Error)
 
 async def exposure(connection: Connection, schema: str) -> str | None:
     """Returns a warning with its remedy if every role may change workflows."""
-    exposed = await fetched(connection, sql.EXPOSED.encode(), (schema, made("function")))
+    exposed = await fetched(connection, _sql.EXPOSED.encode(), (schema, made("function")))
     if not exposed:
         return None
     names = ", ".join(f"{quoted(schema)}.{name}" for (name,) in exposed)
@@ -381,7 +381,7 @@ async def _upgrade_format1(connections: Connections, schema: str, *, create: boo
     Their version number does not tell them from the current ones.
     """
     async with transaction(connections, READING, "the check of the schema") as connection:
-        found = await fetched(connection, sql.FORMAT1.encode(), (schema,))
+        found = await fetched(connection, _sql.FORMAT1.encode(), (schema,))
     if not found:
         return
     from durable_postgres._compat import format1
@@ -420,7 +420,7 @@ async def transaction(
 async def _partitions(connection: Connection, schema: str) -> int:
     """Returns the number of partitions that the schema's large tables have, or zero."""
     table = f"{quoted(schema)}.workflow_checkpoint"
-    ((count,),) = await fetched(connection, sql.PARTITIONS.encode(), (table,))
+    ((count,),) = await fetched(connection, _sql.PARTITIONS.encode(), (table,))
     return number(count)
 
 
@@ -444,7 +444,7 @@ async def _version(connection: Connection, schema: str) -> tuple[int, int]:
         )
     ((version, oldest),) = await fetched(
         connection,
-        sql.VERSION.replace("{schema}", quoted(schema).replace("%", "%%") + ".").encode(),
+        _sql.VERSION.replace("{schema}", quoted(schema).replace("%", "%%") + ".").encode(),
         (),
     )
     assert isinstance(version, int)
@@ -485,7 +485,7 @@ async def _verify(connection: Connection, layout: Layout, wanted: LayoutName | N
         "functions": made("function"),
     }
     await layout.verify_functions(fetching(connection))
-    lacking = await fetched(connection, sql.LACKING.encode(), names)
+    lacking = await fetched(connection, _sql.LACKING.encode(), names)
     if lacking:
         raise SchemaMismatch(
             f"{where} cannot be used by this role: "

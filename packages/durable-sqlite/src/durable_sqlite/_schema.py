@@ -10,7 +10,7 @@ from contextlib import closing
 from functools import cache
 
 from durable_core.errors import SchemaMismatch
-from durable_sqlite import _access, sql
+from durable_sqlite import _access, _sql
 from durable_sqlite._transaction import Tx
 
 VERSION = 2
@@ -47,7 +47,7 @@ def verify(connection: sqlite3.Connection, path: str) -> bool:
 
 def adapt(tx: Tx) -> None:
     """Lets the store's statements run on a verified file whose schema is not the current one."""
-    if tx.execute(sql.SCHEMA_VERSION).fetchall()[0][0] < VERSION:
+    if tx.execute(_sql.SCHEMA_VERSION).fetchall()[0][0] < VERSION:
         from durable_sqlite._compat import version1
 
         tx.had_old_schema = True
@@ -56,13 +56,13 @@ def adapt(tx: Tx) -> None:
 
 def is_current(tx: Tx) -> bool:
     """Returns whether the file has every table of this version."""
-    return not tx.had_old_schema or tx.execute(sql.SCHEMA_VERSION).fetchall()[0][0] >= VERSION
+    return not tx.had_old_schema or tx.execute(_sql.SCHEMA_VERSION).fetchall()[0][0] >= VERSION
 
 
 def require(tx: Tx, feature: str) -> None:
     """Refuses a feature that an older schema has no table for. Raises: `SchemaMismatch`."""
     if not is_current(tx):
-        path: str = tx.execute(sql.DATABASES).fetchall()[0][2]
+        path: str = tx.execute(_sql.DATABASES).fetchall()[0][2]
         raise SchemaMismatch(
             f"{feature} needs schema version {VERSION}, which {path!r} lacks: run "
             f"`python -m durable_sqlite migrate {shlex.quote(path)}`"
@@ -76,13 +76,13 @@ def create(connection: sqlite3.Connection, path: str) -> None:
     """
     if _version(connection, path) >= VERSION:
         return
-    connection.execute(sql.BEGIN)
+    connection.execute(_sql.BEGIN)
     try:
         apply(connection, path, migrations()[_version(connection, path) :])
-        connection.execute(sql.COMMIT)
+        connection.execute(_sql.COMMIT)
     finally:
         if connection.in_transaction:
-            connection.execute(sql.ROLLBACK)
+            connection.execute(_sql.ROLLBACK)
 
 
 def apply(connection: sqlite3.Connection, path: str, scripts: Sequence[str]) -> None:
@@ -123,7 +123,7 @@ def has_format1(connection: sqlite3.Connection) -> bool:
 
     Their version number does not tell.
     """
-    return bool(connection.execute(sql.HAS_FORMAT1).fetchall())
+    return bool(connection.execute(_sql.HAS_FORMAT1).fetchall())
 
 
 def _version(connection: sqlite3.Connection, path: str) -> int:
@@ -137,10 +137,10 @@ def _version(connection: sqlite3.Connection, path: str) -> int:
         raise unmigrated(
             path, "this program may not change it", "stop the workers of the first release"
         )
-    if not connection.execute(sql.SCHEMA_EXISTS).fetchall():
+    if not connection.execute(_sql.SCHEMA_EXISTS).fetchall():
         return 0
     try:
-        rows: list[tuple[int, int]] = connection.execute(sql.SCHEMA_VERSION).fetchall()
+        rows: list[tuple[int, int]] = connection.execute(_sql.SCHEMA_VERSION).fetchall()
     except sqlite3.OperationalError as error:
         raise _foreign(path, error) from error
     version, oldest = rows[0] if rows else (0, 0)

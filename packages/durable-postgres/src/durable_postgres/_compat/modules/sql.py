@@ -1,0 +1,7 @@
+"""The former path of `_sql`."""
+
+import sys
+
+from durable_postgres import _sql
+
+sys.modules[__name__] = _sql
