@@ -42,6 +42,15 @@ def _(_real, ahead, key):
     return ahead._records[key]
 
 
+@breaks(
+    "RUN-THREAD-TURN",
+    "durable_core._engine.read_ahead:ReadAhead._hold_other_branches",
+    "other branches run beside the thread",
+)
+def _(_real, _ahead):
+    return None
+
+
 @breaks("RUN-TYPED", "durable_flow.workflows:Workflow.check_input", "any input is stored")
 def _(_real, _function, _workflow, _value):
     return None

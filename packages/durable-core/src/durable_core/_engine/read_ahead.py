@@ -4,6 +4,8 @@
     is left to the run: one with a failure, a used name or a record that its parser refuses, and all
     in a pass that has parallel calls, a cancellation or an interceptor. The run learns of the
     replayed steps, in their order, before its next call.
+[RUN-THREAD-TURN] While the thread runs, no other branch does, as between two awaits of an async
+    workflow. Such a branch is a task that an async part has left behind.
 """
 
 import sys
@@ -81,7 +83,8 @@ class ReadAhead(Generic[E_contra]):
                 self._records.events.emit_replayed(key)
 
     def prepare(self) -> None:
-        """Decodes the next records, before the thread continues."""
+        """Decodes the next records, and holds the other branches, before the thread continues."""
+        self._hold_other_branches()
         if self._replay.failures.errors:
             self._replay.failures.thread_at_rest.clear()
         if not self._is_sequential():
@@ -94,6 +97,11 @@ class ReadAhead(Generic[E_contra]):
         unasked = (key for key in self._upcoming if key not in called)
         results = {key: self._result_under(key) for key in islice(unasked, _BATCH)}
         self._decoded = results or self._decoded
+
+    def _hold_other_branches(self) -> None:
+        calls = self._replay.calls
+        if not calls.is_over and (self._replay.order.callers() or len(calls.lane.branches()) > 1):
+            calls.lane.reserve_for(calls.current_task())
 
     def _is_sequential(self) -> bool:
         """Returns whether each recorded step of this pass returns immediately."""
