@@ -541,6 +541,30 @@ async def test_a_sleep_that_a_deploy_moves_into_a_task_fires_at_its_position(pro
     assert await probe.advance(lambda run: body(run, True)) == Completed("list price")
 
 
+async def test_a_moved_sleep_with_no_call_beside_it_leaves_its_position_to_no_other(probe):
+    """RUN-ORDER-TIMER, RUN-ORDER-CHANGED: the pass is not idle before it fires."""
+
+    async def pause(seconds):
+        await asyncio.sleep(seconds)
+
+    async def warm_up():
+        async with asyncio.timeout(NEVER):  # a second timer, so that the sleep gets a position
+            await pause(SHORT)
+
+    async def body(run, is_new):
+        await (asyncio.create_task(warm_up()) if is_new else warm_up())
+        late = asyncio.create_task(pause(NEVER))
+        quotes = asyncio.gather(*(run.step(name, Effect(1), returns=int) for name in "ab"))
+        await asyncio.wait([late, quotes], return_when=asyncio.FIRST_COMPLETED)
+        outcome = "in time" if late.cancel() else "late"
+        await run.sleep("end", HOUR)
+        return outcome
+
+    await probe.advance(lambda run: body(run, False))
+    probe.clock.advance(HOUR)
+    assert await probe.advance(lambda run: body(run, True)) == Completed("in time")
+
+
 def expiring(added):
     """Returns a body in which a payment races a sleep, with something added before the sleep."""
 

@@ -18,6 +18,15 @@ def _(real, order, timer):
     order._lane.fire(timer)
 
 
+@breaks(
+    "RUN-ORDER-TIMER",
+    "durable_core._engine.outside_events:OutsideEvents.is_renamed",
+    "a moved sleep leaves its position to a later one",
+)
+def _(real, outside, timer):
+    return False
+
+
 @breaks("RUN-ORDER-TIMER", f"{ORDER}._repeat_timer", "a timer that fired does not fire again")
 def _(real, order, timer):
     order.log.advance()
