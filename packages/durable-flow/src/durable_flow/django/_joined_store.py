@@ -66,7 +66,7 @@ class JoinedStore:
         return dict(list(records.items())[skip:])
 
     async def supply(self, workflow: str, key: str, value: object, /) -> Recorded:
-        """Drops the note that `delete` leaves while it works: no pass sees half a commit."""
+        """Drops the marker that `delete` leaves while it works: no pass sees half a commit."""
         if key != keys.DELETING:
             raise TypeError(f"{key!r} of workflow {workflow!r} cannot be supplied in a transaction")
         return Recorded(value, first=True)

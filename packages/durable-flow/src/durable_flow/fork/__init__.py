@@ -68,13 +68,13 @@ async def fork(durable: Durable[E], source: str, new: str, /, *, before: str) ->
     keys.check_workflow(new)
     durable = current_store(durable)
     checkpointer = durable.checkpointer
-    # before the history, which then has a note for each change that they show
+    # before the history, which then has a marker for each change that they show
     tags = await durable.tags_of(source) if isinstance(durable, Tags) else dict[str, str]()
     history = await checkpointer.history(source)
     records = {key: written.value for key, written in history.items()}
     await _check_position_is_known(durable, source, history, before)
     copied = copied_before(source, records, before, _preceding(history, before))
-    copied |= _notes_on_answers(history, copied, before)
+    copied |= _answer_markers(history, copied, before)
     copied |= _fork_mark(history, copied)
     held = list(await checkpointer.load(new))
     if held != list(copied)[: len(held)]:
@@ -186,7 +186,7 @@ def _fork_point(source: str, records: Mapping[str, object], before: str) -> int:
 def _candidate_keys(
     records: Mapping[str, object], cut: int, preceding: frozenset[str]
 ) -> list[str]:
-    """Returns the keys before the cut, `preceding`, and the messages and notes among those."""
+    """Returns the keys before the cut, `preceding`, and the messages and markers among those."""
     names = list(records)
     taken = names[:cut]
     if not preceding:
@@ -212,7 +212,7 @@ def _is_copied(key: str, taken: Mapping[str, object]) -> bool:
     if key.startswith((keys.START, keys.UNTIL, keys.AGAIN)):
         has_result = any(prefix + call in taken for prefix in _RESULT_PREFIXES)
         return has_result or exhausted_key(taken, call) is not None
-    for prefix in (keys.TAGGED, keys.ANSWERED, keys.REFUSED):  # notes on another record
+    for prefix in (keys.TAGGED, keys.ANSWERED, keys.REFUSED):  # markers on another record
         if key.startswith(prefix):
             return key.removeprefix(prefix) in taken
     if key.startswith(keys.LIFE):
@@ -246,20 +246,20 @@ def _answer_keys(history: Mapping[str, Written]) -> set[str]:
     return answers
 
 
-def _notes_on_answers(
+def _answer_markers(
     history: Mapping[str, Written], copied: Mapping[str, object], before: str
 ) -> dict[str, object]:
-    """Returns notes for the answers that were read on the way to the fork point. [RUN-PATCHED]
+    """Returns markers for the answers that were read on the way to the fork point. [RUN-PATCHED]
 
     The source needs none if a later call has a record, but that may be the call which runs again.
-    An answer counts as read unless the source has noted that this call precedes its wait.
+    An answer counts as read unless the source has recorded that this call precedes its wait.
     """
     answers = _answer_keys(history)
     records = {key: written.value for key, written in history.items()}
     of_fork_point = _result_keys(before, records) | _progress_keys(before)
     if answers.issuperset(of_fork_point & records.keys()):  # its position shows no pass's progress
         return {}
-    notes: dict[str, object] = {}
+    markers: dict[str, object] = {}
     later_results: set[str] = set()
     for key in reversed(list(copied)):
         if key not in answers and not key.startswith(keys.LIFE):
@@ -267,8 +267,8 @@ def _notes_on_answers(
         elif key != keys.INPUT and not keys.is_reserved(key):
             preceding = set(cast("list[str]", records.get(keys.ASKED + key, ())))  # by a worker
             if of_fork_point.isdisjoint(preceding) and later_results <= preceding:
-                notes[keys.ANSWERED + key] = None
-    return notes
+                markers[keys.ANSWERED + key] = None
+    return markers
 
 
 def _fork_mark(history: Mapping[str, Written], copied: Mapping[str, object]) -> dict[str, object]:

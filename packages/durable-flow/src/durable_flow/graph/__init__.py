@@ -30,7 +30,7 @@ class Node(Generic[T_co]):
 
     Args:
         name: The name of the step, unique within the workflow.
-        effect: The function to run, async or plain.
+        function: The function to run, async or plain.
         *arguments: What the function is called with. A node stands for its value.
         after: Nodes that have to finish first, and whose values it does not take.
 
@@ -47,20 +47,20 @@ class Node(Generic[T_co]):
     after: After
 
     @overload
-    def __init__(self, name: str, effect: Async[[], T_co], /, *, after: After = ()) -> None: ...
+    def __init__(self, name: str, function: Async[[], T_co], /, *, after: After = ()) -> None: ...
     @overload
     def __init__(
-        self, name: str, effect: Async[[A], T_co], a: Of[A], /, *, after: After = ()
+        self, name: str, function: Async[[A], T_co], a: Of[A], /, *, after: After = ()
     ) -> None: ...
     @overload
     def __init__(
-        self, name: str, effect: Async[[A, B], T_co], a: Of[A], b: Of[B], /, *, after: After = ()
+        self, name: str, function: Async[[A, B], T_co], a: Of[A], b: Of[B], /, *, after: After = ()
     ) -> None: ...
     @overload
     def __init__(
         self,
         name: str,
-        effect: Async[[A, B, C], T_co],
+        function: Async[[A, B, C], T_co],
         a: Of[A],
         b: Of[B],
         c: Of[C],
@@ -72,7 +72,7 @@ class Node(Generic[T_co]):
     def __init__(
         self,
         name: str,
-        effect: Async[[A, B, C, D], T_co],
+        function: Async[[A, B, C, D], T_co],
         a: Of[A],
         b: Of[B],
         c: Of[C],
@@ -85,27 +85,36 @@ class Node(Generic[T_co]):
     def __init__(
         self,
         name: str,
-        effect: Callable[[*tuple[A, ...]], Awaitable[T_co]],
+        function: Callable[[*tuple[A, ...]], Awaitable[T_co]],
         /,
         *arguments: Of[A],
         after: After = (),
     ) -> None: ...
     # The same for a plain function. mypy infers no result from a union of the two.
     @overload
-    def __init__(self, name: str, effect: Callable[[], T_co], /, *, after: After = ()) -> None: ...
-    @overload
     def __init__(
-        self, name: str, effect: Callable[[A], T_co], a: Of[A], /, *, after: After = ()
+        self, name: str, function: Callable[[], T_co], /, *, after: After = ()
     ) -> None: ...
     @overload
     def __init__(
-        self, name: str, effect: Callable[[A, B], T_co], a: Of[A], b: Of[B], /, *, after: After = ()
+        self, name: str, function: Callable[[A], T_co], a: Of[A], /, *, after: After = ()
     ) -> None: ...
     @overload
     def __init__(
         self,
         name: str,
-        effect: Callable[[A, B, C], T_co],
+        function: Callable[[A, B], T_co],
+        a: Of[A],
+        b: Of[B],
+        /,
+        *,
+        after: After = (),
+    ) -> None: ...
+    @overload
+    def __init__(
+        self,
+        name: str,
+        function: Callable[[A, B, C], T_co],
         a: Of[A],
         b: Of[B],
         c: Of[C],
@@ -117,7 +126,7 @@ class Node(Generic[T_co]):
     def __init__(
         self,
         name: str,
-        effect: Callable[[A, B, C, D], T_co],
+        function: Callable[[A, B, C, D], T_co],
         a: Of[A],
         b: Of[B],
         c: Of[C],
@@ -130,16 +139,16 @@ class Node(Generic[T_co]):
     def __init__(
         self,
         name: str,
-        effect: Callable[[*tuple[A, ...]], T_co],
+        function: Callable[[*tuple[A, ...]], T_co],
         /,
         *arguments: Of[A],
         after: After = (),
     ) -> None: ...
     def __init__(
-        self, name: str, effect: Callable[..., object], /, *arguments: object, after: After = ()
+        self, name: str, function: Callable[..., object], /, *arguments: object, after: After = ()
     ) -> None:
         self.name = name
-        self.effect = effect
+        self.effect = function
         self.arguments = arguments
         self.after = after
 
@@ -238,7 +247,7 @@ async def run_durably(
     verifying = VerifyingCheckpointer(checkpointer)
     values: list[T] = []
 
-    async def body(run: Run[E]) -> None:
+    async def workflow_function(run: Run[E]) -> None:
         async def step(node: Node[object], arguments: list[object]) -> object:
             verifying.nodes.add(node.name)
             pairs = zip(node.arguments, arguments, strict=True)
@@ -255,13 +264,13 @@ async def run_durably(
         values.append(await _evaluate(output, step, limit))
 
     records = await checkpointer.load(holder.workflow)
-    # with it the body would not be called, and it need not be the value of `output`
+    # with it the function would not be called, and it need not be the value of `output`
     records.pop(keys.OUTCOME, None)
     try:
         await resume(
             cast("Checkpointer[E]", verifying),
             holder,
-            body,
+            workflow_function,
             budget=budget,
             alive=alive,
             records=records,

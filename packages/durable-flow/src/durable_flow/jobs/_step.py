@@ -67,7 +67,7 @@ class JobStep:
         self.bind = bind
         self._record = record
 
-    def effect(self, *, is_async: bool) -> Callable[[], object]:
+    def step_function(self, *, is_async: bool) -> Callable[[], object]:
         """Returns a step function of the same kind as the job's: the engine runs each its way."""
         function = cast("object", self._function)  # the base class has no `__call__`
         if isinstance(function, TransactionalStep):

@@ -113,7 +113,7 @@ class JobWorkflow(Workflow[Mapping[str, object] | None, T], Generic[T]):
         )
         record = await run.step(
             STEP,
-            step.effect(is_async=self._is_async_job),
+            step.step_function(is_async=self._is_async_job),
             returns=self.record_type,
             retry=self.settings.retry,
             timeout=self.settings.timeout,

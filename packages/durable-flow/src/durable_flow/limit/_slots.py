@@ -17,7 +17,7 @@ _PATIENCE = timedelta(seconds=10)  # for how long a free slot is kept for a wait
 _LONGEST_FALLBACK = timedelta(days=365)
 _FIRST_POLL = 0.02  # seconds; a pass that is running notices no wakeup, so its steps ask again
 _LONGEST_POLL = 1.0
-_LONGEST_EFFECT = 10.0  # seconds; for `Pace`, a longer effect counts as this long
+_LONGEST_STEP = 10.0  # seconds; for `Pace`, a longer step counts as this long
 _LONGEST_WAIT = 60.0  # seconds, however many are waiting
 _MOST_SLOTS = 2**31 - 1  # what every store can count
 _MOST_PACES = 10_000  # how many are remembered for each store
@@ -163,7 +163,7 @@ class ByPolling:
             return
         if took is not None:
             pace = self._pace_of(slot)
-            between_free_slots = min(took, _LONGEST_EFFECT) / slot.most
+            between_free_slots = min(took, _LONGEST_STEP) / slot.most
             pace.apart = (pace.apart + between_free_slots / 2) / 2  # a moving average of half that
         await self._places.leave(self._claim.holder, slot.name, slot.step)
 

@@ -276,10 +276,10 @@ def turns_of(
 
     async def turn(run: Run[E]) -> Again[State]:
         name = run.workflow.removeprefix(SCHEDULE)
-        body = body_of(f"{name}/")
-        if body is None:
+        function = body_of(f"{name}/")
+        if function is None:
             say_unknown(run.workflow, name.partition("/")[0])
-        return Again(await Round(durable, run, body).next_state())
+        return Again(await Round(durable, run, function).next_state())
 
     return turn
 

@@ -86,10 +86,10 @@ class _HasStartOptions(Protocol):
 
 
 class Round(Generic[E]):
-    """One round of a schedule. `body` is the worker's function for the runs, if it has one."""
+    """One round of a schedule. `function` is that of the runs, if the worker has it."""
 
-    def __init__(self, durable: Durable[E], run: Run[E], body: object) -> None:
-        self._body = getattr(body, "workflow", body)  # a worker may have been given a job itself
+    def __init__(self, durable: Durable[E], run: Run[E], function: object) -> None:
+        self._function = getattr(function, "workflow", function)  # a worker may be given a job
         self._durable = durable
         self._run = run
         self._name = run.workflow.removeprefix(SCHEDULE)
@@ -222,8 +222,8 @@ class Round(Generic[E]):
     async def _start_unless_gone(self, plan: Plan, due: datetime) -> str | None:
         """Starts a run, or returns the notice that says why not."""
         workflow = run_id(self._name, due)
-        if isinstance(self._body, _HasStartOptions):
-            await self._body.start_scheduled(self._durable, workflow, due)
+        if isinstance(self._function, _HasStartOptions):
+            await self._function.start_scheduled(self._durable, workflow, due)
         elif plan.is_of_job and await self._is_job_gone():
             notice = (
                 f"skipped 1 run, due at {due.isoformat()}: no worker has the job, and its previous "
@@ -237,7 +237,11 @@ class Round(Generic[E]):
 
     async def _is_job_gone(self) -> bool:
         """Returns whether this worker lacks the job, and no other has taken the previous run."""
-        if self._body is not None or self._last is None or not isinstance(self._durable, Catalog):
+        if (
+            self._function is not None
+            or self._last is None
+            or not isinstance(self._durable, Catalog)
+        ):
             return False
         listed = await status(self._durable, self._last.workflow)
         if listed is None or listed.state in ("finished", "failed"):

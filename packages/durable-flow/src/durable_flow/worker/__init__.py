@@ -36,7 +36,7 @@ from durable_flow.worker._processes.child import Child, is_child
 from durable_flow.worker._processes.command import command_for, count_processes
 from durable_flow.worker._processes.supervisor import supervise
 from durable_flow.worker._targets import (
-    Body,
+    WorkflowFunction,
     import_target,
     load_workflows,
     make_working_directory_importable,
@@ -363,7 +363,9 @@ def _budget_on(store: Durable[Never], seconds: float) -> timedelta:
     return budget
 
 
-async def _work(worker: Worker[Never], workflows: Mapping[str, Body], child: Child | None) -> None:
+async def _work(
+    worker: Worker[Never], workflows: Mapping[str, WorkflowFunction], child: Child | None
+) -> None:
     log.disabled = False  # `dictConfig` disables the loggers that exist when it is called
     if log.isEnabledFor(logging.INFO):
         worker.observer = partial(_log_pass, worker.observer)

@@ -17,7 +17,7 @@ from durable_flow.jobs._decorator import declared_jobs
 from durable_flow.jobs._job import Job
 from durable_flow.workflows import Workflow
 
-Body: TypeAlias = Callable[[Run[Never]], Awaitable[object]]
+WorkflowFunction: TypeAlias = Callable[[Run[Never]], Awaitable[object]]
 
 
 def make_working_directory_importable() -> None:
@@ -54,9 +54,9 @@ def import_target(target: str) -> object:
         ) from None
 
 
-def load_workflows(targets: Sequence[str]) -> dict[str, Body]:
+def load_workflows(targets: Sequence[str]) -> dict[str, WorkflowFunction]:
     """Returns the workflow functions of all targets by name. Raises: `Misconfigured`."""
-    found: dict[str, Body] = {}
+    found: dict[str, WorkflowFunction] = {}
     for target in targets:
         named = _named_in(target, import_target(target))
         if not named:
@@ -64,8 +64,8 @@ def load_workflows(targets: Sequence[str]) -> dict[str, Body]:
                 f"{target} has no workflows: decorate them with @workflow or @job, or name one as "
                 "module:function"
             )
-        for name, body in named:
-            if found.setdefault(name, body) is not body:
+        for name, function in named:
+            if found.setdefault(name, function) is not function:
                 raise Misconfigured(
                     f"two workflows are called {name!r}: give one another name= in @workflow or "
                     "@job"
@@ -73,17 +73,17 @@ def load_workflows(targets: Sequence[str]) -> dict[str, Body]:
     return found
 
 
-def _named_in(target: str, found: object) -> list[tuple[str, Body]]:
+def _named_in(target: str, found: object) -> list[tuple[str, WorkflowFunction]]:
     if isinstance(found, ModuleType):
         found = workflows_in(found)
     if isinstance(found, Mapping):
         items = cast("Mapping[object, object]", found).items()
-        return [(str(name), _as_body(target, one)) for name, one in items]
+        return [(str(name), _as_function(target, one)) for name, one in items]
     several = cast("Sequence[object]", found) if isinstance(found, (list, tuple)) else [found]
-    bodies = [_as_body(target, one) for one in several]
-    if not all(hasattr(body, "__name__") for body in bodies):
+    functions = [_as_function(target, one) for one in several]
+    if not all(hasattr(function, "__name__") for function in functions):
         raise Misconfigured(f"{target} has a workflow function without a name: put it in a dict")
-    return [(body.__name__, body) for body in bodies]
+    return [(function.__name__, function) for function in functions]
 
 
 def workflows_in(module: ModuleType) -> list[Workflow[Never, object]]:
@@ -104,7 +104,7 @@ def _unwrap_job(found: object) -> object:
     return cast("Job[..., object, object]", found).workflow if is_job else found
 
 
-def _as_body(target: str, found: object) -> Body:
+def _as_function(target: str, found: object) -> WorkflowFunction:
     found = _unwrap_job(found)
     if isinstance(found, type) or not callable(found):
         raise Misconfigured(
@@ -118,7 +118,7 @@ def _as_body(target: str, found: object) -> Body:
         raise Misconfigured(
             f"{target} holds the plain function {name}: decorate it with `@durable_flow.workflow`"
         )
-    return cast("Body", found)  # the worker checks its parameters
+    return cast("WorkflowFunction", found)  # the worker checks its parameters
 
 
 async def open_observer(factory: object, store: Durable[Never], stack: AsyncExitStack) -> Observer:

@@ -13,7 +13,7 @@ from typing import Never, Self
 
 from durable_core import Worker
 from durable_core.errors import DurableError, Misconfigured, SchemaMismatch
-from durable_flow.worker._targets import Body
+from durable_flow.worker._targets import WorkflowFunction
 
 _NUMBER = "DURABLE_PROCESS"
 _CHILD = "_DURABLE_CHILD"
@@ -68,7 +68,7 @@ class Child:
         os.set_inheritable(child.reports, False)
         return child
 
-    async def run(self, worker: Worker[Never], workflows: Mapping[str, Body]) -> None:
+    async def run(self, worker: Worker[Never], workflows: Mapping[str, WorkflowFunction]) -> None:
         """Runs the worker until a signal, and tells the supervisor when it has begun."""
         _merge_stop_signals()
         # By then the worker has checked the workflows, and handles signals.
