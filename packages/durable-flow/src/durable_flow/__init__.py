@@ -1,4 +1,4 @@
-"""What is built on top of the engine.
+"""Typed and synchronous workflows, jobs, schedules, limits and ORM integrations, on core's engine.
 
 `workflow` declares a typed workflow. Import the rest by module: `blocking`, `schedule`, `debounce`,
 `limit`, `graph`, `fork` and the others.

@@ -1,8 +1,4 @@
-"""Workflows and clients for code without an event loop.
-
-[RUN-CLIENT] Any thread may call a `BlockingClient`, unless that runs an event loop. It connects at
-    first use, and again at the next use if that failed.
-"""
+"""Workflows and clients for code without an event loop."""
 
 from __future__ import annotations
 
@@ -75,6 +71,9 @@ class BlockingClient(BlockingWrites):
 
     Its methods are the functions of `durable_core` and the methods of a store's catalog. In a
     running event loop each raises `Misconfigured`.
+
+    [RUN-CLIENT] Any thread may call it, unless that runs an event loop. It connects at first use,
+        and again at the next use if that failed.
 
     Args:
         url: As for `durable_core.open`, or a function that returns it when the client connects.

@@ -1,14 +1,4 @@
-"""Keeps an async store open on a thread of its own, for blocking callers in any other thread.
-
-[RUN-CLIENT-FORK] No open store crosses a `fork`. Before it, writes in flight end, reads
-    are interrupted, and the store is closed. Afterwards each process opens its own at first use,
-    and the parent repeats those reads. If a write outlasts the wait, the child leaves that store
-    untouched, and refuses to open the same SQLite file.
-[RUN-CLIENT-SERVER] uWSGI forks without Python's hooks, so in its master the store is closed after
-    each call. After any other such fork, the child treats an open store as one whose write has
-    outlasted the wait. Under gevent the store's event loop is not visible to any other greenlet.
-[RUN-CLIENT-EXIT] The store is closed when the process exits. That waits for a bounded time.
-"""
+"""Keeps an async store open on a thread of its own, for blocking callers in any other thread."""
 
 import _thread
 import asyncio
@@ -154,7 +144,18 @@ def _sqlite_file(url: str) -> str | None:
 
 
 class StoreThread:
-    """Opens a store at first use, and again after `close` or a fork."""
+    """Opens a store at first use, and again after `close` or a fork.
+
+    [RUN-CLIENT-FORK] No open store crosses a `fork`. Before it, writes in flight end, reads are
+        interrupted, and the store is closed. Afterwards each process opens its own at first use,
+        and the parent repeats those reads. If a write outlasts the wait, the child leaves that
+        store untouched, and refuses to open the same SQLite file.
+    [RUN-CLIENT-SERVER] uWSGI forks without Python's hooks, so in its master the store is closed
+        after each call. After any other such fork, the child treats an open store as one whose
+        write has outlasted the wait. Under gevent the store's event loop is not visible to any
+        other greenlet.
+    [RUN-CLIENT-EXIT] The store is closed when the process exits. That waits for a bounded time.
+    """
 
     def __init__(self, url: Url | Callable[[], Url], options: Mapping[str, object]) -> None:
         self._url = url

@@ -1,4 +1,7 @@
-"""Django: add "durable_flow.django" to `INSTALLED_APPS`. Needs the extra `django`."""
+"""Django: a client, jobs and exactly-once steps in the project's database and transactions.
+
+Add "durable_flow.django" to `INSTALLED_APPS`. It needs the extra `django`.
+"""
 
 from durable_flow.django._atomic import Atomic, atomic
 from durable_flow.django._client import DjangoClient, client

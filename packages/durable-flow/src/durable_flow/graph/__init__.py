@@ -30,7 +30,7 @@ class Node(Generic[T_co]):
 
     Args:
         name: The name of the step, unique within the workflow.
-        function: The function to run, async or plain.
+        function: What the step runs, async or plain.
         *arguments: What the function is called with. A node stands for its value.
         after: Nodes that have to finish first, and whose values it does not take.
 

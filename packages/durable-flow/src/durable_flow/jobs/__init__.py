@@ -1,4 +1,7 @@
-"""Plain jobs. The decorator is `durable_flow.django.job`, or `job` of a `BlockingClient`."""
+"""Background jobs: a function that is enqueued with `delay`, and runs as a workflow of one step.
+
+The decorator is `durable_flow.django.job`, or `job` of a `BlockingClient`.
+"""
 
 from durable_flow.jobs._decorator import JobDecorator
 from durable_flow.jobs._eager_mode import eager

@@ -1,4 +1,4 @@
-"""What `delay` returns."""
+"""The handle that `delay` returns: reads the status and the result of a job, and cancels it."""
 
 from __future__ import annotations
 

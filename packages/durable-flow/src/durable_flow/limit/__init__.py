@@ -1,4 +1,4 @@
-"""Concurrency and rate limits for steps, across all processes. [RUN-STEP-LIMIT]"""
+"""Concurrency and rate limits for steps, across all processes."""
 
 from __future__ import annotations
 

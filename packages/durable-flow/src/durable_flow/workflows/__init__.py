@@ -1,9 +1,6 @@
 """`@workflow`: a workflow function that knows its name, and the types of its input and result.
 
-[RUN-TYPED] The id of such a workflow is its name, a slash and its key. Input and result are parsed
-    by the function's annotations. An input that does not fit is refused before anything is written.
-    A worker that is given the function alone runs no workflow of another name.
-    A function whose first parameter is annotated as something that cannot be a run is refused.
+A plain function gets a `BlockingRun`, and runs in a thread of its own.
 """
 
 from __future__ import annotations
@@ -69,6 +66,11 @@ class Workflow(Generic[Input_contra, Result_co]):
 
     Its methods are the functions of `durable_core` with a key instead of an id. Blocking code
     passes it to a `BlockingClient` instead.
+
+    [RUN-TYPED] The id of such a workflow is its name, a slash and its key. Input and result are
+        parsed by the function's annotations. An input that does not fit is refused before anything
+        is written. A worker that is given the function alone runs no workflow of another name. A
+        function whose first parameter is annotated as something that cannot be a run is refused.
 
     Example:
         ```python
