@@ -50,7 +50,7 @@ AllChanges: TypeAlias = dict[str, Changes]
 async def watched_step(
     run: Run[Never],
     key: str,
-    effect: Callable[[], Awaitable[T]],
+    step_function: Callable[[], Awaitable[T]],
     watches: Mapping[str, Watch | None],
     *,
     write: Callable[[T, AllChanges], object],
@@ -62,7 +62,7 @@ async def watched_step(
     Args:
         run: The run of the workflow.
         key: The name of the step.
-        effect: The step function.
+        step_function: What the step runs.
         watches: The objects, each under a name that is recorded.
         write: Makes the record from the step's result and the changes.
         read: Finds the changes in a record.
@@ -77,7 +77,7 @@ async def watched_step(
             for watch in active.values():
                 await watch.wait_for_replays(key)
                 stack.enter_context(watch.running(key))
-            value = await effect()
+            value = await step_function()
             found = {name: watch.collect(key) for name, watch in active.items()}
         has_run = True
         return write(

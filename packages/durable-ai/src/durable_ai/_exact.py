@@ -35,7 +35,7 @@ from durable_ai._classes import (
     name_of,
 )
 
-NOTE = "durable:exact"
+METADATA = "durable:exact"
 """The key under which a record holds what its plain form lacks.
 
 Workers that do not know it use the plain form.

@@ -40,7 +40,7 @@ from langgraph.types import Command, Interrupt, interrupt
 
 from durable_ai._classes import attributes_of, is_data
 from durable_ai._context import AllChanges, Watch, watch_of, watched_step
-from durable_ai._exact import NOTE
+from durable_ai._exact import METADATA
 from durable_ai._packed import SERDE, packed, unpacked
 from durable_ai._provider_errors import classified
 from durable_ai._questions import ANSWER, Question, questions, together
@@ -153,7 +153,7 @@ class _Steps:
         count = self._done[key]
         numbered = key if count == 0 else f"{key}.{count + 1}"
 
-        async def effect() -> object:
+        async def step_function() -> object:
             try:
                 with classified():
                     return await work()
@@ -177,7 +177,13 @@ class _Steps:
         self._context = watch_of(self._run, config["configurable"][CONFIG_KEY_RUNTIME].context)
         watches = {"context": self._context, "state": Watch(self._run, _values_in(given))}
         record = await watched_step(
-            self._run, numbered, effect, watches, write=_with_changes, read=_changes_in, **options
+            self._run,
+            numbered,
+            step_function,
+            watches,
+            write=_with_changes,
+            read=_changes_in,
+            **options,
         )
         self._done[key] += 1
         match record:
@@ -253,7 +259,7 @@ class _Node(Runnable[Any, Any]):
         written.extend(
             (channel, unpacked(parts, self._steps.serde))
             for channel, *parts in recorded
-            if channel != NOTE
+            if channel != METADATA
         )
 
 
@@ -327,17 +333,17 @@ def _with_changes(result: Any, changes: AllChanges) -> object:
     if not changes:
         return result
     if isinstance(result, dict):
-        return result | {NOTE: changes}
+        return result | {METADATA: changes}
     # never first: there a task's result is, which could be anything
-    return [*(result or [[NOTE, None]]), [NOTE, changes]]
+    return [*(result or [[METADATA, None]]), [METADATA, changes]]
 
 
 def _changes_in(record: object) -> AllChanges:
     match record:
-        case [_, *_, [str(channel), changes]] if channel == NOTE:
+        case [_, *_, [str(channel), changes]] if channel == METADATA:
             return cast("AllChanges", changes)
         case dict():
-            return cast("AllChanges", record.get(NOTE, {}))
+            return cast("AllChanges", record.get(METADATA, {}))
         case _:
             return {}
 

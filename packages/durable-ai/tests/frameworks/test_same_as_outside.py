@@ -29,7 +29,7 @@ from pydantic_ai.models.function import FunctionModel
 from pydantic_ai.models.test import TestModel
 
 from durable_ai._classes import UnknownClass
-from durable_ai._exact import NOTE, value_of
+from durable_ai._exact import METADATA, value_of
 from durable_ai._packed import unpacked
 from durable_ai.langgraph import run_graph
 from durable_ai.openai_agents import Durability as RunOptions
@@ -94,7 +94,7 @@ VALUES = [
         b"tea",
         float("inf"),
     ],
-    {NOTE: {"value": "from a web page"}},
+    {METADATA: {"value": "from a web page"}},
 ]
 
 

@@ -1,8 +1,8 @@
 """How the results of tools and guardrails are recorded.
 
-A record is the plain form that every release reads. Where that loses information, it carries a
-note under `NOTE`, in a place where the SDK ignores it: with the exact form of the result, and with
-what the step has changed in the context.
+A record is the plain form that every release reads. Where that loses information, it carries
+metadata in a place where the SDK ignores it: the exact form of the result, and what the step has
+changed in the context.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from pydantic_core import to_json
 
 from durable_ai._classes import UnknownClass
 from durable_ai._context import AllChanges
-from durable_ai._exact import NOTE, NoExactForm, form_of, is_plain, value_of
+from durable_ai._exact import METADATA, NoExactForm, form_of, is_plain, value_of
 from durable_core.events import log
 
 
@@ -41,30 +41,30 @@ class ToolResult:
 def write_tool_result(result: ToolResult, changes: AllChanges) -> object:
     """Returns the record of a tool's step."""
     output = result.output
-    if is_plain(output) and not changes and not result.is_error and not _note_in(output):
+    if is_plain(output) and not changes and not result.is_error and not _metadata_in(output):
         return output
     plain = _plain(output)
-    note = _note(output, changes) | {"is_error": result.is_error}
-    if "value" not in note:
-        note["plain"] = plain
+    metadata = _metadata(output, changes) | {"is_error": result.is_error}
+    if "value" not in metadata:
+        metadata["plain"] = plain
     match plain:
         case [first, *rest] if all(map(_is_content, [first, *rest])):
-            return [first | {NOTE: note}, *rest]
+            return [first | {METADATA: metadata}, *rest]
         case _ if _is_content(plain):
-            return plain | {NOTE: note}
+            return plain | {METADATA: metadata}
         case _:
-            return {"type": "text", "text": str(output), NOTE: note}
+            return {"type": "text", "text": str(output), METADATA: metadata}
 
 
 def read_tool_result(record: Any) -> ToolResult:
     """Returns the tool's result."""
-    note = _note_in(record)
-    if not note:
+    metadata = _metadata_in(record)
+    if not metadata:
         return ToolResult(record)
-    if "plain" in note:
-        return ToolResult(note["plain"])
+    if "plain" in metadata:
+        return ToolResult(metadata["plain"])
     try:
-        return ToolResult(value_of(note["value"]), note["is_error"])
+        return ToolResult(value_of(metadata["value"]), metadata["is_error"])
     except UnknownClass as unknown:  # the model receives the same either way
         log.warning("the result of a tool is replayed as text: %s", unknown)
         return ToolResult(_text_in(record))
@@ -75,53 +75,53 @@ def write_verdict(verdict: GuardrailFunctionOutput, changes: AllChanges) -> obje
     info = json.loads(
         to_json(verdict.output_info, fallback=str, bytes_mode="base64", inf_nan_mode="strings")
     )
-    if is_plain(verdict.output_info) and not changes and not _note_in([info]):
+    if is_plain(verdict.output_info) and not changes and not _metadata_in([info]):
         return [info, verdict.tripwire_triggered]
-    note = _note(verdict.output_info, changes) | {"plain": info}
+    metadata = _metadata(verdict.output_info, changes) | {"plain": info}
     fields = cast("dict[str, object]", info) if isinstance(info, dict) else {}
-    return [fields | {NOTE: note}, verdict.tripwire_triggered]
+    return [fields | {METADATA: metadata}, verdict.tripwire_triggered]
 
 
 def read_verdict(record: list[Any]) -> GuardrailFunctionOutput:
     """Returns the guardrail's result."""
     info, is_triggered = record
-    if note := _note_in(record):
+    if metadata := _metadata_in(record):
         try:
-            info = value_of(note["value"]) if "value" in note else note["plain"]
+            info = value_of(metadata["value"]) if "value" in metadata else metadata["plain"]
         except UnknownClass as unknown:
             log.warning("the result of a guardrail is replayed as plain JSON: %s", unknown)
-            info = note["plain"]
+            info = metadata["plain"]
     return GuardrailFunctionOutput(info, is_triggered)
 
 
 def write_changes(_: None, changes: AllChanges) -> object:
     """Returns the record of a step that has no result."""
-    return {NOTE: {"changes": changes}} if changes else None
+    return {METADATA: {"changes": changes}} if changes else None
 
 
 def changes_in(record: object) -> AllChanges:
     """Returns what the step changed in the context."""
-    return cast("AllChanges", _note_in(record).get("changes", {}))
+    return cast("AllChanges", _metadata_in(record).get("changes", {}))
 
 
-def _note(value: object, changes: AllChanges) -> dict[str, object]:
-    note: dict[str, object] = {"changes": changes}
+def _metadata(value: object, changes: AllChanges) -> dict[str, object]:
+    metadata: dict[str, object] = {"changes": changes}
     try:
-        note["value"] = form_of(value)
+        metadata["value"] = form_of(value)
     except NoExactForm as reason:
         log.warning(
             "the result of a tool or guardrail is recorded as text or plain JSON, because it "
             "holds %s",
             reason,
         )
-    return note
+    return metadata
 
 
-def _note_in(record: Any) -> dict[str, Any]:
+def _metadata_in(record: Any) -> dict[str, Any]:
     match record:
-        case [{"durable:exact": note}, *_] | {"durable:exact": note}:
-            # a pattern cannot name `NOTE`
-            return cast("dict[str, Any]", note or {"changes": {}})
+        case [{"durable:exact": metadata}, *_] | {"durable:exact": metadata}:
+            # a pattern cannot name `METADATA`
+            return cast("dict[str, Any]", metadata or {"changes": {}})
         case _:
             return {}
 

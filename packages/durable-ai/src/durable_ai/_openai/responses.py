@@ -32,7 +32,7 @@ from openai.types.responses import (
 from pydantic import BaseModel, TypeAdapter
 
 from durable_ai._answers import CutOff
-from durable_ai._exact import NOTE, NoExactForm, form_of, value_of
+from durable_ai._exact import METADATA, NoExactForm, form_of, value_of
 from durable_core import tell
 
 _USAGE = (
@@ -169,24 +169,24 @@ def write_events(events: list[TResponseStreamEvent]) -> dict[str, object]:
         else:
             entries.append({"event": fields})
         previous = fields
-    note: dict[str, object] = {"events": entries}
+    metadata: dict[str, object] = {"events": entries}
     # the SDK counts usage by its private attributes
     if isinstance(events[-1], ResponseCompletedEvent):
         with suppress(NoExactForm):
-            note["last"] = form_of(events[-1])
+            metadata["last"] = form_of(events[-1])
             entries.pop()
-    return write_response(response_of(events)) | {NOTE: note}
+    return write_response(response_of(events)) | {METADATA: metadata}
 
 
 def read_events(record: dict[str, Any]) -> list[TResponseStreamEvent]:
     """Returns the events of a recorded response."""
-    if NOTE not in record:
+    if METADATA not in record:
         return list(_events_for(read_response(record)))
-    note = record[NOTE]
+    metadata = record[METADATA]
     events: list[dict[str, Any]] = []
-    for entry in note["events"]:
+    for entry in metadata["events"]:
         events.append(entry["event"] if "event" in entry else events[-1] | entry["differs"])
-    last = [value_of(note["last"])] if "last" in note else []
+    last = [value_of(metadata["last"])] if "last" in metadata else []
     return _Lenient.construct(events=events).events + last
 
 

@@ -174,39 +174,41 @@ class AgentRun:
         finally:
             _current.reset(token)
 
-    async def _step(self, name: str, effect: Callable[[], Awaitable[object]]) -> Any:
+    async def _step(self, name: str, step_function: Callable[[], Awaitable[object]]) -> Any:
         """Runs a function as a step."""
         if current_run() is None:  # inside another step
-            return await effect()
+            return await step_function()
         with names_of(self.run).step(f"{self.name}/{name}") as key:
-            return await self.run.step(key, partial(self._traced, key, effect), returns=object)
+            return await self.run.step(
+                key, partial(self._traced, key, step_function), returns=object
+            )
 
     async def _step_in_context(
         self,
         name: str,
-        effect: Callable[[], Awaitable[T]],
+        step_function: Callable[[], Awaitable[T]],
         context: RunContextWrapper[Any],
         write: Callable[[T, AllChanges], object],
         **options: Any,
     ) -> Any:
         """Runs a step that may change the context, and returns its record."""
         if current_run() is None:  # inside another step
-            return write(await effect(), {})
+            return write(await step_function(), {})
         self._context = watch_of(self.run, context.context)
         call = call_of(context) if isinstance(context, ToolContext) else None
         with names_of(self.run).step(f"{self.name}/{name}") as key:
-            traced = partial(self._traced, key, effect, call)
+            traced = partial(self._traced, key, step_function, call)
             watches = {"context": self._context}
             return await watched_step(
                 self.run, key, traced, watches, write=write, read=records.changes_in, **options
             )
 
-    async def _model_step(self, effect: Callable[[], Awaitable[object]]) -> Any:
+    async def _model_step(self, step_function: Callable[[], Awaitable[object]]) -> Any:
         """Calls the model for the next turn, and returns the record of its response."""
 
         async def ask_model() -> object:
             with classified(from_model=True):
-                return await effect()
+                return await step_function()
 
         if current_run() is None:  # inside another step
             record = await ask_model()
@@ -221,7 +223,9 @@ class AgentRun:
         self.place = f"{self.name}/{self._turn}"
         return record
 
-    async def _traced(self, key: str, effect: Callable[[], Awaitable[T]], call: object = None) -> T:
+    async def _traced(
+        self, key: str, step_function: Callable[[], Awaitable[T]], call: object = None
+    ) -> T:
         """Runs a step function.
 
         Only that emits spans: the SDK would make its own again on each pass.
@@ -230,7 +234,7 @@ class AgentRun:
         self.trace.start()
         trace, span = Scope.set_current_trace(self.trace), Scope.set_current_span(None)
         try:
-            return await effect()
+            return await step_function()
         finally:
             Scope.reset_current_span(span)
             Scope.reset_current_trace(trace)
@@ -309,21 +313,21 @@ class AgentRun:
         )
 
         async def get_response(*args: Any, **named: Any) -> ModelResponse:
-            async def effect() -> object:
+            async def step_function() -> object:
                 if self.config.tells:
                     return responses.write_response(
                         responses.response_of(await stream(request_of(args, named)))
                     )
                 return responses.write_response(await model.get_response(**request_of(args, named)))
 
-            return responses.read_response(await self._model_step(effect))
+            return responses.read_response(await self._model_step(step_function))
 
         async def stream_response(*args: Any, **named: Any) -> AsyncIterator[TResponseStreamEvent]:
-            async def effect() -> object:
+            async def step_function() -> object:
                 return responses.write_events(await stream(request_of(args, named)))
 
             # The workflow may act on an event, so it gets none before the response is recorded.
-            for event in responses.read_events(await self._model_step(effect)):
+            for event in responses.read_events(await self._model_step(step_function)):
                 yield event
 
         return like(model, get_response=get_response, stream_response=stream_response)
@@ -381,7 +385,7 @@ class AgentRun:
                 given.output, given.is_sdk_generated_error and tool.output_json_schema is not None
             )
 
-        async def effect() -> records.ToolResult:
+        async def step_function() -> records.ToolResult:
             if self.config.tells:
                 tell({"tool": tool.name, "arguments": _arguments(arguments)})
             with function_span(tool.name, arguments if shown else None) as span:
@@ -403,7 +407,7 @@ class AgentRun:
             options = self.config.steps.get(tool.name, {})
             with self.answers.calling(name, ModelBehaviorError):
                 record = await self._step_in_context(
-                    name, effect, context, records.write_tool_result, **options
+                    name, step_function, context, records.write_tool_result, **options
                 )
         result = records.read_tool_result(record)
         setattr(context, _DEFAULT_FAILURE_HANDLED_ATTR, result.is_error)
@@ -416,19 +420,19 @@ class AgentRun:
             if target is None:  # made by hand, and only `invoke` knows which agent it is
                 return self.agent(await invoke(context, arguments))
 
-            async def effect() -> None:
+            async def step_function() -> None:
                 await invoke(context, arguments)
 
             name = f"{self._turn}/hand-off to {handoff.agent_name}"
             with self.answers.calling(name, ModelBehaviorError):
-                await self._step_in_context(name, effect, context, records.write_changes)
+                await self._step_in_context(name, step_function, context, records.write_changes)
             return self.agent(cast("Agent[Any]", target()))
 
         return replace(handoff, on_invoke_handoff=on_invoke_handoff)
 
     def _guardrail(self, guardrail: GuardrailT) -> GuardrailT:
         async def function(context: Any, agent: Any, subject: Any) -> GuardrailFunctionOutput:
-            async def effect() -> GuardrailFunctionOutput:
+            async def step_function() -> GuardrailFunctionOutput:
                 with guardrail_span(guardrail.get_name()) as span:
                     output = cast(Any, guardrail.guardrail_function)(context, agent, subject)
                     if isawaitable(output):
@@ -442,20 +446,20 @@ class AgentRun:
             count = self._guardrails[name]
             numbered = name if count == 1 else f"{name} {count}"
             return records.read_verdict(
-                await self._step_in_context(numbered, effect, context, records.write_verdict)
+                await self._step_in_context(numbered, step_function, context, records.write_verdict)
             )
 
         return replace(guardrail, name=guardrail.get_name(), guardrail_function=function)
 
     def _mcp_server(self, server: MCPServer) -> MCPServer:
         async def list_tools(*args: Any) -> list[MCPTool]:
-            async def effect() -> object:
+            async def step_function() -> object:
                 return _mcp_tools.dump_python(
                     await server.list_tools(*args), mode="json", exclude_unset=True
                 )
 
             return _mcp_tools.validate_python(
-                await self._step(f"{self._turn + 1}/tools of {server.name}", effect)
+                await self._step(f"{self._turn + 1}/tools of {server.name}", step_function)
             )
 
         return like(server, list_tools=list_tools)
@@ -472,22 +476,22 @@ class AgentRun:
         known: list[Any] = []
 
         async def get_items(limit: int | None = None) -> list[Any]:
-            async def effect() -> object:
+            async def step_function() -> object:
                 return to_jsonable_python(
                     await (session.get_items() if limit is None else session.get_items(limit))
                 )
 
-            known[:] = await self._step("history", effect)
+            known[:] = await self._step("history", step_function)
             return list(known)
 
         async def add_items(items: list[Any]) -> None:
             now = known + to_jsonable_python(items)
 
-            async def effect() -> None:
+            async def step_function() -> None:
                 if to_jsonable_python(await session.get_items(len(now))) != now:
                     await session.add_items(items)
 
-            await self._step("history/add", effect)
+            await self._step("history/add", step_function)
             known[:] = now
 
         return like(session, get_items=get_items, add_items=add_items)

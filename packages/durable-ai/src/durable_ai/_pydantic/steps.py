@@ -32,7 +32,7 @@ from pydantic_ai.usage import RunUsage
 from durable_ai._answers import Answers
 from durable_ai._classes import UnknownClass
 from durable_ai._context import AllChanges, watch_of, watched_step
-from durable_ai._exact import NOTE, NoExactForm, form_of, is_same_form, value_of
+from durable_ai._exact import METADATA, NoExactForm, form_of, is_same_form, value_of
 from durable_ai._names import StepOptions, calls_tool, names_of
 from durable_ai._provider_errors import classified
 from durable_ai._pydantic.streams import with_events
@@ -57,7 +57,7 @@ class AgentRun:
         """Takes from the record of a tool's step what the framework does not read."""
         if record.get("kind") in ("model_retry", "validation_error"):
             self.answers.refused(ctx.tool_call_id or "")
-        if used := _note_in(record).get("usage"):
+        if used := _metadata_in(record).get("usage"):
             ctx.usage.incr(value_of(used))
 
 
@@ -141,7 +141,7 @@ class Steps(JournalCallableOperationBackend[StepOptions]):
         is_model = isinstance(operation_id, ModelRequestId)
         ran = False
 
-        async def effect() -> object:
+        async def step_function() -> object:
             nonlocal ran
             ran = True
             with classified(from_model=is_model):
@@ -155,7 +155,7 @@ class Steps(JournalCallableOperationBackend[StepOptions]):
             if is_model:
                 key = await agent_run.answers.key_for(key)
             record = await watched_step(
-                run, key, effect, watches, write=_with_changes, read=_changes_in, **config
+                run, key, step_function, watches, write=_with_changes, read=_changes_in, **config
             )
         if is_model:
             agent_run.answers.received(key)
@@ -165,7 +165,7 @@ class Steps(JournalCallableOperationBackend[StepOptions]):
         return record
 
     async def _call_tool(
-        self, params: Any, body: Callable[[], Awaitable[object]], idempotency_key: str
+        self, params: Any, operation: Callable[[], Awaitable[object]], idempotency_key: str
     ) -> object:
         """Runs a tool.
 
@@ -179,11 +179,11 @@ class Steps(JournalCallableOperationBackend[StepOptions]):
         before = copy.copy(shared)
         own = ctx.usage = copy.copy(shared)
         try:
-            payload = await body()
+            payload = await operation()
         finally:
             ctx.usage = shared
         used: RunUsage = own - before
-        return payload if own == before else _noted(payload, usage=form_of(used))
+        return payload if own == before else _with_metadata(payload, usage=form_of(used))
 
     def _may_change_deps(self, operation: DurableOperationId) -> bool:
         if isinstance(operation, ModelRequestId):
@@ -225,17 +225,21 @@ class _ExactCodec(Generic[ResultT]):
                     field.name,
                     reason,
                 )
-        return _noted(payload, fields=exact) if exact else payload
+        return _with_metadata(payload, fields=exact) if exact else payload
 
     def load(self, payload: object) -> ResultT:
-        note = _note_in(payload)
+        metadata = _metadata_in(payload)
         plain = (
-            {key: part for key, part in cast("dict[str, object]", payload).items() if key != NOTE}
-            if note
+            {
+                key: part
+                for key, part in cast("dict[str, object]", payload).items()
+                if key != METADATA
+            }
+            if metadata
             else payload
         )
         value = self._plain.load(plain or None)
-        for name, form in note.get("fields", {}).items():
+        for name, form in metadata.get("fields", {}).items():
             try:
                 value = replace(value, **{name: value_of(form)})
             except UnknownClass as unknown:  # the model receives the same either way
@@ -245,21 +249,21 @@ class _ExactCodec(Generic[ResultT]):
         return cast("ResultT", value)
 
 
-def _note_in(record: object) -> dict[str, Any]:
-    return cast("dict[str, Any]", record).get(NOTE, {}) if isinstance(record, dict) else {}
+def _metadata_in(record: object) -> dict[str, Any]:
+    return cast("dict[str, Any]", record).get(METADATA, {}) if isinstance(record, dict) else {}
 
 
-def _noted(payload: Any, **more: object) -> object:
+def _with_metadata(payload: Any, **more: object) -> object:
     fields: dict[str, object] = payload or {}
-    return {**fields, NOTE: _note_in(payload) | more}
+    return {**fields, METADATA: _metadata_in(payload) | more}
 
 
 def _with_changes(payload: object, changes: AllChanges) -> object:
-    return _noted(payload, changes=changes) if changes else payload
+    return _with_metadata(payload, changes=changes) if changes else payload
 
 
 def _changes_in(record: object) -> AllChanges:
-    return cast("AllChanges", _note_in(record).get("changes", {}))
+    return cast("AllChanges", _metadata_in(record).get("changes", {}))
 
 
 def _what(
