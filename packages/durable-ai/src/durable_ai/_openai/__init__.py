@@ -1,1 +1,1 @@
-"""The parts of `durable_ai.openai_agents`."""
+"""Makes steps of what an agent of the OpenAI Agents SDK does, for `durable_ai.openai_agents`."""

@@ -1,1 +1,1 @@
-"""The parts of `durable_ai.pydantic_ai`."""
+"""Makes steps of what an agent of Pydantic AI does, for `durable_ai.pydantic_ai`."""
