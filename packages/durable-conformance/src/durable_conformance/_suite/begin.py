@@ -187,6 +187,38 @@ async def and_the_release_wakes_it(bench: Bench) -> None:
         await bench.durable.pause(turn, None)
 
 
+@shows("DUR-BEGIN", real=True, short=True)
+async def a_claim_that_was_renewed_wakes_it_when_it_expires(bench: Bench) -> None:
+    """The holder sends a heartbeat while a begin waits, and then no more: the begin gets the
+    workflow, with its counts unchanged.
+    """
+    workflow = bench.workflow()
+    await bench.scheduler.make_due(workflow)
+    holder = await bench.claim(workflow, LONG, bench.window)
+    waiting = asyncio.create_task(_begin(bench.durable))
+    await bench.elapse(bench.window / 2)
+    await bench.checkpointer.renew(holder, bench.window)
+    turn = await answers(waiting, "begin of a workflow whose claim was renewed and has expired")
+    same(
+        (turn.holder.workflow, turn.delivery.attempt, turn.delivery.lapses),
+        (workflow, 1, 0),
+        "workflow, attempt and lapses of the turn",
+    )
+
+
+@shows("DUR-BEGIN", real=True, short=True)
+async def the_lease_of_a_dead_worker_ends_its_wait(bench: Bench) -> None:
+    """A turn that nobody renews or ends goes to a begin that is already waiting."""
+    other = await bench.open()
+    dead = await begun(bench)
+    turn = await answers(_begin(other), "begin, with a turn whose lease expires during its wait")
+    same(
+        (turn.holder.workflow, turn.delivery.attempt, turn.delivery.lapses),
+        (dead.holder.workflow, 2, 1),
+        "workflow, attempt and lapses of the turn",
+    )
+
+
 @shows("DUR-BEGIN", "meter", real=True, when=co_commits)
 async def it_does_not_poll_for_a_held_claim(bench: Bench) -> None:
     """While the one that is due is held, begin asks seldom."""

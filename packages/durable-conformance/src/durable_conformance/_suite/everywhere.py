@@ -12,10 +12,10 @@ import warnings
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from contextlib import suppress
 from dataclasses import replace
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import TypeAlias
 
-from durable_conformance._suite._common import lists, unchanged
+from durable_conformance._suite._common import free, lists, unchanged
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import LONG, NOW, Bench
 from durable_conformance._support.expect import (
@@ -29,7 +29,7 @@ from durable_conformance._support.expect import (
 from durable_conformance._support.progress import note_late
 from durable_core.contract import Durable, Failed, Turn, Wait
 from durable_core.errors import Fenced, Misconfigured, ReservedKey
-from durable_core.keys import storable
+from durable_core.keys import MAX_DURATION, storable
 
 Call: TypeAlias = Callable[[], Coroutine[object, object, object]]
 
@@ -413,6 +413,20 @@ async def bad_numbers_are_refused(bench: Bench) -> None:
         "the turn is as it was after refused calls only",
         "lost",
     )
+
+
+@shows("ANY-VALID")
+async def a_duration_beyond_the_limit_is_refused(bench: Bench) -> None:
+    """A budget or a lease of more than a thousand years is a ValueError, and changes no claim."""
+    store, holder = bench.checkpointer, await bench.claim(bench.workflow())
+    unclaimed = bench.workflow()
+    for bad in (MAX_DURATION + LONG, timedelta.max):
+        await refused(store.claim(unclaimed, bad, LONG), f"claim with a budget of {bad}")
+        await refused(store.claim(unclaimed, LONG, bad), f"claim with a lease of {bad}")
+        await refused(store.extend(holder, bad, LONG), f"extend with a budget of {bad}")
+        await refused(store.renew(holder, bad), f"renew with a lease of {bad}")
+    await free(bench, unclaimed, "every claim was refused")
+    same(await store.renew(holder, LONG), True, "renew after refused calls only")
 
 
 async def _awaited(call: Awaitable[object]) -> object:

@@ -84,6 +84,26 @@ async def in_any_interleaving(bench: Bench) -> None:
         same(firsts(given), 1, "how many of six different values were first")
 
 
+@shows("CKP-RECORD-ONCE")
+async def an_empty_value_wins_like_any_other(bench: Bench) -> None:
+    """A key that has null, zero, false or an empty text, list or mapping is taken: later writers
+    get that value.
+    """
+    store, holder = bench.checkpointer, await bench.claim(bench.workflow())
+    for number, empty in enumerate((None, 0, False, "", list[object](), dict[str, object]())):
+        recorded, supplied = f"recorded{number}", f"supplied{number}"
+        for winner in (
+            await store.record(holder, recorded, empty),
+            await store.supply(holder.workflow, supplied, empty),
+        ):
+            same((winner.value, winner.first), (empty, True), f"what a write of {empty!r} gives")
+        for key in (recorded, supplied):
+            loser = await store.record(holder, key, "other")
+            same((loser.value, loser.first), (empty, False), f"what a record after {empty!r} gives")
+        loaded = await store.load(holder.workflow)
+        same([loaded[recorded], loaded[supplied]], [empty, empty], "what load gives")
+
+
 @shows("CKP-RECORD-FIRST")
 async def the_only_writer_is_first(bench: Bench) -> None:
     """A lone writer gets `first` true."""

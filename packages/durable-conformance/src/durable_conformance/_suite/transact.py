@@ -278,6 +278,18 @@ async def a_superseded_pass_applies_nothing(bench: Bench) -> None:
     await applied(bench, "c", 0, "a superseded pass")
 
 
+@shows("CKP-DISCARD-FENCE", "effects", when=transacts)
+async def the_effect_of_a_discarded_pass_is_not_applied(bench: Bench) -> None:
+    """Its transact is fenced, also when the next run has recorded the same key."""
+    store, old = bench.checkpointer, await bench.claim(bench.workflow())
+    await store.discard(old.workflow)
+    await fenced(store.transact(old, "k", effect(bench, "c")), "transact after a discard")
+    await store.record(await bench.claim(old.workflow), "k", "new")
+    await fenced(store.transact(old, "k", effect(bench, "c")), "transact by the old run's pass")
+    await applied(bench, "c", 0, "a pass whose workflow was discarded")
+    same(await store.load(old.workflow), {"k": "new"}, "load")
+
+
 @shows("CKP-TRANSACT-FENCED", "effects", when=interleaves, short=True)
 async def a_pass_superseded_meanwhile_applies_nothing(bench: Bench) -> None:
     """A rival's claim is granted while the effect is running, and the transact is then fenced."""

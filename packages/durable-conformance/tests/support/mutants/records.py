@@ -456,6 +456,12 @@ def its_own(answer, encoded, _):
     return replace(answer, value=encoded)
 
 
+def overwrites_what_is_empty(old, state, now, holder, key, *rest):
+    is_empty = any(one.key == key and not json.loads(one.value) for one in listed(state))
+    return old(without(state, key) if is_empty else state, now, holder, key, *rest)
+
+
+mutant("CKP-RECORD-ONCE", "an empty value counts as none", RULES, record=overwrites_what_is_empty)
 mutant(
     "CKP-RECORD-ONCE",
     "last writer wins",

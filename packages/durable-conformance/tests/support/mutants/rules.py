@@ -221,6 +221,14 @@ mutant(
 mutant("ANY-VALID", "a naive instant is taken for UTC", Scheduler, wake_at=naive_is_utc)
 mutant(
     "ANY-VALID",
+    "a budget beyond the limit is cut",
+    Checkpointer,
+    claim=lambda old, self, workflow, budget, *rest, **worker: old(
+        self, workflow, min(budget, timedelta(days=365)), *rest, **worker
+    ),
+)
+mutant(
+    "ANY-VALID",
     "a budget of zero is taken",
     Checkpointer,
     claim=lambda old, self, workflow, budget, *rest, **worker: old(
