@@ -2,7 +2,7 @@
 that of a clause.
 
 Those of the stores are counted where their tests are, in
-`packages/durable-conformance/tests/test_kit_clauses.py`.
+`packages/durable-conformance/tests/suite/test_clauses.py`.
 """
 
 import ast

@@ -21,7 +21,7 @@ def tests(request: pytest.FixtureRequest) -> Mapping[str, Sequence[pytest.Item]]
     """The quick tests of each clause."""
     return by_clause(
         request,
-        Path(__file__).parents[2] / "durable-conformance" / "tests" / "test_testing_crash.py",
+        Path(__file__).parents[2] / "durable-conformance/tests/testing/test_crashes.py",
     )
 
 

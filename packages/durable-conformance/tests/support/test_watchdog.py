@@ -88,7 +88,7 @@ def test_a_call_that_keeps_the_loop_from_turning_is_broken_and_the_next_case_run
     harness = type("StuckHere", (StuckHarness,), {"scheduler": scheduler})
     report = check(harness, only="SCH_DONE_ANSWERS")
     assert verdicts(report) == ["broken, stuck"]
-    assert "next_delivery (test_kit_watchdog.py" in report.results[0].seen
+    assert "next_delivery (test_watchdog.py" in report.results[0].seen
     assert check(harness, only="CKP-LOAD-EMPTY").exit_code == 0
 
 
@@ -135,7 +135,7 @@ def test_a_case_in_another_thread_leaves_nothing_on_its_way(store: str, verdict:
     """
     ended = subprocess.run(
         [sys.executable, "-c", PROFILED, store],
-        env={**os.environ, "PYTHONPATH": str(Path(__file__).with_name("support"))},
+        env={**os.environ, "PYTHONPATH": str(Path(__file__).parent)},
         stdout=subprocess.PIPE,
         timeout=60,
         check=True,

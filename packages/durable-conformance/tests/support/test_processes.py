@@ -129,7 +129,7 @@ def test_nothing_is_left_running_when_the_parent_is_killed(tmp_path: Path) -> No
         "    print(made.pid, flush=True)\n    await asyncio.sleep(60)\n"
         "asyncio.run(main())\n"
     )
-    environment = {**os.environ, "PYTHONPATH": str(Path(__file__).with_name("support"))}
+    environment = {**os.environ, "PYTHONPATH": str(Path(__file__).parent)}
     with subprocess.Popen(
         [sys.executable, "-c", code], env=environment, stdout=subprocess.PIPE, text=True
     ) as parent:

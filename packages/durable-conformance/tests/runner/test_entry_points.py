@@ -210,7 +210,7 @@ def test_the_command_line_runs_a_harness_by_name(folder: Path) -> None:
 @pytest.mark.slow
 def test_the_exit_code_of_the_command_line(folder: Path, name: str, only: str, code: int) -> None:
     """1: broken; 3: not covered; 2: could not be run."""
-    support = str(Path(__file__).with_name("support"))
+    support = str(Path(__file__).parents[1] / "support")
     done = ran(
         folder, "durable_conformance", name, "--only", only, environment={"PYTHONPATH": support}
     )
