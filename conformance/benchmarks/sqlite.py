@@ -1,4 +1,6 @@
-"""SQLite beside a bare `INSERT ... ON CONFLICT`.
+"""A step on SQLite beside a bare `INSERT ... ON CONFLICT`, with both values of `synchronous`.
+
+It shows what the store's writer gains by sharing commits, and by waiting for a quick one.
 
 Run `python -m conformance.benchmarks.sqlite` from the root of the repository.
 
@@ -24,7 +26,6 @@ from typing import Literal
 
 from durable_conformance.passes import resume
 from durable_core import Run
-from durable_core.worker import Worker
 from durable_sqlite import SqliteDurable, SqliteEffect
 
 Level = Literal["FULL", "NORMAL"]
@@ -46,14 +47,10 @@ class Sizes:
 
     steps: int
     at_once: int
-    history: int
-    taken: int
-    shallow: int
-    deep: int
 
 
-SIZES = Sizes(steps=1_000, at_once=50, history=10_000, taken=1_000, shallow=1_000, deep=100_000)
-QUICK = Sizes(steps=100, at_once=20, history=500, taken=50, shallow=100, deep=2_000)
+SIZES = Sizes(steps=1_000, at_once=50)
+QUICK = Sizes(steps=100, at_once=20)
 
 
 async def effect() -> object:
@@ -92,23 +89,6 @@ class Bare:
             ).fetchone()[0]
             json.loads(stored)
 
-    def read(self, count: int) -> float:
-        """Give the seconds that reading a history takes, and writing one more."""
-        workflow = name()
-        rows = [(workflow, f"s{number}", json.dumps({"ok": 1})) for number in range(count)]
-        self._connection.execute("BEGIN")
-        self._connection.executemany(RECORD.partition(" ON ")[0], rows)
-        self._connection.execute("COMMIT")
-        begin = time.perf_counter()
-        found = {
-            key: json.loads(value)
-            for key, value in self._connection.execute("SELECT key, value FROM step")
-        }
-        self._connection.execute(
-            RECORD, (workflow, f"s{len(found)}", json.dumps({"ok": 1}))
-        ).fetchone()
-        return time.perf_counter() - begin
-
     def close(self) -> None:
         self._connection.close()
 
@@ -126,36 +106,6 @@ async def at_once(durable: SqliteDurable, sizes: Sizes) -> None:
             group.create_task(one_pass(durable, name(), sizes.steps // 10))
 
 
-async def replay(durable: SqliteDurable, count: int) -> float:
-    """Give the seconds that a pass over a history takes, with one step more."""
-    workflow = name()
-    await one_pass(durable, workflow, count)
-    begin = time.perf_counter()
-    await one_pass(durable, workflow, count + 1)
-    return time.perf_counter() - begin
-
-
-async def drained(durable: SqliteDurable, depth: int, taken: int) -> float:
-    """Give the seconds that workflows of one step take, out of a backlog."""
-    for low in range(0, depth, 500):
-        async with asyncio.TaskGroup() as group:
-            for _ in range(min(500, depth - low)):
-                group.create_task(durable.scheduler.make_due(name()))
-    left, enough = taken, asyncio.Event()
-
-    async def body(run: Run[SqliteEffect]) -> None:
-        nonlocal left
-        await run.step("s0", effect, returns=as_it_is)
-        left -= 1
-        if left <= 0:
-            enough.set()
-
-    begin = time.perf_counter()
-    async with Worker(durable, limit=50).running({"w": body}):
-        await enough.wait()
-        return time.perf_counter() - begin
-
-
 async def timed(call: Awaitable[None]) -> float:
     begin = time.perf_counter()
     await call
@@ -163,7 +113,7 @@ async def timed(call: Awaitable[None]) -> float:
 
 
 async def one_round(folder: Path, level: Level, sizes: Sizes) -> dict[str, float]:
-    """Measure everything once: microseconds a step or a workflow, and milliseconds a history."""
+    """Measure everything once: microseconds a step."""
     found: dict[str, float] = {}
     bare = Bare(folder / "bare.db", level)
     bare.steps(10)
@@ -177,14 +127,6 @@ async def one_round(folder: Path, level: Level, sizes: Sizes) -> dict[str, float
         found["step, many at once"] = (
             await timed(at_once(durable, sizes)) / (sizes.at_once * (sizes.steps // 10)) * 1e6
         )
-    bare = Bare(folder / "read.db", level)
-    found["bare history"] = bare.read(sizes.history) * 1e3
-    bare.close()
-    async with SqliteDurable.at(folder / "replay.db", synchronous=level) as durable:
-        found["replay"] = await replay(durable, sizes.history) * 1e3
-    for label, depth in (("workflow, shallow", sizes.shallow), ("workflow, deep", sizes.deep)):
-        async with SqliteDurable.at(folder / f"queue{depth}.db", synchronous=level) as durable:
-            found[label] = await drained(durable, depth, sizes.taken) / sizes.taken * 1e6
     return found
 
 
@@ -198,19 +140,11 @@ async def measure(level: Level, sizes: Sizes, rounds: int) -> dict[str, float]:
 
 
 def report(level: Level, found: dict[str, float]) -> None:
-    pairs = (
-        ("step", "bare step", "us a step"),
-        ("step, many at once", "bare step", "us a step"),
-        ("replay", "bare history", "ms a history"),
-        ("workflow, deep", "workflow, shallow", "us a workflow"),
-    )
+    bare = found["bare step"]
     print(f"SQLite {sqlite3.sqlite_version}, synchronous = {level}")
-    for label, beside, unit in pairs:
-        ratio = found[label] / found[beside]
-        print(
-            f"  {label:20} {found[label]:9.1f} {unit:14} {beside:18} {found[beside]:9.1f}   ratio "
-            f"{ratio:6.2f}"
-        )
+    print(f"  {'bare step':20} {bare:9.1f} us")
+    for label in ("step", "step, many at once"):
+        print(f"  {label:20} {found[label]:9.1f} us   ratio {found[label] / bare:6.2f}")
 
 
 def main() -> None:

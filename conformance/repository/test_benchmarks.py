@@ -1,5 +1,6 @@
 """The benchmarks run: what they say is not a test's matter."""
 
+import re
 import subprocess
 import sys
 
@@ -14,15 +15,14 @@ def test_the_benchmark_of_sqlite_prints_its_ratios() -> None:
     """One round of the small sizes gives every figure, for both levels of safety."""
     command = [sys.executable, "-m", "conformance.benchmarks.sqlite", "--quick", "--rounds", "1"]
     found = subprocess.run(command, check=True, capture_output=True, text=True).stdout
-    assert found.count("ratio") == 8
+    assert found.count("ratio") == 4
 
 
 @pytest.mark.slow
-def test_the_benchmark_of_views_prints_every_view() -> None:
-    """It fills a file and asks for each view."""
-    command = [sys.executable, "-m", "conformance.benchmarks.sqlite_views", "--workflows", "500"]
-    found = subprocess.run(command, check=True, capture_output=True, text=True).stdout
-    assert found.count(" ms") == 14
+def test_the_benchmark_of_compression_prints_times_and_sizes() -> None:
+    command = [sys.executable, "-m", "conformance.benchmarks.postgres_compression"]
+    found = subprocess.check_output(command, text=True)
+    assert (found.count(" ms"), found.count(" kB")) == (4, 4)
 
 
 @pytest.mark.slow
@@ -42,17 +42,6 @@ def test_the_questions_of_a_night_shift_are_asked_among_copies() -> None:
     assert found.count("in the command") == 19
     assert "durable: " not in found
     assert "retried 13 workflows" in found
-
-
-@pytest.mark.slow
-def test_the_benchmark_of_postgres_prints_its_ratios() -> None:
-    """One block gives every figure."""
-    assert (
-        subprocess.check_output(
-            [sys.executable, "-m", "conformance.benchmarks.postgres", "1"], text=True
-        ).count("ratio")
-        == 3
-    )
 
 
 @pytest.mark.slow
@@ -103,3 +92,19 @@ def test_the_benchmark_of_tenants_prints_its_count() -> None:
     command = [sys.executable, "-m", "conformance.benchmarks.tenants", "sqlite", "--backlog=100"]
     found = subprocess.run([*command, "--seconds=900"], check=True, capture_output=True, text=True)
     assert int(found.stdout.partition(" of 100 jobs")[0]) <= 5
+
+
+@pytest.mark.slow
+def test_every_shape_of_growth_runs_to_its_end() -> None:
+    command = [sys.executable, "-m", "conformance.benchmarks.growth", "sqlite", "--quick"]
+    header, *rows = subprocess.check_output(command, text=True).splitlines()
+    assert header.split()[:2] == ["shape", "N"]
+    assert len(rows) == 27
+
+
+@pytest.mark.slow
+def test_the_benchmark_of_processes_prints_its_ratio() -> None:
+    options = ["--rounds=1", "--workflows=4"]
+    command = [sys.executable, "-m", "conformance.benchmarks.processes", *options]
+    found = subprocess.check_output(command, text=True)
+    assert re.search(r"^ratio: \d+\.\d\d ", found, re.MULTILINE)

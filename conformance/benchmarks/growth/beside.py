@@ -5,8 +5,8 @@ from contextlib import AsyncExitStack
 from datetime import timedelta
 
 import durable_core
-from conformance.benchmarks.growth_bench import Bench, call_for_each
-from conformance.benchmarks.growth_shapes import quick, same, shape, text
+from conformance.benchmarks.growth.bench import Bench, call_for_each
+from conformance.benchmarks.growth.shapes import quick, same, shape, text
 from durable_core import (
     Run,
     Worker,

@@ -9,7 +9,7 @@ from datetime import timedelta
 from functools import partial
 from typing import TypeAlias, TypedDict, Unpack
 
-from conformance.benchmarks.growth_bench import Bench, Body, call_for_each
+from conformance.benchmarks.growth.bench import Bench, Body, call_for_each
 from durable_core import Again, Retry, Run, answer, send, signal, start, tell, told
 from durable_flow.limit import Limit
 from durable_flow.schedule import schedule

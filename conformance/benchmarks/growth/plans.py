@@ -9,8 +9,8 @@ from psycopg import AsyncConnection
 from psycopg.sql import SQL, Identifier
 
 import durable_core
-from conformance.benchmarks.growth_bench import Bench
-from conformance.benchmarks.growth_shapes import quick, same, shape
+from conformance.benchmarks.growth.bench import Bench
+from conformance.benchmarks.growth.shapes import quick, same, shape
 from durable_core import Run, Store, Worker, result, start_many
 from durable_flow.limit import Limit
 
