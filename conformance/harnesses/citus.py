@@ -11,7 +11,8 @@ from conformance.harnesses.postgres import SCHEMA, PreparedHarness
 from durable_conformance import Meter, Opening, servers
 from durable_core.contract import Durable
 from durable_postgres import SqlEffect
-from durable_postgres._schema import made, printed
+from durable_postgres._migrations import made
+from durable_postgres._schema import printed
 
 COUNTER = """
 CREATE TABLE of_a_case.counter (name text COLLATE "C" PRIMARY KEY, times bigint NOT NULL);

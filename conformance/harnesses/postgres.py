@@ -20,7 +20,8 @@ from durable_conformance import Application, Effects, Harness, Hook, Meter, Open
 from durable_conformance.harness import BlockingApplication
 from durable_core.contract import Client, Durable
 from durable_postgres import PostgresCheckpointer, PostgresDurable, PostgresScheduler, SqlEffect
-from durable_postgres._schema import made, printed
+from durable_postgres._migrations import made
+from durable_postgres._schema import printed
 from durable_split import SplitDurable
 
 Pool = AsyncConnectionPool[AsyncConnection[TupleRow]]

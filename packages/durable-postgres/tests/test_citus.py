@@ -9,7 +9,8 @@ import durable_postgres
 from durable_core.errors import Misconfigured, SchemaMismatch
 from durable_postgres.__main__ import main
 from durable_postgres._layout import listed, script
-from durable_postgres._schema import made, migrations, printed
+from durable_postgres._migrations import made, migrations
+from durable_postgres._schema import printed
 
 LAYOUT = "".join(script(name) for name in ("tables", "anchor", "functions"))
 MIGRATIONS = "".join(body for _, _, body in migrations())

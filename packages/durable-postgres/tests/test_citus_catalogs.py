@@ -10,7 +10,8 @@ import durable_postgres
 from durable_core import start
 from durable_core.errors import Misconfigured, SchemaMismatch
 from durable_core.keys import MAX_DURATION as LONG
-from durable_postgres._schema import migrations, printed
+from durable_postgres._migrations import migrations
+from durable_postgres._schema import printed
 
 # Each migrates a database of its own.
 pytestmark = pytest.mark.slow

@@ -13,7 +13,7 @@ import durable_postgres
 from durable_conformance import servers
 from durable_conformance.servers.fixtures import or_say_so
 from durable_core.errors import Misconfigured, SchemaMismatch
-from durable_postgres import PostgresDurable, _driver_check, _schema
+from durable_postgres import PostgresDurable, _driver_check, _migrations, _schema
 
 
 @pytest.fixture
@@ -37,9 +37,9 @@ async def test_a_role_that_may_not_create_gets_advice(as_app, name) -> None:
 
 @pytest.mark.slow
 async def test_a_role_that_may_not_upgrade_gets_advice(as_app, operator, monkeypatch) -> None:
-    released = _schema.migrations()[:2]
+    released = _migrations.migrations()[:2]
     with monkeypatch.context() as release:
-        release.setattr(_schema, "migrations", lambda: released)
+        release.setattr(_migrations, "migrations", lambda: released)
         operator.execute(_schema.printed().encode())
     operator.execute("GRANT SELECT ON ALL TABLES IN SCHEMA public TO app")
     operator.execute("GRANT CREATE ON SCHEMA public TO app")

@@ -16,8 +16,9 @@ from psycopg_pool import AsyncConnectionPool
 import durable_postgres
 from durable_core.contract import Start
 from durable_core.errors import Misconfigured, SchemaMismatch
-from durable_postgres import PostgresDurable, _schema
-from durable_postgres._schema import migrations, printed
+from durable_postgres import PostgresDurable, _migrations, _schema
+from durable_postgres._migrations import migrations
+from durable_postgres._schema import printed
 
 Pool = AsyncConnectionPool[AsyncConnection[TupleRow]]
 MakePool = Callable[..., AbstractAsyncContextManager[Pool]]
@@ -204,7 +205,7 @@ def following(monkeypatch: pytest.MonkeyPatch, text: str) -> None:
     """The next release, with one migration more."""
     known = migrations()
     monkeypatch.setattr(
-        _schema, "migrations", lambda: [*known, (known[-1][0] + 1, "next.sql", text)]
+        _migrations, "migrations", lambda: [*known, (known[-1][0] + 1, "next.sql", text)]
     )
 
 
@@ -253,7 +254,7 @@ async def test_an_upgrade_keeps_owner_grants_and_partitions_and_waits_for_nobody
 ) -> None:
     """A superuser upgrades the released schema of another role, beside an open transaction."""
     with monkeypatch.context() as release:
-        release.setattr(_schema, "migrations", lambda: migrations()[:2])
+        release.setattr(_migrations, "migrations", lambda: migrations()[:2])
         released = printed("app", partitions=2)
     operator.execute(
         "CREATE ROLE owns; CREATE ROLE uses LOGIN; CREATE SCHEMA app AUTHORIZATION owns"
@@ -297,7 +298,9 @@ async def test_migrating_waits_for_nobody_long(
     end what is in its way.
     """
     async with PostgresDurable.on(pool) as old:
-        monkeypatch.setattr(_schema, "_MIGRATION", _schema._MIGRATION.replace("3s", "100ms"))
+        monkeypatch.setattr(
+            _migrations, "_MIGRATION", _migrations._MIGRATION.replace("3s", "100ms")
+        )
         monkeypatch.setattr(_schema, "PATIENCE", 0.0)
         following(monkeypatch, NEXT)
         with psycopg.connect(url) as reader:

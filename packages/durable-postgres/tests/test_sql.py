@@ -8,7 +8,7 @@ import psycopg
 from psycopg.rows import TupleRow
 
 from durable_postgres import PostgresDurable, _sql
-from durable_postgres._schema import made, migrations
+from durable_postgres._migrations import made, migrations
 
 TABLES = re.compile(r"workflow_(checkpoint|claim|queue|tag|priority)\b(?! %ROWTYPE)")
 NAMED = re.compile(r"workflow = |\(workflow, |g\.id = |workflow_guard|name = name_|\(name, \w+, ")

@@ -8,11 +8,9 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
-import shlex
 import time
 from collections.abc import Iterable
 from importlib import resources
-from typing import NamedTuple
 
 import psycopg
 from psycopg.errors import (
@@ -27,11 +25,10 @@ from psycopg.errors import (
     ReadOnlySqlTransaction,
 )
 
-from durable_core.errors import SchemaMismatch
-from durable_postgres import _schema, _sql
-from durable_postgres._coding import number, text
+from durable_postgres import _migrations
 from durable_postgres._connection import READING, Connections
-from durable_postgres._driver import Rows, fetched
+from durable_postgres._driver import fetched
+from durable_postgres._format import OldSchema
 
 log = logging.getLogger("durable_postgres")
 
@@ -68,58 +65,28 @@ def around(migration: str, name: str, partitions: int) -> str:
     template = (resources.files("durable_postgres._compat") / "format1.sql").read_text("utf-8")
     marks = {
         "@leases@": _LEASES,
-        "@relations@": _listed(_schema.made("table", "view")),
-        "@functions@": _listed(_schema.made("function")),
+        "@relations@": _listed(_migrations.made("table", "view")),
+        "@functions@": _listed(_migrations.made("function")),
         "@partitions@": str(partitions),
         "@part@": str(PART),
         "@progress@": str(PROGRESS),
     }
     filled = re.sub("|".join(marks), lambda mark: marks[mark.group()], template)
     before, _, after = filled.partition("@migration@")
-    return _schema.rendered(before, name) + migration + _schema.rendered(after, name)
+    return _migrations.rendered(before, name) + migration + _migrations.rendered(after, name)
 
 
 def _listed(names: Iterable[str]) -> str:
     return ", ".join(f"'{name}'" for name in names)
 
 
-class OldSchema(NamedTuple):
-    """A schema that has data format 1."""
-
-    database: str
-    name: str
-    partitions: int
-
-    @classmethod
-    def from_rows(cls, rows: Rows) -> OldSchema:
-        """Parses the result of `_sql.FORMAT1`."""
-        ((database, name, partitions),) = rows
-        return cls(text(database), text(name), number(partitions))
-
-    def error(
-        self,
-        obstacle: str = "this program may not change it. Stop the workers of the first release.",
-    ) -> SchemaMismatch:
-        """Returns the error that says what prevents the migration, and the command to run."""
-        arguments = shlex.join(
-            [self.name, str(self.partitions)] if self.partitions else [self.name]
-        )
-        command = (
-            f"python -m durable_postgres schema {arguments} | psql -v ON_ERROR_STOP=1 -d "
-            f"{shlex.quote(self.database)}"
-        )
-        return SchemaMismatch(
-            f"schema {self.name!r} has data format 1, and {obstacle} Then run as its owner: "
-            f"`{command}`"
-        )
-
-
 class Migration:
     """The migration of one schema by a store that is being opened."""
 
-    def __init__(self, connections: Connections, old: OldSchema) -> None:
+    def __init__(self, connections: Connections, old: OldSchema, time_limit: float) -> None:
         self._connections = connections
         self._old = old
+        self._time_limit = time_limit  # seconds
         self._began = self._reported = time.monotonic()
         self._applied: float | None = None  # when the statement was sent
         self._first_leases: set[tuple[object, ...]] | None = None
@@ -135,7 +102,7 @@ class Migration:
                 if not await self._is_leased():
                     return await self._apply()
             except (LockNotAvailable, DeadlockDetected) as error:
-                if time.monotonic() - self._began > _schema.MIGRATING:
+                if time.monotonic() - self._began > self._time_limit:
                     raise self._old.error(
                         "another transaction holds its tables. Let that finish."
                     ) from error
@@ -154,13 +121,13 @@ class Migration:
 
         Raises: `SchemaMismatch` after a heartbeat, and when time is up.
         """
-        statement = _schema.rendered(_LEASES, self._old.name).replace("%", "%%").encode()
-        async with _schema.transaction(
+        statement = _migrations.rendered(_LEASES, self._old.name).replace("%", "%%").encode()
+        async with _migrations.transaction(
             self._connections, READING, "the search for old workers"
         ) as connection:
             # so that nobody migrates between the next two statements
             await connection.execute(_LOCK)
-            if not await fetched(connection, _sql.FORMAT1.encode(), (self._old.name,)):
+            if await OldSchema.find(connection, self._old.name) is None:
                 return False
             leases = await fetched(connection, statement, ())
         if self._first_leases is None:
@@ -183,14 +150,15 @@ class Migration:
         return True
 
     async def _apply(self) -> None:
-        statement = _schema.printed(self._old.name, partitions=self._old.partitions)
+        name, partitions = self._old.name, self._old.partitions
+        statement = around(_migrations.missing(name, partitions), name, partitions)
         self._applied = time.monotonic()
-        async with _schema.transaction(
-            self._connections, _schema.MIGRATING, "the migration"
+        async with _migrations.transaction(
+            self._connections, self._time_limit, "the migration"
         ) as connection:
             connection.add_notice_handler(self._noticed)
             try:
-                await _schema.apply(connection, statement)
+                await _migrations.apply(connection, statement)
             finally:
                 connection.remove_notice_handler(self._noticed)
         log.info("migrated schema %r from data format 1", self._old.name)
@@ -213,9 +181,9 @@ class Migration:
                 f"an object of the application conflicts with it ({detail}). Rename or drop that "
                 "first."
             ) from error
-        if self._applied is not None and time.monotonic() - self._applied >= _schema.MIGRATING:
+        if self._applied is not None and time.monotonic() - self._applied >= self._time_limit:
             raise self._old.error(
-                f"its migration was rolled back after {_schema.MIGRATING:.0f} s. Keep the workers "
+                f"its migration was rolled back after {self._time_limit:.0f} s. Keep the workers "
                 "stopped."
             ) from error
 

@@ -1,7 +1,8 @@
-"""The former path of `_schema`."""
+"""The former path of `_schema`, with the two names that it has lost to `_migrations`."""
 
 import sys
 
-from durable_postgres import _schema
+from durable_postgres import _migrations, _schema
 
+vars(_schema).update(migrations=_migrations.migrations, rendered=_migrations.rendered)
 sys.modules[__name__] = _schema
