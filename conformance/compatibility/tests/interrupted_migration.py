@@ -9,7 +9,7 @@ import os
 import signal
 import sys
 
-from durable_redis._compat.command import main
+from durable_redis.__main__ import main
 from durable_redis._server import Server
 
 if __name__ == "__main__":

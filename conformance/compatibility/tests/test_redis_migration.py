@@ -318,7 +318,7 @@ async def test_a_user_without_the_rights_is_told_the_command(old, server, option
 
 
 async def test_a_checkpointer_finds_a_workflow_that_its_search_has_missed(old, server, monkeypatch):
-    monkeypatch.setattr(_format.FormatCheck, "_search", lambda *_: asyncio.sleep(0, False))
+    monkeypatch.setattr(_format.FormatProbe, "_search", lambda *_: asyncio.sleep(0, False))
     old.write("some", server.url, split=True)
     server.call("DEL", *server.call("KEYS", "{durable}:q:*"))
     async with (

@@ -7,14 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import wraps
-from typing import TYPE_CHECKING, ParamSpec, TypeVar, cast
+from typing import ParamSpec, TypeVar, cast
 
 from redis.asyncio.cluster import RedisCluster
 
 from durable_redis._server import Client
-
-if TYPE_CHECKING:
-    from durable_redis.checkpointer import RedisCheckpointer
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -50,10 +47,10 @@ def accepts_workflow_first(hash_key: Callable[P, str]) -> Callable[P, str]:
         is_workflow_first = kwargs.keys() == {"name"} and bool(args[1:])
         if not is_workflow_first:
             return hash_key(*args, **kwargs)
-        from durable_redis._compat.arguments import workflow_first
+        from durable_redis._compat.arguments import HasHashKey, workflow_first
 
         # `self`, and the one positional argument
-        checkpointer, workflow = cast("tuple[RedisCheckpointer, str]", args)
+        checkpointer, workflow = cast("tuple[HasHashKey, str]", args)
         # as that release declared it
         return workflow_first(checkpointer, workflow, cast("str", kwargs["name"]))
 

@@ -1,4 +1,4 @@
-"""Checks the data format before a store's first call, so that old data is not overlooked."""
+"""Recognizes data of format 1, which the first release wrote."""
 
 from __future__ import annotations
 
@@ -19,7 +19,6 @@ from durable_redis._server import Server, together
 # after the namespace's tag: no workflow of format 1 is left under a tag of its own
 NOTE = ":layout:searched"
 _PAGES = 10  # of SCAN on each server, at most: opening must not take longer among many keys
-_MOST_CHECKED = 10_000  # ids of workflows that are remembered
 _FORMAT_RECORD = f"{FORMAT}\0".encode()
 _ESCAPED = str.maketrans({"%": "%25", "{": "%7B", "}": "%7D"})
 
@@ -37,8 +36,8 @@ class Found(NamedTuple):
         return ", version " in self.layout
 
 
-class FormatCheck:
-    """Looks for data of format 1, and has it migrated.
+class FormatProbe:
+    """Looks for data of format 1.
 
     In that format a standalone checkpointer gave each workflow a tag of its own, and only SCAN
     finds those. Where the server has too many keys for that, or refuses it, such a checkpointer
@@ -50,16 +49,7 @@ class FormatCheck:
     ) -> None:
         self.server, self.layout, self.coding, self.is_split = server, layout, coding, is_split
         self.may_hide_workflows = is_split
-        self._checked = set[str]()
         self._has_met_one = False
-
-    async def run(self) -> None:
-        """Migrates the namespace if it needs that. Raises: `SchemaMismatch`, `Misconfigured`."""
-        if await self.is_migration_needed():
-            from durable_redis._compat.migration import Migration
-
-            await Migration(self).run()
-            await self.is_migration_needed()  # reads the note that the migration has left
 
     async def is_migration_needed(self) -> bool:
         """Returns whether there is data of format 1, or a migration that has not ended."""
@@ -129,28 +119,6 @@ class FormatCheck:
             with suppress(ResponseError):  # without the note the next store searches again
                 await self.server.send("SET", f"{self.layout.tags[0]}{NOTE}".encode(), "")
         return False
-
-    async def check_workflow(self, workflow: str) -> None:
-        """Migrates the namespace if it has this workflow in format 1.
-
-        Call it while `may_hide_workflows`.
-        """
-        await self.server.check()
-        if not self.may_hide_workflows or workflow in self._checked:
-            return
-        tag = own_tag(self.layout.namespace, workflow)
-        try:
-            is_old = await self.server.send("EXISTS", f"{tag}:r".encode(), f"{tag}:c")
-        except NoPermissionError:
-            self.may_hide_workflows = False  # this user never had access to these keys
-            return
-        if is_old:
-            self._has_met_one = True
-            self.server.check_first(self.run)
-            await self.server.check()
-        if len(self._checked) == _MOST_CHECKED:
-            self._checked.clear()
-        self._checked.add(workflow)
 
 
 def with_readable_format(coding: RedisCoding, workflow: str, listed: Reply) -> Reply:

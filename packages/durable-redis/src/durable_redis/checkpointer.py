@@ -48,10 +48,11 @@ from durable_redis._coding import RedisCodec, RedisCoding, micros, moment, numbe
 from durable_redis._connection import Argument, Reply
 from durable_redis._deprecated import accepts_workflow_first, check_argument_order, partitions_of
 from durable_redis._describe import describe, prepare
-from durable_redis._format import FormatCheck, with_readable_format
+from durable_redis._format import with_readable_format
 from durable_redis._readers import Readers
 from durable_redis._schema import OF_WORKFLOW, Layout
 from durable_redis._server import LISTENING, Client, Server, nonce
+from durable_redis._upgrade import FormatCheck
 from durable_redis.effect import LuaEffect
 
 _DECODED_AT_ONCE = 10_000  # records; other tasks run in between

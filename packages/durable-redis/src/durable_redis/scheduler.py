@@ -20,10 +20,10 @@ from durable_redis._coding import RedisCoding, micros, micros_at, moment, number
 from durable_redis._connection import Argument, Reply
 from durable_redis._deprecated import partitions_of
 from durable_redis._describe import describe, prepare
-from durable_redis._format import FormatCheck
 from durable_redis._notifications import Listener, Partitions
 from durable_redis._schema import Layout
 from durable_redis._server import Client, Server, nonce
+from durable_redis._upgrade import FormatCheck
 
 LEASE = timedelta(seconds=60)
 

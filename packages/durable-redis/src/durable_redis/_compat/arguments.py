@@ -2,10 +2,10 @@
 
 import logging
 from functools import cache
+from typing import Protocol
 
 from durable_core.deprecation import warn
 from durable_core.errors import Misconfigured
-from durable_redis.checkpointer import RedisCheckpointer
 
 
 class AmbiguousKey(str):
@@ -70,12 +70,22 @@ def partitions_of_half(half: str) -> int:
     return 1
 
 
-def workflow_first(checkpointer: RedisCheckpointer, workflow: str, name: str) -> str:
+class HasHashKey(Protocol):
+    """What `workflow_first` needs of a checkpointer."""
+
+    _count: int | None  # `None` if it belongs to a `RedisDurable`
+
+    def hash_key(self, name: str, workflow: str | None = None) -> str:
+        """Returns a key for application data."""
+        ...
+
+
+def workflow_first(checkpointer: HasHashKey, workflow: str, name: str) -> str:
     """Returns the key of `hash_key(workflow, name=name)`.
 
     A standalone checkpointer had separate keys for each workflow.
     """
-    if checkpointer._count is None:  # pyright: ignore[reportPrivateUsage] # it belongs to a RedisDurable
+    if checkpointer._count is None:  # pyright: ignore[reportPrivateUsage]
         warn("hash_key(workflow, name=...)", "hash_key(name, workflow)")
         return checkpointer.hash_key(name, workflow)
     warn("hash_key(workflow, name=...)", "f'{checkpointer.hash_key(workflow)}:{name}'")

@@ -24,7 +24,7 @@ from durable_redis._compat.old_workers import are_old_workers_running
 from durable_redis._compat.queues import Wakeups, migrate_queue
 from durable_redis._compat.session import Session, Superseded, logger
 from durable_redis._compat.workflows import migrate_application_key, migrate_workflow
-from durable_redis._format import NOTE, FormatCheck, Found, glob_escaped
+from durable_redis._format import NOTE, FormatProbe, Found, glob_escaped
 from durable_redis._schema import MIGRATING, VERSION, tags_of
 
 _PARTITIONS = re.compile(r"partitions (\d+)")
@@ -52,7 +52,7 @@ class Migration:
     """
 
     def __init__(
-        self, check: FormatCheck, *, is_asked_for: bool = False, force: bool = False
+        self, check: FormatProbe, *, is_asked_for: bool = False, force: bool = False
     ) -> None:
         self._check, self._server, self._layout = check, check.server, check.layout
         self._is_asked_for, self._force = is_asked_for, force
