@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import shlex
 import sqlite3
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing
 from functools import cache
 
@@ -15,6 +15,15 @@ from durable_sqlite._transaction import Tx
 
 VERSION = 2
 USABLE = 1  # from this version on, a file that may not be migrated is used as it is
+# The tables, with their columns, that a file of version 1 lacks. It stays at that version where it
+# is read-only, or opened with `create=False`.
+_ADDED_TABLES = {
+    "workflow_asked": ("queue", "at"),
+    "workflow_paused": ("queue",),
+    "workflow_priority": ("workflow", "ahead", "queue", "due"),
+    "workflow_tag": ("workflow", "name", "value"),
+    "workflow_waiter": ("name", "ticket", "workflow", "queue", "since", "asks"),
+}
 
 
 class Unmigrated(SchemaMismatch):
@@ -48,10 +57,28 @@ def verify(connection: sqlite3.Connection, path: str) -> bool:
 def adapt(tx: Tx) -> None:
     """Lets the store's statements run on a verified file whose schema is not the current one."""
     if tx.execute(_sql.SCHEMA_VERSION).fetchall()[0][0] < VERSION:
-        from durable_sqlite._compat import version1
-
         tx.had_old_schema = True
-        tx.execute = version1.adapted(tx.execute)
+        tx.execute = _adapted(tx.execute)
+
+
+def _adapted(execute: Callable[..., sqlite3.Cursor]) -> Callable[..., sqlite3.Cursor]:
+    """Returns an `execute` that reads the missing tables as empty, until somebody migrates."""
+
+    def execute_adapted(statement: str, values: object = ()) -> sqlite3.Cursor:
+        rewritten = _without_tables(statement)
+        if rewritten != statement and execute(_sql.SCHEMA_VERSION).fetchall()[0][0] == 1:
+            return execute(rewritten, values)
+        return execute(statement, values)
+
+    return execute_adapted
+
+
+@cache
+def _without_tables(statement: str) -> str:
+    for table, columns in _ADDED_TABLES.items():
+        nulls = ", ".join(f"NULL AS {column}" for column in columns)
+        statement = statement.replace(f"FROM {table}", f"FROM (SELECT {nulls} WHERE 0)")
+    return statement
 
 
 def is_current(tx: Tx) -> bool:
