@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Literal, TypeAlias
 
-from durable_postgres._citus_nodes import durability_of_workers
 from durable_postgres._coding import number, text
+from durable_postgres._describe import durability_of_workers
 from durable_postgres._layout import Fetch, Layout, tables
 from durable_postgres._statements import quoted
 

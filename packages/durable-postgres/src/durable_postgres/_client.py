@@ -3,23 +3,68 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from datetime import timedelta
 
+from durable_core.codec import Coding
 from durable_core.contract import Entry, Recorded, Start
 from durable_core.deprecation import accepts_former_name
 from durable_core.errors import ReservedKey
-from durable_core.keys import INBOX, LIFE, check_ahead, check_once, check_open_key, check_workflow
+from durable_core.keys import (
+    INBOX,
+    INPUT,
+    LIFE,
+    STARTED,
+    check_ahead,
+    check_once,
+    check_open_key,
+    check_start,
+    check_workflow,
+)
 from durable_postgres import _sql
-from durable_postgres._coding import number, span, text
+from durable_postgres._coding import number, span, tags_as_json, text
 from durable_postgres._driver import Rows
 from durable_postgres._joined_transactions import (
     call_unless_locked_by_caller,
     woke_others,
     workflows_of,
 )
-from durable_postgres._starts import EncodedStart, first_of_each
 from durable_postgres._statements import Call, in_groups, together
 from durable_postgres.checkpointer import PostgresCheckpointer
+
+
+@dataclass(frozen=True, slots=True)
+class EncodedStart:
+    """A start that is checked. `value` is its input as it comes back from `stored`."""
+
+    workflow: str
+    stored: str
+    value: object
+    params: tuple[object, ...]  # those of `workflow_start_v1`, but for the last
+
+    @classmethod
+    def of(cls, start: Start, coding: Coding[str], own_queue: str) -> EncodedStart:
+        """Checks and encodes a start. Raises: `NotEncodable`. [STA-ATOMIC]"""
+        check_start(start)
+        workflow = start.workflow
+        stored, value = coding.encode(workflow, INPUT, start.value)
+        note = None if start.note is None else coding.encode(workflow, STARTED, start.note)[0]
+        queue = start.queue or own_queue
+        options = span(start.delay), span(start.ahead), tags_as_json(start.tags)
+        return cls(workflow, stored, value, (workflow, queue, stored, note, *options))
+
+    def recorded(self, coding: Coding[str], held: str) -> Recorded:
+        """Returns the result of this start, given the input that the store holds. [STA-ONCE]"""
+        other = None if held == self.stored else held
+        return coding.recorded(self.workflow, INPUT, self.value, other)
+
+
+def first_of_each(starts: Sequence[EncodedStart]) -> list[EncodedStart]:
+    """Returns the first start of each workflow. The others could not win, and are not sent."""
+    firsts: dict[str, EncodedStart] = {}
+    for start in starts:
+        firsts.setdefault(start.workflow, start)
+    return list(firsts.values())
 
 
 class PostgresClient:

@@ -25,8 +25,8 @@ from durable_postgres._joined_transactions import (
     woke_others,
     workflows_of,
 )
+from durable_postgres._layout import CANNOT_PREPARE, PIN, left_node
 from durable_postgres._savepoints import ABORTED, in_savepoint
-from durable_postgres._single_node import CANNOT_PREPARE, PIN, left_node
 from durable_postgres._statements import FIRST_PAUSE, LONGEST_PAUSE, Call, held, quoted
 from durable_postgres.checkpointer import PostgresCheckpointer
 from durable_postgres.effect import ENDED, FENCED, RECORDED

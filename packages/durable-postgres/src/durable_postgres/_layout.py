@@ -52,6 +52,15 @@ WHERE n.nspname = %s AND c.relname = ANY (%s) AND NOT (has_table_privilege(c.oid
 ORDER BY 1
 """
 
+# The option `single_node`: a transaction that is pinned to a node cannot commit in two phases.
+CANNOT_PREPARE = "0A000"  # the SQLSTATE of such a commit
+PIN = "SELECT {schema}workflow_pin_v1(%s)"
+PINNED_TRANSACT = f"""
+BEGIN ISOLATION LEVEL READ COMMITTED;
+{PIN};
+SELECT {{schema}}workflow_transact_v1(%s, %s, %s)
+"""
+
 
 @dataclass(frozen=True, slots=True)
 class Layout:
@@ -246,6 +255,15 @@ def check_single_node_option(value: object) -> None:
     """Raises `Misconfigured` for a value such as the text "False", which would count as true."""
     if value not in (True, False):
         raise Misconfigured(f"single_node must be true or false, not {value!r}")
+
+
+def left_node(workflow: str, key: str) -> Misconfigured:
+    """Returns the error of a step whose commit `single_node` has refused."""
+    return Misconfigured(
+        f"step {key!r} of workflow {workflow!r} wrote outside the workflow's node, and was rolled "
+        "back because of single_node=True: write only rows that are distributed by the workflow's "
+        "id, and name that id in each statement"
+    )
 
 
 def check_schema_name(schema: str) -> None:

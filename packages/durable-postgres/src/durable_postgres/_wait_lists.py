@@ -2,20 +2,61 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
-from collections.abc import Sequence
+from collections.abc import AsyncGenerator, Sequence
+from contextlib import asynccontextmanager, suppress
 from datetime import datetime, timedelta
 from functools import cached_property
 from typing import cast
+from weakref import WeakValueDictionary
 
 from durable_core.contract import LimitSeen, Pass, Slot, Standing, WaitList, Withdrawals
 from durable_core.errors import Fenced
 from durable_core.keys import MOST_SHOWN, check_limit, check_slots, check_withdrawal
 from durable_postgres import _sql
-from durable_postgres._arrivals import Arrivals
 from durable_postgres._coding import instant, number, span, text
 from durable_postgres._connection import Connections
 from durable_postgres._notifications import Notifier
+
+_LONGEST_WAIT = 5.0  # seconds; in an outage the calls must not time out one after the other
+_MOST_SEEN = 10_000  # a burst may never end
+
+
+class _Burst:
+    """The concurrent calls for one limit, and the workflows that have had their turn."""
+
+    def __init__(self) -> None:
+        self.lock = asyncio.Lock()
+        self.seen: set[str] = set()
+
+
+class Arrivals:
+    """Lets the calls of one process reach a wait list in the order in which they were made.
+
+    The server takes one call of a limit at a time, and refuses the others after 50 ms. A burst
+    would join in the order of its retries, and keep all connections from steps that hold a slot.
+    """
+
+    def __init__(self) -> None:
+        self._bursts: WeakValueDictionary[str, _Burst] = WeakValueDictionary()
+
+    @asynccontextmanager
+    async def turn(self, name: str, workflow: str) -> AsyncGenerator[None]:
+        """Waits for earlier calls. A workflow that asks again does not: its slot may be free."""
+        burst = self._bursts.setdefault(name, _Burst())
+        has_lock = False
+        if workflow not in burst.seen:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(_LONGEST_WAIT):
+                    has_lock = await burst.lock.acquire()
+            if len(burst.seen) < _MOST_SEEN:
+                burst.seen.add(workflow)
+        try:
+            yield
+        finally:
+            if has_lock:
+                burst.lock.release()
 
 
 class PostgresWaitLists:

@@ -23,8 +23,7 @@ from durable_postgres import _sql
 from durable_postgres._coding import span, text
 from durable_postgres._connection import ANSWER, Connections
 from durable_postgres._driver import Connection, close, idle, undone
-from durable_postgres._layout import fetching
-from durable_postgres._single_node import CANNOT_PREPARE, PINNED_TRANSACT, left_node
+from durable_postgres._layout import CANNOT_PREPARE, PINNED_TRANSACT, fetching, left_node
 
 SqlEffect: TypeAlias = Callable[[AsyncCursor[TupleRow]], Awaitable[object]]
 """A transactional step: an async function that gets a cursor, and returns the result to record.

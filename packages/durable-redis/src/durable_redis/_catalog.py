@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import itertools
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
@@ -13,13 +14,21 @@ from durable_core.contract import Catalog, Failure, Listed, Minute, Pass, State,
 from durable_core.deprecation import current_state
 from durable_core.errors import Fenced
 from durable_core.keys import check_limit, check_moment, check_search, check_tags, check_workflow
-from durable_redis._coding import micros, micros_at, moment, number, parts, text
-from durable_redis._connection import Reply
-from durable_redis._existence import Existence
+from durable_redis._coding import (
+    micros,
+    micros_at,
+    moment,
+    number,
+    parts,
+    tag_changes,
+    tag_prefixes,
+    tags_in,
+    text,
+)
+from durable_redis._connection import Keys, Reply
 from durable_redis._listed import listed, what_was_left
 from durable_redis._schema import OF_WORKFLOW, Layout
 from durable_redis._server import Server, nonce
-from durable_redis._tags import tag_changes, tag_prefixes, tags_in
 
 _FIRST_LOOK, _MOST = 100, 5_000  # ids that one script looks for
 _MINUTES = 1_000  # that one script counts
@@ -34,6 +43,7 @@ _COUNTED: tuple[State, ...] = (
 )
 _NEVER = 3_999_999_999_999_999  # a time after all others, as scripts have it
 LATELY = timedelta(minutes=5)  # how long a worker that does not poll is remembered
+_MOST_IDS = 500  # whose existence one script checks
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +54,35 @@ class _Search:
     arguments: Sequence[str]
     first_look: int
     matches: Callable[[Listed], bool]
+
+
+class Existence:
+    """Checks in one script all workflows of a partition that are queried concurrently.
+
+    Idle subscribers of streams ask whether their workflows still exist.
+    """
+
+    def __init__(self, server: Server, keys: Keys) -> None:
+        self._server, self._keys = server, keys
+        self._gathering: tuple[list[str], asyncio.Task[list[bool]]] | None = None
+
+    async def exists(self, workflow: str) -> bool:
+        """Returns whether the catalog lists a workflow."""
+        self._server.check_home()
+        if self._gathering is None or len(self._gathering[0]) == _MOST_IDS:
+            workflows = list[str]()
+            task = asyncio.create_task(self._ask(workflows), name="durable-redis existence")
+            # so that asyncio logs no error when all callers have gone
+            task.add_done_callback(lambda ended: ended.cancelled() or ended.exception())
+            self._gathering = workflows, task
+        workflows, asking = self._gathering
+        place = len(workflows)
+        workflows.append(workflow)
+        return (await asyncio.shield(asking))[place]
+
+    async def _ask(self, workflows: list[str]) -> list[bool]:
+        self._gathering = None
+        return [one == 1 for one in parts(await self._server.run("exist", self._keys, *workflows))]
 
 
 class RedisCatalog:

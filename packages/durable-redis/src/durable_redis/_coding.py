@@ -1,11 +1,11 @@
 """Converts between Python values and the arguments and replies of the scripts.
 
-`lua/include/records.lua` says what a record is.
+`lua/include/records.lua` says what a record is, and `tags.lua` how tags are encoded.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import NamedTuple, TypeAlias, cast
@@ -201,3 +201,21 @@ def _split(reply: Reply) -> list[tuple[bytes, bytes, bytes]]:
     """Splits each record into its key, its mark with time and writer, and its encoding."""
     records = cast("Sequence[bytes]", parts(reply))
     return [cast("tuple[bytes, bytes, bytes]", tuple(record.split(b"\0", 2))) for record in records]
+
+
+def tag_changes(tags: Mapping[str, str | None]) -> str:
+    """Encodes tags to set, and to remove where the value is `None`."""
+    return "".join(
+        name + ("\0-\0" if value is None else "\0=" + value + "\0") for name, value in tags.items()
+    )
+
+
+def tag_prefixes(tags: Mapping[str, str]) -> list[str]:
+    """Returns what the members of each tag begin with in the index."""
+    return [name + "\0" + value + "\0" for name, value in tags.items()]
+
+
+def tags_in(reply: Reply) -> dict[str, str]:
+    """Returns the tags of a workflow, in the order of their names."""
+    words = text(reply).split("\0")[:-1]
+    return dict(sorted(zip(words[::2], words[1::2], strict=True)))

@@ -7,9 +7,8 @@ from typing import NamedTuple
 
 from durable_core.contract import Start
 from durable_core.keys import INPUT, STARTED, check_start
-from durable_redis._coding import Encoded, RedisCoding, micros
+from durable_redis._coding import Encoded, RedisCoding, micros, tag_changes
 from durable_redis._connection import Argument
-from durable_redis._tags import tag_changes
 
 _AT_ONCE = 500  # starts that are sent together: other calls get their turn in between
 

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from datetime import datetime
 from typing import get_args
 
-from durable_core.contract import Failure, Listed, Minute, State, Wait, WorkerSeen
+from durable_core.contract import Failure, Listed, Minute, QueueSeen, State, Wait, WorkerSeen
 from durable_sqlite import _claims, _records, _schema, _sql
 from durable_sqlite._transaction import Tx, moment, moment_or_none
 
@@ -199,3 +199,25 @@ def sweep(tx: Tx, before: int, place: Place) -> tuple[int, Place | None]:
         return count, rows[-1]
     tx.execute(_sql.SWEEP_PLACES, (tx.now,))
     return count, None
+
+
+def queues(tx: Tx) -> list[QueueSeen]:
+    """Returns the queues that are paused, have a backlog, or have a worker. [QUE-LIST]"""
+    rows = tx.execute(_sql.QUEUES, {"now": tx.now, "lately": tx.now - LATELY}).fetchall()
+    return [
+        QueueSeen(queue, bool(paused), due, moment_or_none(oldest), moment_or_none(asked))
+        for queue, paused, due, oldest, asked in rows
+    ]
+
+
+def pause_queue(tx: Tx, queue: str) -> None:
+    """Stops delivering the workflows of a queue. [QUE-PAUSE]"""
+    _schema.require(tx, "pausing a queue")
+    tx.execute(_sql.PAUSE_QUEUE, (queue,))
+
+
+def resume_queue(tx: Tx, queue: str) -> None:
+    """Resumes delivering the workflows of a queue. [QUE-RESUME]"""
+    if _schema.is_current(tx):
+        tx.execute(_sql.RESUME_QUEUE, (queue,))
+        tx.changes.due.add(queue)

@@ -62,7 +62,6 @@ from durable_core.sealing import reveals
 from durable_sqlite import (
     _catalog,
     _diagnosis,
-    _queues,
     _search,
     _tags,
     _turns,
@@ -543,17 +542,17 @@ class SqliteDurable(ClientHalf, Opened):
 
     async def queues(self, /) -> Sequence[QueueSeen]:
         """Returns the queues of the file in the order of their names. [QUE-LIST]"""
-        return await self._connection.read(_queues.queues)
+        return await self._connection.read(_catalog.queues)
 
     async def pause_queue(self, queue: str, /) -> None:
         """Stops delivering the workflows of a queue. [QUE-PAUSE]"""
         check_queue(queue)
-        await self._connection.write_for_client(_queues.pause, queue)
+        await self._connection.write_for_client(_catalog.pause_queue, queue)
 
     async def resume_queue(self, queue: str, /) -> None:
         """Resumes delivering the workflows of a queue. [QUE-RESUME]"""
         check_queue(queue)
-        await self._connection.write_for_client(_queues.resume, queue)
+        await self._connection.write_for_client(_catalog.resume_queue, queue)
 
 
 _: type[Durable[SqliteEffect]] = SqliteDurable
