@@ -26,7 +26,7 @@ from durable_redis._coding import (
     text,
 )
 from durable_redis._connection import Keys, Reply
-from durable_redis._listed import listed, what_was_left
+from durable_redis._listed import decode_report, listed
 from durable_redis._schema import OF_WORKFLOW, Layout
 from durable_redis._server import Server, nonce
 
@@ -329,7 +329,7 @@ class RedisCatalog:
         left, trace, reason, since = parts(
             await self._server.run("failure", self._layout.of(workflow), workflow)
         )
-        failed, said, _ = what_was_left(left)
+        failed, said, _ = decode_report(left)
         if failed is not None and said is not None:
             return Failure(said, failed, text(trace))
         return None if reason is None else Failure(text(reason), moment(since))

@@ -40,7 +40,7 @@ def listed(now: datetime, one: Sequence[Reply]) -> Listed | None:
     if not records and held is None and raw is None and time is None:
         return None
     due = moment_of_score(time)
-    failed, reason, waiting = what_was_left(left)
+    failed, reason, waiting = decode_report(left)
     receipt, attempt, lost = "", None if due is None else 1, 0
     if raw is not None:
         receipt, tried, counted, _, since, said = text(raw).split("|", 5)
@@ -102,7 +102,7 @@ def _state(
     return "retrying" if is_retry else "sleeping"
 
 
-def what_to_leave(reason: str | None, waiting: Sequence[Wait]) -> str:
+def encode_report(reason: str | None, waiting: Sequence[Wait]) -> str:
     """Encodes a pass's failure and its waits as one text: see `lua/include/claims.lua`."""
     waits = [
         (
@@ -118,7 +118,7 @@ def what_to_leave(reason: str | None, waiting: Sequence[Wait]) -> str:
     )
 
 
-def what_was_left(left: Reply) -> tuple[datetime | None, str | None, tuple[Wait, ...]]:
+def decode_report(left: Reply) -> tuple[datetime | None, str | None, tuple[Wait, ...]]:
     """Returns when the last pass ended, its failure, and what it waits for."""
     if not left:
         return None, None, ()

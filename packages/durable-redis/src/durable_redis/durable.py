@@ -64,7 +64,7 @@ from durable_redis._connection import Argument, Reply
 from durable_redis._deprecated import accepts_declared
 from durable_redis._describe import describe, prepare
 from durable_redis._diagnosis import Finding, diagnose
-from durable_redis._listed import check_asked, listed, what_to_leave
+from durable_redis._listed import check_asked, encode_report, listed
 from durable_redis._queues import RedisQueues
 from durable_redis._schema import Layout
 from durable_redis._server import Client, Server, nonce, together
@@ -367,7 +367,7 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisWaitLists):
 
         Clauses: [DUR-KEEP] [DUR-KEEP-SAID]
         """
-        waits = "" if waiting is None else what_to_leave(None, waiting) or "-"
+        waits = "" if waiting is None else encode_report(None, waiting) or "-"
         return (
             turn
             if await self._end("renew_turn", turn, micros(self._scheduler.lease), waits) == 1
@@ -412,7 +412,7 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisWaitLists):
     ) -> None:
         """Ends the pass while the workflow waits. [DUR-PAUSE] [DUR-PAUSE-SAID] [DUR-TURN-FENCED]"""
         at = "" if due is None else micros_at(check_moment(due, "due"))
-        await self._end("pause", turn, at, what_to_leave(reason, waiting), storable(trace))
+        await self._end("pause", turn, at, encode_report(reason, waiting), storable(trace))
 
     async def fail(
         self,

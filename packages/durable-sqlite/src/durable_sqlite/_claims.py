@@ -33,7 +33,7 @@ class Claim(NamedTuple):
         return min(self.seen + self.alive, self.until)
 
 
-class Said(NamedTuple):
+class PassReport(NamedTuple):
     """What a pass reports when it ends.
 
     If `waiting` is `None`, the earlier value stays. [DUR-PAUSE-SAID] [DUR-FAIL-SAID]
@@ -152,25 +152,25 @@ def _keep(tx: Tx, workflow: str, claim: Claim, until: int, alive: int) -> None:
         _wakeups.look_again(tx, workflow)
 
 
-def release(tx: Tx, workflow: str, token: int, said: Said | None = None) -> None:
+def release(tx: Tx, workflow: str, token: int, report: PassReport | None = None) -> None:
     """Releases the claim, and wakes the workers that wait for it. [CKP-RELEASE-FREE]"""
     claim = unless_fenced(tx, workflow, token)
     if claim is not None and claim.held:
-        released(tx, workflow, claim, said)
+        released(tx, workflow, claim, report)
 
 
-def released(tx: Tx, workflow: str, claim: Claim, said: Said | None) -> None:
+def released(tx: Tx, workflow: str, claim: Claim, report: PassReport | None) -> None:
     """Releases a held claim and stores what its pass reports.
 
-    Without `said`, the earlier report stays.
+    Without `report`, the earlier report stays.
     """
-    if said is None:
+    if report is None:
         tx.execute(_sql.RELEASE, (tx.now, workflow))
     else:
-        failed = None if said.reason is None else tx.now
+        failed = None if report.reason is None else tx.now
         tx.execute(
             _sql.RELEASE_SAID,
-            (tx.now, said.waiting, said.reason, failed, said.trace, said.queue, workflow),
+            (tx.now, report.waiting, report.reason, failed, report.trace, report.queue, workflow),
         )
     if claim.wanted:
         _wakeups.look_again(tx, workflow)

@@ -12,7 +12,7 @@ from durable_core.contract import Pass
 from durable_core.errors import Fenced
 from durable_core.keys import INPUT, LIFE, MAX_INBOX, OUTCOME, inbox_key, inbox_number
 from durable_sqlite import _claims, _sql, _wakeups
-from durable_sqlite._claims import Claim, Said
+from durable_sqlite._claims import Claim, PassReport
 from durable_sqlite._coding import Stored
 from durable_sqlite._transaction import Tx
 
@@ -189,7 +189,7 @@ def restart(tx: Tx, workflow: str, token: int, value: Stored, life: Stored, afte
         tx.execute(_sql.RECORD, (workflow, key, message, at, None, None, None, once))
     write(tx, workflow, INPUT, value, claim)
     write(tx, workflow, LIFE, life, claim)
-    _claims.released(tx, workflow, claim, Said())
+    _claims.released(tx, workflow, claim, PassReport())
 
 
 def clear(tx: Tx, workflow: str, last_read: str | None = None) -> None:

@@ -13,7 +13,7 @@ from durable_core.contract import Pass, Turn
 from durable_core.errors import Fenced, NotAsked, Unread
 from durable_core.keys import OUTCOME, is_for_engine
 from durable_sqlite import _catalog, _claims, _records, _sql, _wait_lists, _wakeups
-from durable_sqlite._claims import Said
+from durable_sqlite._claims import PassReport
 from durable_sqlite._coding import SqliteCoding, Stored
 from durable_sqlite._transaction import Tx, moment
 from durable_sqlite._wakeups import Due
@@ -201,7 +201,7 @@ def finish(
         raise Unread(holder.workflow)
     other = _records.write(tx, holder.workflow, OUTCOME, stored, claim)
     if claim.held:
-        _claims.released(tx, holder.workflow, claim, Said())
+        _claims.released(tx, holder.workflow, claim, PassReport())
     _wakeups.finish(tx, workflow, queue, receipt)
     return other
 
@@ -222,14 +222,20 @@ def restart(
 
 
 def pause(
-    tx: Tx, queue: str, holder: Pass, workflow: str, receipt: int, due: int | None, said: Said
+    tx: Tx,
+    queue: str,
+    holder: Pass,
+    workflow: str,
+    receipt: int,
+    due: int | None,
+    report: PassReport,
 ) -> None:
     """Releases and acknowledges, with the next wakeup when there is a due time. [DUR-PAUSE]"""
     _claims.release(
         tx,
         holder.workflow,
         holder.token,
-        said._replace(queue=queue) if said.reason is None else said,
+        report._replace(queue=queue) if report.reason is None else report,
     )
     if due is None:
         _wakeups.done(tx, workflow, queue, receipt)
@@ -246,21 +252,21 @@ def again(
     delay: int,
     attempt: int,
     lapses: int,
-    said: Said | None = None,
+    report: PassReport | None = None,
 ) -> None:
     """Releases and acknowledges, with a wakeup after `delay` that has these counts.
 
     Clauses: [DUR-FAIL] [DUR-HAND-BACK]
     """
-    _claims.release(tx, holder.workflow, holder.token, said)
+    _claims.release(tx, holder.workflow, holder.token, report)
     _wakeups.wake_at(tx, workflow, queue, receipt, tx.now + delay, attempt, lapses)
 
 
 def give_up(
-    tx: Tx, queue: str, holder: Pass, workflow: str, receipt: int, reason: str, said: Said
+    tx: Tx, queue: str, holder: Pass, workflow: str, receipt: int, reason: str, report: PassReport
 ) -> None:
     """Releases, and marks the workflow as failed permanently. [DUR-FAIL]"""
-    _claims.release(tx, holder.workflow, holder.token, said)
+    _claims.release(tx, holder.workflow, holder.token, report)
     _wakeups.give_up(tx, workflow, queue, receipt, reason)
 
 

@@ -69,7 +69,7 @@ from durable_sqlite import (
     _wakeups,
     _write_lock,
 )
-from durable_sqlite._claims import Said
+from durable_sqlite._claims import PassReport
 from durable_sqlite._client import ClientHalf
 from durable_sqlite._coding import SqliteCodec
 from durable_sqlite._connection import BUSY_TIMEOUT, SqliteConnection, Synchronous
@@ -331,7 +331,7 @@ class SqliteDurable(ClientHalf, Opened):
         """Ends the pass while the workflow waits. [DUR-PAUSE] [DUR-PAUSE-SAID] [DUR-TURN-FENCED]"""
         at = None if due is None else micros_at(check_moment(due, "due"))
         await self._connection.write(
-            _turns.pause, *self._answer(turn), at, _said(reason, trace, waiting)
+            _turns.pause, *self._answer(turn), at, _pass_report(reason, trace, waiting)
         )
 
     async def fail(
@@ -348,14 +348,16 @@ class SqliteDurable(ClientHalf, Opened):
 
         Clauses: [DUR-FAIL] [DUR-FAIL-SAID] [DUR-TURN-FENCED]
         """
-        answer, said = self._answer(turn), _said(reason, trace)._replace(waiting=None)
+        answer, report = self._answer(turn), _pass_report(reason, trace)._replace(waiting=None)
         if again_in is None:
-            await self._connection.write(_turns.give_up, *answer, storable(reason), said)
+            await self._connection.write(_turns.give_up, *answer, storable(reason), report)
         else:
             check_duration(again_in, "again_in")
             attempt = turn.delivery.attempt + 1 if attempt is None else attempt
             check_count(attempt, 0)
-            await self._connection.write(_turns.again, *answer, micros(again_in), attempt, 0, said)
+            await self._connection.write(
+                _turns.again, *answer, micros(again_in), attempt, 0, report
+            )
 
     async def hand_back(self, turn: Turn, again_in: timedelta, /) -> None:
         """Requeues the workflow after `again_in`, without counting an attempt.
@@ -563,9 +565,9 @@ _queues_too: type[Queues] = SqliteDurable
 _queue_catalog_too: type[QueueCatalog] = SqliteDurable
 
 
-def _said(reason: str | None, trace: str, waiting: Sequence[Wait] = ()) -> Said:
+def _pass_report(reason: str | None, trace: str, waiting: Sequence[Wait] = ()) -> PassReport:
     """Returns what a pass reports when it ends, as the file stores it."""
-    return Said(
+    return PassReport(
         _waits(waiting), None if reason is None else storable(reason), storable(trace) or None
     )
 
