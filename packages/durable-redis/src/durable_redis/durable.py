@@ -79,7 +79,7 @@ _MOST_TURNS = 100  # of one script
 # turns that other partitions may give before a partition gives its first [SCH-NEXT-OLDEST]
 _MOST_LATE = 256
 _FORGETTING = 30.0  # seconds between two purges of expired workflows, at most
-_NOTING = 30.0  # seconds between two heartbeats of a polling worker [CAT-WORKERS]
+_HEARTBEAT_INTERVAL = 30.0  # seconds between two heartbeats of a polling worker [CAT-WORKERS]
 
 
 class Closable(Protocol):
@@ -149,7 +149,7 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisWaitLists):
             for partition in range(self._layout.partitions)
         ]
         self._next_forgetting = 0.0  # in monotonic time
-        self._last_noted = "", 0.0  # the worker that polled when the server last noted it
+        self._last_heartbeat = "", 0.0  # the worker that sent it, and when
 
     def __repr__(self) -> str:
         return f"RedisDurable({self._layout!r})"
@@ -334,12 +334,14 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisWaitLists):
     async def _begin(
         self, partition: int, worker: str, *arguments: Argument
     ) -> tuple[list[Turn] | None, float | None]:
-        keys, now, to_note = self._layout.of_partition(partition), time.monotonic(), ""
-        if worker and (self._last_noted[0] != worker or now - self._last_noted[1] > _NOTING):
-            self._last_noted, to_note = (worker, now), "1"
+        keys, now, is_heartbeat = self._layout.of_partition(partition), time.monotonic(), ""
+        if worker and (
+            self._last_heartbeat[0] != worker or now - self._last_heartbeat[1] > _HEARTBEAT_INTERVAL
+        ):
+            self._last_heartbeat, is_heartbeat = (worker, now), "1"
         while True:
             again, more, *turns = parts(
-                await self._server.run("begin", keys, nonce(), *arguments, worker, to_note)
+                await self._server.run("begin", keys, nonce(), *arguments, worker, is_heartbeat)
             )
             if turns:
                 return [self._turn(parts(turn), worker) for turn in turns], None

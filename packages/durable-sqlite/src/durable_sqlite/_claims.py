@@ -91,7 +91,7 @@ def dead(tx: Tx) -> list[str]:
     ]
 
 
-def count_as_sign_of_life(tx: Tx, workflow: str, claim: Claim) -> None:
+def count_as_heartbeat(tx: Tx, workflow: str, claim: Claim) -> None:
     """Counts an accepted write as a heartbeat, unless the last one is recent.
 
     Clauses: [CKP-RECORD-LIVE] [CKP-RELEASE-FINAL]

@@ -119,7 +119,7 @@ def _find_record(tx: Tx, holder: Pass, key: str) -> Stored | None:
     claim = _claims.unless_fenced(tx, holder.workflow, holder.token)
     if claim is None:
         raise Fenced(holder.workflow, holder.token, key)
-    _claims.count_as_sign_of_life(tx, holder.workflow, claim)
+    _claims.count_as_heartbeat(tx, holder.workflow, claim)
     return _records.recorded(tx, holder.workflow, key)
 
 

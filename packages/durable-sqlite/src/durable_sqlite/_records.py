@@ -86,7 +86,7 @@ def record(tx: Tx, holder: Pass, key: str, value: Stored, took: int | None) -> S
     claim = _claims.unless_fenced(tx, workflow, token)
     if claim is None:
         raise Fenced(workflow, token, key)
-    _claims.count_as_sign_of_life(tx, workflow, claim)
+    _claims.count_as_heartbeat(tx, workflow, claim)
     return supply(tx, workflow, key, value, claim, took)
 
 

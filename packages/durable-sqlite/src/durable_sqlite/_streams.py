@@ -22,7 +22,7 @@ def publish(
     claim = _claims.unless_fenced(tx, workflow, token)
     if claim is None:
         raise Fenced(workflow, token, step)
-    _claims.count_as_sign_of_life(tx, workflow, claim)
+    _claims.count_as_heartbeat(tx, workflow, claim)
     last: int | None = tx.execute(_sql.LAST_PUBLISHED, (workflow,)).fetchone()[0]
     number = tx.now if last is None else last
     for value in values:

@@ -16,7 +16,7 @@ def tag(tx: Tx, holder: Pass, tags: Mapping[str, str | None]) -> None:
     claim = _claims.unless_fenced(tx, holder.workflow, holder.token)
     if claim is None:
         raise Fenced(holder.workflow, holder.token, next(iter(tags), ""))
-    _claims.count_as_sign_of_life(tx, holder.workflow, claim)
+    _claims.count_as_heartbeat(tx, holder.workflow, claim)
     write(tx, holder.workflow, tags)
 
 

@@ -143,7 +143,7 @@ class SqliteCheckpointer:
             _records.supply(
                 tx, workflow, key, recorded, claim, (time.monotonic_ns() - begun) // 1_000
             )
-        _claims.count_as_sign_of_life(tx, workflow, claim)
+        _claims.count_as_heartbeat(tx, workflow, claim)
         return recorded
 
     async def supply(self, workflow: str, key: str, value: object, /) -> Recorded:

@@ -123,7 +123,7 @@ class SqliteDurable(ClientHalf, Opened):
             scheduler,
             checkpointer.connection,
         )
-        self._say_again: dict[str, float] = {}
+        self._next_heartbeat: dict[str, float] = {}
         self._retention = None if retention is None else Retention(self._connection, retention)
 
     @classmethod
@@ -235,7 +235,7 @@ class SqliteDurable(ClientHalf, Opened):
         check_duration(budget, "budget")
         check_limit(limit)
         worker = storable(worker)
-        await self._say_who_asks(worker)
+        await self._record_heartbeat(worker)
         taking = _turns.Taking(
             self._queue, micros(self._scheduler.lease), micros(budget), limit, worker, self._coding
         )
@@ -271,11 +271,11 @@ class SqliteDurable(ClientHalf, Opened):
             work, look, list[Turn](), wait, self._take_back, queue=self._queue
         )
 
-    async def _say_who_asks(self, worker: str) -> None:
+    async def _record_heartbeat(self, worker: str) -> None:
         """Records the worker's heartbeat, once a minute. [CAT-WORKERS]"""
         now = time.monotonic()
-        if worker and now >= self._say_again.get(worker, 0.0):
-            self._say_again[worker] = now + _MINUTE
+        if worker and now >= self._next_heartbeat.get(worker, 0.0):
+            self._next_heartbeat[worker] = now + _MINUTE
             await self._connection.write(_catalog.asked, worker, self._queue)
 
     def _take_back(self, tx: Tx, turns: list[Turn]) -> None:

@@ -1,7 +1,7 @@
 #!lua
 -- begin: takes what is due, claims it and loads it.
 -- KEYS: all; the keys of records, list and claim have an empty id, and the script appends the id of each workflow
--- ARGV: nonce, lease, budget, how many turns at most, worker, '1' to note that it was heard of
+-- ARGV: nonce, lease, budget, how many turns at most, worker, '1' to record its heartbeat
 -- returns: in how many microseconds to look again or '', 1 when more may be due, then for each turn: workflow, receipt, attempt, lapses,
 --   due time, token, when it was granted, and its records, or nil where there are more than a turn brings
 -- It picks the workflows itself, so their keys are not in KEYS, but they are in the same slot. It reads all of them before it writes, so that an

@@ -1,5 +1,5 @@
 #!lua flags=no-writes
--- holding: says for how long passes still hold their workflows, should nothing more be heard of them.
+-- holding: says for how long passes still hold their workflows, if they send no further heartbeat.
 -- KEYS: their claims
 -- ARGV: the token of each
 -- returns: for each how many microseconds, or 0

@@ -21,5 +21,5 @@ if not found then
   add(ARGV[1], ARGV[2], ARGV[3], ARGV[6] .. ' ' .. ARGV[5] .. ' ' .. claim[5])
   keep_above(ARGV[4])
 end
-count_as_sign_of_life(C, claim[2], claim[3], claim[4])
+count_as_heartbeat(C, claim[2], claim[3], claim[4])
 return (not found or found == ARGV[3]) and 1 or found

@@ -21,7 +21,7 @@ if found then
   if string.sub(found, 1, 1) == 't' then
     return {-2, string.sub(found, 2)}
   end
-  count_as_sign_of_life(C, claim[2], claim[3], claim[4])
+  count_as_heartbeat(C, claim[2], claim[3], claim[4])
   return {1, found}
 end
 
@@ -50,7 +50,7 @@ if refused and not wrote then
 end
 add(ARGV[1], ARGV[2], found or 't' .. refused, int(took) .. ' ' .. ARGV[5] .. ' ' .. claim[5])
 keep_above(ARGV[4])
-count_as_sign_of_life(C, claim[2], claim[3], claim[4])
+count_as_heartbeat(C, claim[2], claim[3], claim[4])
 if found then
   return {1, found}
 end

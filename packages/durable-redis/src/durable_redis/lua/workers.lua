@@ -1,5 +1,5 @@
 #!lua flags=no-writes
--- workers: says which workers were heard of, and whose claims there are.
+-- workers: says which workers have sent a heartbeat, and whose claims there are.
 -- KEYS: all, with the names of an empty id, as in begin
 -- ARGV: for how long a worker may have been silent
 -- returns: the clock, each worker followed by when it last polled, and of each claim the worker, when it expires, its lease and when it was

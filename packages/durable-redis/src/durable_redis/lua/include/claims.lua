@@ -100,7 +100,7 @@ local function release(c, workflow, token, left, trace)
 end
 
 -- Counts an accepted write as a heartbeat, unless the last one is younger than a third of the lease. [CKP-RECORD-LIVE] [CKP-RELEASE-FINAL]
-local function count_as_sign_of_life(c, lapses, budget, window)
+local function count_as_heartbeat(c, lapses, budget, window)
   window = tonumber(window)
   if lapses ~= '0' and tonumber(lapses) - now < window * 2 / 3 then
     redis.call('HSET', c, 'l', int(math.min(tonumber(budget), now + window)))
