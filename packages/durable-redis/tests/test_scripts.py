@@ -54,9 +54,9 @@ def test_no_script_is_put_together_out_of_values(name: str) -> None:
 
 def test_a_script_has_only_the_functions_that_it_uses() -> None:
     """Also those that it uses through others."""
-    defined = set(re.findall(r"local function (\w+)", script("ring").text.decode()))
-    assert defined == {"read_clock", "ring"}
-    assert b"local function let_others_look" in script("release").text
+    defined = set(re.findall(r"local function (\w+)", script("notify").text.decode()))
+    assert defined == {"read_clock", "notify"}
+    assert b"local function let_others_poll" in script("release").text
 
 
 @pytest.mark.parametrize("scheduler", [RedisScheduler, RedisStreamScheduler])
@@ -81,7 +81,7 @@ async def test_keys_come_through_keys(
     }
     assert {name for name, _, keys in touched if keys} >= set(NAMES) - {
         "now",
-        "ring",
+        "notify",
         "ended_since",
     }
 

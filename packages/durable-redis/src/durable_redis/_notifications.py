@@ -104,7 +104,7 @@ class Listener:
 
     async def _give_back(self, partition: int) -> None:
         with suppress(*_ERRORS):  # then the token is lost, as with a worker that died
-            await self._server.run("ring", self._layout.of_partition(partition))
+            await self._server.run("notify", self._layout.of_partition(partition))
 
     async def aclose(self) -> None:
         """Stops listening, and wakes another worker, which may not know the next due time."""

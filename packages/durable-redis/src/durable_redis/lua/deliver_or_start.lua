@@ -30,7 +30,7 @@ local function begin_anew(is_wanted)
   use_callers_queue()
   redis.call('HSET', C, 't', token, 'l', '0', 'n', '', 'p', '', 'b', '')
   if is_wanted then
-    let_others_look(C, workflow)
+    let_others_poll(C, workflow)
   end
   for _, key in ipairs({R, C, T}) do -- the finish may have given them a time to live
     redis.call('PERSIST', key)

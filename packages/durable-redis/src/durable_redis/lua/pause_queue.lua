@@ -12,6 +12,6 @@ if ARGV[2] == '1' then
   redis.call('HSET', X, PAUSED, '')
   note_queue()
 elseif redis.call('HDEL', X, PAUSED) == 1 then
-  ring()
+  notify()
 end
 return 1

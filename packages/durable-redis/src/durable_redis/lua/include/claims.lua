@@ -59,7 +59,7 @@ end
 
 -- Wakes the workers that wanted the workflow while it was held, in whatever queue. The keys of another queue are in the same slot, but
 -- not in KEYS. [DUR-BEGIN]
-local function let_others_look(c, workflow)
+local function let_others_poll(c, workflow)
   local fields = redis.call('HGETALL', c)
   for place = 1, #fields, 2 do
     local set = string.match(fields[place], '^w:(.*)$')
@@ -69,9 +69,9 @@ local function let_others_look(c, workflow)
       if time and tonumber(time) == tonumber(fields[place + 1]) then -- else something else has set its time since
         redis.call('ZADD', set, clock, workflow)
         redis.call('ZADD', string.sub(set, 1, -2) .. 'p', 'XX', clock, workflow) -- P of include/wakeups.lua
-        local bell = string.sub(set, 1, -2) .. 'n'
-        if redis.call('LLEN', bell) == 0 then
-          redis.call('RPUSH', bell, '1')
+        local notifications = string.sub(set, 1, -2) .. 'n'
+        if redis.call('LLEN', notifications) == 0 then
+          redis.call('RPUSH', notifications, '1')
         end
       end
     end
@@ -95,7 +95,7 @@ local function release(c, workflow, token, left, trace)
   local is_empty = claim[4] and redis.call('EXISTS', L) == 0
   redis.call('ZADD', M, is_empty and int(now + APART) or clock, workflow)
   if claim[3] then
-    let_others_look(c, workflow)
+    let_others_poll(c, workflow)
   end
 end
 
@@ -112,7 +112,7 @@ local function keep(c, workflow, claim, budget, window)
   local lapses = math.min(budget, now + tonumber(window))
   redis.call('HSET', c, 'l', int(lapses), 'u', int(budget), 'a', window)
   if claim[4] and lapses < tonumber(claim[2]) then
-    let_others_look(c, workflow)
+    let_others_poll(c, workflow)
   end
 end
 

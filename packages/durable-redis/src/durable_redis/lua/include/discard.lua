@@ -20,7 +20,7 @@ local function discard(workflow, nonce)
     redis.call('HSET', C, 'l', '0', 'n', '', 'p', '', 'b', '', 'z', '', 'dn', nonce, 'dc', count)
     redis.call('PEXPIRE', C, KEPT)
     if claim[4] then
-      let_others_look(C, workflow)
+      let_others_poll(C, workflow)
     end
   end
   remove_tags(workflow)

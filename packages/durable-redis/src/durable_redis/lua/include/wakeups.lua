@@ -12,7 +12,7 @@ local function priorities()
   return string.sub(Z, 1, -2) .. 'p'
 end
 
-local function ring()
+local function notify()
   if redis.call('LLEN', N) == 0 then
     redis.call('RPUSH', N, '1')
   end
@@ -98,7 +98,7 @@ local function set_time(workflow, when, priority)
     show(workflow)
   end
   if when <= now or redis.call('ZRANGE', Z, 0, 0)[1] == workflow then
-    ring()
+    notify()
   end
 end
 
@@ -197,7 +197,7 @@ local function next_time(busy)
   end
   local time = tonumber(first[2])
   if busy or time <= now then
-    ring()
+    notify()
   end
   return int(math.max(time - now, 0))
 end

@@ -1,10 +1,10 @@
 #!lua flags=allow-oom
--- ring: returns an unused notification token to the list.
+-- notify: returns an unused notification token to the list.
 -- KEYS: all
 -- returns: 1
 -- [SCH-NEXT-WAIT]
 --@include keys
 --@include clock
 --@include wakeups
-ring()
+notify()
 return 1
