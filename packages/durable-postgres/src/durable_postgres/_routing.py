@@ -192,16 +192,16 @@ class Router:
     async def _begin(self, *params: object) -> Rows:
         """Finds what is due in all shards, and takes each workflow in a commit of its own."""
         queue, lease, budget, most, room, worker, asks = params
-        taking = _Taking(number(most))
-        size = taking.most + _SPARE
+        progress = _BeginProgress(number(most))
+        size = progress.most + _SPARE
         while True:
             due = await self._find(queue, size, worker, asks)
-            while part := taking.next_of(due.workflows):
+            while part := progress.next_of(due.workflows):
                 calls = [(workflow, queue, lease, budget, room, worker) for workflow in part]
                 takes = (self._unpacked(_TAKE, call) for call in calls)
-                taking.note(part, await _settled(takes))
-            if taking.rows or not due.is_cut:
-                return taking.answer(due)
+                progress.collect(part, await _settled(takes))
+            if progress.rows or not due.is_cut:
+                return progress.answer(due)
             size *= 2  # all of them were locked, or were taken by others
 
 
@@ -219,7 +219,7 @@ async def _settled(calls: Iterable[Awaitable[T]]) -> list[T | Exception]:
     return [task.result() for task in tasks]
 
 
-class _Taking:
+class _BeginProgress:
     """What one `begin` has tried and got so far."""
 
     def __init__(self, most: int) -> None:
@@ -234,7 +234,7 @@ class _Taking:
         wanted = 0 if self._has_failed else self.most - len(self.rows)
         return [one for one in dict.fromkeys(candidates) if one not in self._tried][:wanted]
 
-    def note(self, workflows: Sequence[str], answers: Sequence[Call | Exception]) -> None:
+    def collect(self, workflows: Sequence[str], answers: Sequence[Call | Exception]) -> None:
         """Collects the results. An error is raised only if no claim would be lost with it."""
         self._tried.update(workflows)
         errors = [answer for answer in answers if isinstance(answer, Exception)]

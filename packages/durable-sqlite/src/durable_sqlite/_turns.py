@@ -28,7 +28,7 @@ _SIZE = 1_000_000  # and so many characters or bytes of values
 
 
 @dataclass(frozen=True, slots=True)
-class Taking:
+class BeginRequest:
     """What `begin` takes: from which queue, for how long, how many, and for whom."""
 
     queue: str
@@ -104,25 +104,25 @@ def revive(tx: Tx, workflow: str) -> bool:
     return bool(queues)
 
 
-def begin(tx: Tx, taking: Taking) -> list[Turn] | None:
+def begin(tx: Tx, request: BeginRequest) -> list[Turn] | None:
     """Takes, claims and loads; `None` when nothing is due yet.
 
     Clauses: [DUR-BEGIN] [DUR-BEGIN-ALL] [DUR-BEGIN-FRESH]
     """
     turns: list[Turn] = []
-    rows = taking.limit
+    rows = request.limit
     for _ in range(_ROUNDS):
-        free = _free(tx, taking.queue, taking.limit - len(turns), rows)
+        free = _free(tx, request.queue, request.limit - len(turns), rows)
         if free:
             turns += [
-                _turn(tx, taking, row, number)
+                _turn(tx, request, row, number)
                 for row, number in zip(free, _claims.numbers(tx, len(free)), strict=True)
             ]
-        if free is None or len(turns) == taking.limit:
+        if free is None or len(turns) == request.limit:
             break
-        rows = max(taking.limit, _ROWS)
-    if len(turns) == taking.limit:
-        tx.changes.due.add(taking.queue)  # another worker has to look for more
+        rows = max(request.limit, _ROWS)
+    if len(turns) == request.limit:
+        tx.changes.due.add(request.queue)  # another worker has to look for more
     return turns or None
 
 
@@ -149,14 +149,14 @@ def _free(tx: Tx, queue: str, limit: int, look_at: int) -> list[Due] | None:
     return free if rows else None
 
 
-def _turn(tx: Tx, taking: Taking, row: Due, number: int) -> Turn:
+def _turn(tx: Tx, request: BeginRequest, row: Due, number: int) -> Turn:
     workflow = row.workflow
-    _claims.grant(tx, workflow, number, taking.budget, taking.lease, taking.worker)
+    _claims.grant(tx, workflow, number, request.budget, request.lease, request.worker)
     records = _records.load_some(tx, workflow, _RECORDS, _SIZE)
     return Turn(
-        Pass(workflow, number, moment(tx.now), taking.worker),
-        _wakeups.take(tx, taking.queue, row, number, taking.lease),
-        None if records is None else Decoded(taking.coding.decode, workflow, records),
+        Pass(workflow, number, moment(tx.now), request.worker),
+        _wakeups.take(tx, request.queue, row, number, request.lease),
+        None if records is None else Decoded(request.coding.decode, workflow, records),
     )
 
 

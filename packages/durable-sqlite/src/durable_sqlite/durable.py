@@ -236,33 +236,33 @@ class SqliteDurable(ClientHalf, Opened):
         check_limit(limit)
         worker = storable(worker)
         await self._record_heartbeat(worker)
-        taking = _turns.Taking(
+        request = _turns.BeginRequest(
             self._queue, micros(self._scheduler.lease), micros(budget), limit, worker, self._coding
         )
 
         if self._retention is None:
-            return await self._take(taking, wait)
+            return await self._take(request, wait)
         was_open = not self._connection.is_closed
         try:
-            return await self._take_between_expiries(self._retention, taking, wait)
+            return await self._take_between_expiries(self._retention, request, wait)
         except Misconfigured:
             if was_open and self._connection.is_closed:  # closing ends a wait without an error
                 return []
             raise
 
     async def _take_between_expiries(
-        self, retention: Retention, taking: _turns.Taking, wait: timedelta
+        self, retention: Retention, request: _turns.BeginRequest, wait: timedelta
     ) -> list[Turn]:
         deadline = time.monotonic() + wait.total_seconds()
         while True:
             until = min(deadline, await retention.expire())
-            turns = await self._take(taking, timedelta(seconds=max(until - time.monotonic(), 0)))
+            turns = await self._take(request, timedelta(seconds=max(until - time.monotonic(), 0)))
             if turns or time.monotonic() >= deadline:
                 return turns
 
-    async def _take(self, taking: _turns.Taking, wait: timedelta) -> list[Turn]:
+    async def _take(self, request: _turns.BeginRequest, wait: timedelta) -> list[Turn]:
         def work(tx: Tx) -> list[Turn] | None:
-            return _turns.begin(tx, taking)
+            return _turns.begin(tx, request)
 
         def look(tx: Tx) -> int | None:
             return _wakeups.next_due(tx, self._queue)
