@@ -31,7 +31,7 @@ class Fleet:
         task = asyncio.create_task(self._take(store, room))
         self._exits.callback(task.cancel)
         writer = store._connection._writer
-        await until(lambda: writer._waits and not writer._working and not writer._look)
+        await until(lambda: writer._waits and not writer._working and not writer._should_poll)
         return store
 
     async def _take(self, store, room):
@@ -43,7 +43,7 @@ class Fleet:
     async def taker(self):
         store, _ = await asyncio.wait_for(self.taken.get(), 30)
         writer = store._connection._writer
-        await until(lambda: not writer._working and not writer._look)
+        await until(lambda: not writer._working and not writer._should_poll)
         return store
 
 

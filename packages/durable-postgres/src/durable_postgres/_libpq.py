@@ -49,11 +49,11 @@ class Answers:
         self._done, self.deadline = self._loop.create_future(), self._loop.time() + self._patience
         try:
             if self._timer is None:
-                self._loop.add_reader(self._socket, self._go_on)
-                self._timer = self._loop.call_at(self.deadline, self._look)
+                self._loop.add_reader(self._socket, self._advance)
+                self._timer = self._loop.call_at(self.deadline, self._check_deadline)
             if self._wire.flush():
                 self._is_sending = True
-                self._loop.add_writer(self._socket, self._go_on)
+                self._loop.add_writer(self._socket, self._advance)
             await self._done
             result, self._results = self._results[-1], []
             if result.status == ExecStatus.FATAL_ERROR:
@@ -83,7 +83,7 @@ class Answers:
             with suppress(OSError):  # the socket is closed
                 self._loop.remove_writer(self._socket)
 
-    def _go_on(self) -> None:
+    def _advance(self) -> None:
         if self._done is None or self._done.done():
             # unsolicited data: usually the server has disconnected, which the next call detects
             return self.stop()
@@ -112,15 +112,15 @@ class Answers:
         self._loop.remove_reader(self._socket)
         if self._is_sending:
             self._loop.remove_writer(self._socket)
-            self._loop.add_writer(self._socket, self._go_on)
-        self._loop.add_reader(self._socket, self._go_on)
+            self._loop.add_writer(self._socket, self._advance)
+        self._loop.add_reader(self._socket, self._advance)
 
-    def _look(self) -> None:
+    def _check_deadline(self) -> None:
         """One timer serves many statements: to set one for each takes too long."""
         if self._done is None or self._done.done():
             self.stop()
         elif self._loop.time() < self.deadline:
-            self._timer = self._loop.call_at(self.deadline, self._look)
+            self._timer = self._loop.call_at(self.deadline, self._check_deadline)
         else:
             self._when_silent()
-            self._go_on()
+            self._advance()

@@ -26,7 +26,7 @@ _ANSWERING = 2.0  # seconds that a take may still need once its caller is cancel
 
 
 @dataclass(frozen=True, slots=True)
-class Look(Generic[T]):
+class PollResult(Generic[T]):
     """The result of a poll: what was taken, or in how many seconds to poll again.
 
     `more` says that it did not see everything. `is_all` says that nothing else could be taken.
@@ -38,7 +38,7 @@ class Look(Generic[T]):
     is_all: bool = False
 
 
-Poll: TypeAlias = Callable[[], Coroutine[object, object, Look[T]]]
+Poll: TypeAlias = Callable[[], Coroutine[object, object, PollResult[T]]]
 TakeBack: TypeAlias = Callable[[T], Awaitable[None]]
 
 
@@ -67,7 +67,7 @@ class Takers:
     def __repr__(self) -> str:
         return f"<Takers of the queue {self._queue!r}: {self._count}>"
 
-    async def take(self, look: Poll[T], take_back: TakeBack[T], wait: timedelta) -> T | None:
+    async def take(self, poll: Poll[T], take_back: TakeBack[T], wait: timedelta) -> T | None:
         """Polls, and polls again after a notification or when something is due.
 
         If the caller is cancelled, its take is requeued.
@@ -75,10 +75,10 @@ class Takers:
         self._connections.home.check()
         deadline = time.monotonic() + wait.total_seconds()
         if not wait or not await self._get_to_front(wait):
-            return (await _poll(look, take_back, deadline)).taken
+            return (await _poll(poll, take_back, deadline)).taken
         line = self._line = self._line or self._notifier.line(self._queue)
         try:
-            return await self._take_in_line(line, look, take_back, deadline)
+            return await self._take_in_line(line, poll, take_back, deadline)
         except BaseException:
             line.leave()
             raise
@@ -103,7 +103,7 @@ class Takers:
                 self._count -= 1
 
     async def _take_in_line(
-        self, line: IdleLine, look: Poll[T], take_back: TakeBack[T], deadline: float
+        self, line: IdleLine, poll: Poll[T], take_back: TakeBack[T], deadline: float
     ) -> T | None:
         lull, self._lull = self._lull, None
         if lull and time.monotonic() - lull.at < _FRESH and self._notifier.is_listening:
@@ -111,7 +111,7 @@ class Takers:
         while True:
             mark = self._ready.notifications
             line.begin_poll()
-            seen = await _poll(look, take_back, deadline)
+            seen = await _poll(poll, take_back, deadline)
             line.expect(seen.due)
             if seen.is_all:
                 self._lull = _Lull(mark, time.monotonic())
@@ -133,11 +133,11 @@ class Takers:
             await self._notifier.wait(self._ready, mark, left)
 
 
-async def _poll(look: Poll[T], take_back: TakeBack[T], deadline: float) -> Look[T]:
+async def _poll(poll: Poll[T], take_back: TakeBack[T], deadline: float) -> PollResult[T]:
     """Polls until something is taken or nothing is due, or a little past the deadline."""
     pause = _LEAST_PAUSE
     while True:
-        seen = await _shielded(look(), take_back)
+        seen = await _shielded(poll(), take_back)
         if seen.taken is not None:
             return seen
         if seen.more:
@@ -149,9 +149,11 @@ async def _poll(look: Poll[T], take_back: TakeBack[T], deadline: float) -> Look[
         pause = min(pause * 2, _LONGEST_BUSY)
 
 
-async def _shielded(look: Coroutine[object, object, Look[T]], take_back: TakeBack[T]) -> Look[T]:
+async def _shielded(
+    poll: Coroutine[object, object, PollResult[T]], take_back: TakeBack[T]
+) -> PollResult[T]:
     """Polls in its own task, so that no cancellation comes between the commit and its reply."""
-    task = start_now(look)
+    task = start_now(poll)
     try:
         return await asyncio.shield(task)
     except asyncio.CancelledError:

@@ -147,13 +147,13 @@ class Partitions:
 
     async def first(
         self,
-        look: Callable[[int], Awaitable[tuple[T | None, float | None]]],
+        poll: Callable[[int], Awaitable[tuple[T | None, float | None]]],
         wait: float,
         nothing: T,
     ) -> T:
         """Returns the first result that any partition has, or `nothing` on timeout.
 
-        `look` returns that result, or `None` and the seconds until the next poll (`None`: only
+        `poll` returns that result, or `None` and the seconds until the next poll (`None`: only
         after a notification). A partition is polled once, and then when it is notified or its time
         has come. An error is raised when all of them had one.
         """
@@ -170,7 +170,7 @@ class Partitions:
                 if max(due[partition], self._left_alone[partition]) > time.monotonic():
                     continue
                 try:
-                    found, again = await look(partition)
+                    found, again = await poll(partition)
                 except _ERRORS as raised:
                     error = raised
                     self._leave_alone(partition, raised)

@@ -323,13 +323,13 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisWaitLists):
         share = max(_MOST_LATE // self._layout.partitions, 1)
         arguments = micros(self._scheduler.lease), micros(budget), min(limit, _MOST_TURNS, share)
 
-        async def look(partition: int) -> tuple[list[Turn] | None, float | None]:
+        async def poll(partition: int) -> tuple[list[Turn] | None, float | None]:
             self._forget_expired()
             return await self._server.granted(
                 self._begin(partition, storable(worker), *arguments), self._take_back
             )
 
-        return await self._scheduler.partitions.first(look, seconds, list[Turn]())
+        return await self._scheduler.partitions.first(poll, seconds, list[Turn]())
 
     async def _begin(
         self, partition: int, worker: str, *arguments: Argument

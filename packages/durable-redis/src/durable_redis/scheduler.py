@@ -117,9 +117,9 @@ class RedisScheduler(FormerSchedulerMethods):
         Clauses: [SCH-NEXT-WAIT] [SCH-NEXT-OLDEST] [SCH-NEXT-ONE] [SCH-NEXT-LAPSED]
         """
         seconds = check_wait(wait).total_seconds()
-        return await self.partitions.first(self._look, seconds, None)
+        return await self.partitions.first(self._poll, seconds, None)
 
-    async def _look(self, partition: int) -> tuple[Delivery | None, float | None]:
+    async def _poll(self, partition: int) -> tuple[Delivery | None, float | None]:
         return await self._server.granted(self._take(partition), self._take_back)
 
     async def _take(self, partition: int) -> tuple[Delivery | None, float | None]:

@@ -23,7 +23,7 @@ class LogWatcher:
         self._path, self._log = path, path + "-wal"
         self._state: tuple[int, int, int] | None = None
         self._pauses: list[float] = []
-        self._next_look = self._next_dead = 0.0
+        self._next_poll = self._next_dead = 0.0
 
     def __repr__(self) -> str:
         return f"<LogWatcher {self._log!r}>"
@@ -39,7 +39,7 @@ class LogWatcher:
         """Returns whether to query the database now."""
         state = self._stat()
         changed, self._state = state != self._state, state
-        if not changed and time.monotonic() < self._next_look:
+        if not changed and time.monotonic() < self._next_poll:
             return False
         self._schedule_next_poll(changed=changed)
         return True
@@ -58,7 +58,7 @@ class LogWatcher:
     def _schedule_next_poll(self, *, changed: bool) -> None:
         if changed:
             self._pauses = list(_PAUSES)
-        self._next_look = time.monotonic() + (
+        self._next_poll = time.monotonic() + (
             self._pauses.pop(0) if self._pauses else _AT_LEAST_EVERY
         )
 

@@ -90,7 +90,7 @@ class Job(Generic[T_co]):
 class Wait(Job[T_co]):
     """A call that waits while `work` returns `None`, until the monotonic time `deadline`.
 
-    `look` is a read that returns when there may be something: an instant of the store's clock, or
+    `next_due` is a read that returns when there may be something: an instant of the store's clock, or
     `None` if only a change can tell. `nothing` is the result at the deadline.
     """
 
@@ -99,13 +99,13 @@ class Wait(Job[T_co]):
         loop: asyncio.AbstractEventLoop,
         work: Callable[[Tx], T_co | None],
         take_back: Callable[[Tx, T_co], object] | None,
-        look: Callable[[Tx], int | None],
+        next_due: Callable[[Tx], int | None],
         nothing: T_co,
         deadline: float,
         queue: str,
     ) -> None:
         super().__init__(loop, work, take_back)
-        self.look, self.nothing, self.deadline = look, nothing, deadline
+        self.next_due, self.nothing, self.deadline = next_due, nothing, deadline
         self.queue = queue
         self.due: int | None = 0  # poll immediately
 
@@ -137,7 +137,7 @@ class Writer:
         self._committed = Changes()  # by the work that the thread is doing
         self._jobs: list[Job[object]] = []
         self._waits: list[Wait[object]] = []
-        self._working = self._gathering = self._look = False
+        self._working = self._gathering = self._should_poll = False
         self._lone = 0  # how many transactions in a row had one call
         self._watcher = LogWatcher(database.path)
         self._timer: asyncio.TimerHandle | None = None
@@ -154,21 +154,21 @@ class Writer:
             if not self._waits:
                 self._watcher.begin()
             self._waits.append(job)
-            self._look = True
+            self._should_poll = True
         else:
             self._jobs.append(job)
         if not self._working and not self._gathering:
             # Others that were woken with this one may be about to write too.
             self._send_after(int(self._lone < _CHAIN))
 
-    def look(self) -> None:
+    def poll(self) -> None:
         """Makes the waiting calls poll again."""
-        self._look = True
+        self._should_poll = True
         self._send()
 
     def _notified(self) -> None:
         if self._waits:
-            self.look()
+            self.poll()
 
     def _is_waiting(self, queue: str) -> bool:
         waits = (wait for wait in self._waits if wait.queue == queue)
@@ -180,7 +180,7 @@ class Writer:
             wait.deadline = 0.0
         while True:
             self._gathering = False
-            self.look()
+            self.poll()
             if not self._working:
                 return
             # It asks the thread, and does not wait for `_answer`: that call may be lost when the
@@ -204,7 +204,11 @@ class Writer:
         )
 
     def _send(self) -> None:
-        if self._working or self._gathering or not (self._jobs or (self._look and self._waits)):
+        if (
+            self._working
+            or self._gathering
+            or not (self._jobs or (self._should_poll and self._waits))
+        ):
             return
         count = 1
         if len(self._jobs) > 1:  # up to the first that wants a transaction of its own, or that one
@@ -220,7 +224,7 @@ class Writer:
                 or 1
             )
         jobs, self._jobs = self._jobs[:count], self._jobs[count:]
-        look, self._look, self._working = self._look, False, True
+        should_poll, self._should_poll, self._working = self._should_poll, False, True
         self._sent += 1
         # A call that is awaited here returns without a turn of the event loop. Other tasks need
         # turns, so not every call is.
@@ -231,11 +235,11 @@ class Writer:
             and self._lone % _IN_A_ROW > 0
         )
         handover = Handover(self._loop, is_awaited=is_awaited)
-        self._thread.call(partial(self._work, handover, jobs, tuple(self._waits), look))
+        self._thread.call(partial(self._work, handover, jobs, tuple(self._waits), should_poll))
         handover.wait(_MOMENT)
 
     def _answer(
-        self, jobs: Sequence[Job[object]], looked: bool, changes: Changes | None = None
+        self, jobs: Sequence[Job[object]], has_polled: bool, changes: Changes | None = None
     ) -> None:
         """Wakes the callers, and continues with the calls that arrived meanwhile."""
         self._working = False
@@ -250,7 +254,7 @@ class Writer:
         if changes is not None:
             self._tell_watchers(changes)
         self._send_after(_TURNS if len(jobs) > 1 else 0)
-        if self._waits and (looked or self._timer is None):
+        if self._waits and (has_polled or self._timer is None):
             self._wake_later()
 
     def _send_after(self, turns: int) -> None:
@@ -295,7 +299,7 @@ class Writer:
             if wait.due is not None:
                 pause = min(pause, self._database.until(wait.due))
         if pause <= 0:
-            self.look()
+            self.poll()
         else:
             self._timer = self._loop.call_later(min(pause, self.idle_workers.poll), self._wake)
 
@@ -304,9 +308,9 @@ class Writer:
         if not self._waits:
             return
         if self._watcher.should_query():
-            self.look()
+            self.poll()
         elif not self._working:
-            self._answer((), looked=False)
+            self._answer((), has_polled=False)
 
     def unheard(self, job: Job[object]) -> None:
         """Undoes a call whose caller was cancelled, before any other pending call runs."""
@@ -322,12 +326,12 @@ class Writer:
         handover: Handover,
         jobs: Sequence[Job[object]],
         waits: Sequence[Wait[object]],
-        look: bool,
+        should_poll: bool,
     ) -> None:
         changed = False
         changes = self._committed = Changes()
         try:
-            due = self._due(waits) if look else []
+            due = self._due(waits) if should_poll else []
             if jobs and jobs[0].context is not None:
                 changed = self._alone(jobs[0], jobs[0].context)
             else:
@@ -340,7 +344,9 @@ class Writer:
                 if not job.done:
                     job.fail(another(error, self._database.path))
         is_watched = bool(changes.ended or changes.published)
-        handover.give(partial(self._answer, jobs, look or changed, changes if is_watched else None))
+        handover.give(
+            partial(self._answer, jobs, should_poll or changed, changes if is_watched else None)
+        )
         if changes.due:
             self.idle_workers.notify(changes.due)
         if is_watched:
@@ -354,7 +360,7 @@ class Writer:
             with self._database as tx:
                 tx.tick()
                 _claims.end_of_dead(tx)
-        self._database.read(_note_due, waits)
+        self._database.read(_read_due_times, waits)
         return [
             wait for wait in waits if wait.due is not None and self._database.until(wait.due) <= 0
         ]
@@ -406,6 +412,6 @@ class Writer:
             return False
 
 
-def _note_due(tx: Tx, waits: Sequence[Wait[object]]) -> None:
+def _read_due_times(tx: Tx, waits: Sequence[Wait[object]]) -> None:
     for wait in waits:
-        wait.due, wait.asked = wait.look(tx), time.monotonic()
+        wait.due, wait.asked = wait.next_due(tx), time.monotonic()

@@ -264,11 +264,11 @@ class SqliteDurable(ClientHalf, Opened):
         def work(tx: Tx) -> list[Turn] | None:
             return _turns.begin(tx, request)
 
-        def look(tx: Tx) -> int | None:
+        def next_due(tx: Tx) -> int | None:
             return _wakeups.next_due(tx, self._queue)
 
         return await self._connection.wait(
-            work, look, list[Turn](), wait, self._take_back, queue=self._queue
+            work, next_due, list[Turn](), wait, self._take_back, queue=self._queue
         )
 
     async def _record_heartbeat(self, worker: str) -> None:

@@ -51,12 +51,12 @@ async def _held_claims(
     now = number(await session.server.run_unchecked("now", session.layout.of_partition(0)))
     left = dict[bytes, float]()
 
-    async def look(old: OldWorkflow) -> None:
+    async def check_claim(old: OldWorkflow) -> None:
         lapses, worker = parts(await session.server.send("HMGET", old.claim, "l", "o"))
         if worker is None and lapses is not None and number(lapses) > now:
             left[old.claim] = (number(lapses) - now) / 1e6
 
-    await session.for_each("claims checked", workflows, look)
+    await session.for_each("claims checked", workflows, check_claim)
     return list(left), max(left.values(), default=0.0)
 
 
