@@ -39,7 +39,7 @@ class PollResult(Generic[T]):
 
 
 Poll: TypeAlias = Callable[[], Coroutine[object, object, PollResult[T]]]
-TakeBack: TypeAlias = Callable[[T], Awaitable[None]]
+Requeue: TypeAlias = Callable[[T], Awaitable[None]]
 
 
 class _Lull(NamedTuple):
@@ -67,7 +67,7 @@ class Takers:
     def __repr__(self) -> str:
         return f"<Takers of the queue {self._queue!r}: {self._count}>"
 
-    async def take(self, poll: Poll[T], take_back: TakeBack[T], wait: timedelta) -> T | None:
+    async def take(self, poll: Poll[T], requeue: Requeue[T], wait: timedelta) -> T | None:
         """Polls, and polls again after a notification or when something is due.
 
         If the caller is cancelled, its take is requeued.
@@ -75,10 +75,10 @@ class Takers:
         self._connections.home.check()
         deadline = time.monotonic() + wait.total_seconds()
         if not wait or not await self._get_to_front(wait):
-            return (await _poll(poll, take_back, deadline)).taken
+            return (await _poll(poll, requeue, deadline)).taken
         line = self._line = self._line or self._notifier.line(self._queue)
         try:
-            return await self._take_in_line(line, poll, take_back, deadline)
+            return await self._take_in_line(line, poll, requeue, deadline)
         except BaseException:
             line.leave()
             raise
@@ -103,7 +103,7 @@ class Takers:
                 self._count -= 1
 
     async def _take_in_line(
-        self, line: IdleLine, poll: Poll[T], take_back: TakeBack[T], deadline: float
+        self, line: IdleLine, poll: Poll[T], requeue: Requeue[T], deadline: float
     ) -> T | None:
         lull, self._lull = self._lull, None
         if lull and time.monotonic() - lull.at < _FRESH and self._notifier.is_listening:
@@ -111,7 +111,7 @@ class Takers:
         while True:
             mark = self._ready.notifications
             line.begin_poll()
-            seen = await _poll(poll, take_back, deadline)
+            seen = await _poll(poll, requeue, deadline)
             line.expect(seen.due)
             if seen.is_all:
                 self._lull = _Lull(mark, time.monotonic())
@@ -133,11 +133,11 @@ class Takers:
             await self._notifier.wait(self._ready, mark, left)
 
 
-async def _poll(poll: Poll[T], take_back: TakeBack[T], deadline: float) -> PollResult[T]:
+async def _poll(poll: Poll[T], requeue: Requeue[T], deadline: float) -> PollResult[T]:
     """Polls until something is taken or nothing is due, or a little past the deadline."""
     pause = _LEAST_PAUSE
     while True:
-        seen = await _shielded(poll(), take_back)
+        seen = await _shielded(poll(), requeue)
         if seen.taken is not None:
             return seen
         if seen.more:
@@ -150,7 +150,7 @@ async def _poll(poll: Poll[T], take_back: TakeBack[T], deadline: float) -> PollR
 
 
 async def _shielded(
-    poll: Coroutine[object, object, PollResult[T]], take_back: TakeBack[T]
+    poll: Coroutine[object, object, PollResult[T]], requeue: Requeue[T]
 ) -> PollResult[T]:
     """Polls in its own task, so that no cancellation comes between the commit and its reply."""
     task = start_now(poll)
@@ -163,7 +163,7 @@ async def _shielded(
             taken = task.result().taken
             if taken is not None:
                 try:
-                    await take_back(taken)
+                    await requeue(taken)
                 except UNREACHABLE:
                     pass  # then its lease expires
         raise

@@ -420,7 +420,7 @@ class Server:
         return small_write + packed("WAIT", self._replicas, milliseconds)
 
     async def granted(
-        self, call: Coroutine[object, object, T], take_back: Callable[[T], Awaitable[None]]
+        self, call: Coroutine[object, object, T], undo: Callable[[T], Awaitable[None]]
     ) -> T:
         """Awaits a call that may grant something.
 
@@ -431,7 +431,7 @@ class Server:
             return await asyncio.shield(task)
         except asyncio.CancelledError:
             if not task.cancelled():
-                self.tidy(_taken_back(task, take_back))
+                self.tidy(_undo_abandoned(task, undo))
             raise
 
     def tidy(self, call: Coroutine[object, object, None]) -> None:
@@ -487,9 +487,9 @@ class NotConfirmed(RedisTimeoutError):
     """The primary has a write, and not enough replicas or disks have it."""
 
 
-async def _taken_back(task: asyncio.Future[T], take_back: Callable[[T], Awaitable[None]]) -> None:
+async def _undo_abandoned(task: asyncio.Future[T], undo: Callable[[T], Awaitable[None]]) -> None:
     try:
-        await take_back(await task)
+        await undo(await task)
     except Exception:
         return  # no caller is waiting, and what was granted expires
 

@@ -299,7 +299,7 @@ class RedisCheckpointer:
         check_duration(budget, "budget")
         check_duration(alive, "alive")
         return await self._server.granted(
-            self._claim(workflow, budget, alive, storable(worker)), self._take_back
+            self._claim(workflow, budget, alive, storable(worker)), self._release_abandoned
         )
 
     async def _claim(
@@ -313,7 +313,7 @@ class RedisCheckpointer:
         token, at = parts(granted)
         return Pass(workflow, number(token), moment(at), worker)
 
-    async def _take_back(self, holder: Pass | None) -> None:
+    async def _release_abandoned(self, holder: Pass | None) -> None:
         if holder is not None:
             await self.release(holder)
 

@@ -326,7 +326,7 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisWaitLists):
         async def poll(partition: int) -> tuple[list[Turn] | None, float | None]:
             self._forget_expired()
             return await self._server.granted(
-                self._begin(partition, storable(worker), *arguments), self._take_back
+                self._begin(partition, storable(worker), *arguments), self._requeue
             )
 
         return await self._scheduler.partitions.first(poll, seconds, list[Turn]())
@@ -359,7 +359,7 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisWaitLists):
             None if records is None else decoded(self._coding, name, records),
         )
 
-    async def _take_back(self, begun: tuple[list[Turn] | None, float | None]) -> None:
+    async def _requeue(self, begun: tuple[list[Turn] | None, float | None]) -> None:
         """Requeues the turns of a caller that was cancelled meanwhile."""
         for turn in begun[0] or ():
             await self.hand_back(turn, timedelta(0))

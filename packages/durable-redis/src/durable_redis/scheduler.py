@@ -120,7 +120,7 @@ class RedisScheduler(FormerSchedulerMethods):
         return await self.partitions.first(self._poll, seconds, None)
 
     async def _poll(self, partition: int) -> tuple[Delivery | None, float | None]:
-        return await self._server.granted(self._take(partition), self._take_back)
+        return await self._server.granted(self._take(partition), self._requeue)
 
     async def _take(self, partition: int) -> tuple[Delivery | None, float | None]:
         receipt, keys = nonce(), self._layout.of_partition(partition)
@@ -132,7 +132,7 @@ class RedisScheduler(FormerSchedulerMethods):
         workflow, attempt, lapses, due = taken
         return Delivery(text(workflow), receipt, number(attempt), number(lapses), moment(due)), None
 
-    async def _take_back(self, taken: tuple[Delivery | None, float | None]) -> None:
+    async def _requeue(self, taken: tuple[Delivery | None, float | None]) -> None:
         delivery, _ = taken
         if delivery is not None:
             await self.wake_at(

@@ -38,7 +38,7 @@ class Job(Generic[T_co]):
 
     `work` refuses before it writes, so other calls in the transaction are not affected.
 
-    With a `context` it has a transaction of its own, which is rolled back if it raises. `take_back`
+    With a `context` it has a transaction of its own, which is rolled back if it raises. `undo`
     undoes the call if its caller was cancelled before it got the result.
     """
 
@@ -50,10 +50,10 @@ class Job(Generic[T_co]):
         self,
         loop: asyncio.AbstractEventLoop,
         work: Callable[[Tx], T_co | None],
-        take_back: Callable[[Tx, T_co], object] | None = None,
+        undo: Callable[[Tx, T_co], object] | None = None,
         context: contextvars.Context | None = None,
     ) -> None:
-        self.work, self.take_back, self.context = work, take_back, context
+        self.work, self.undo, self.context = work, undo, context
         self.future: asyncio.Future[None] = loop.create_future()  # set when there is a result
         self.asked = time.monotonic()
 
@@ -98,13 +98,13 @@ class Wait(Job[T_co]):
         self,
         loop: asyncio.AbstractEventLoop,
         work: Callable[[Tx], T_co | None],
-        take_back: Callable[[Tx, T_co], object] | None,
+        undo: Callable[[Tx, T_co], object] | None,
         next_due: Callable[[Tx], int | None],
         nothing: T_co,
         deadline: float,
         queue: str,
     ) -> None:
-        super().__init__(loop, work, take_back)
+        super().__init__(loop, work, undo)
         self.next_due, self.nothing, self.deadline = next_due, nothing, deadline
         self.queue = queue
         self.due: int | None = 0  # poll immediately
@@ -248,7 +248,7 @@ class Writer:
         self._lone = 0 if over or len(jobs) > 1 else self._lone + len(jobs)
         for job in (*jobs, *over):
             if job.future.cancelled():
-                self.unheard(job)
+                self.undo_abandoned(job)
             else:
                 job.future.set_result(None)
         if changes is not None:
@@ -312,11 +312,11 @@ class Writer:
         elif not self._working:
             self._answer((), has_polled=False)
 
-    def unheard(self, job: Job[object]) -> None:
+    def undo_abandoned(self, job: Job[object]) -> None:
         """Undoes a call whose caller was cancelled, before any other pending call runs."""
-        take_back, value = job.take_back, job.value
-        if take_back is not None and value is not None:
-            self._jobs.insert(0, Job(self._loop, lambda tx: take_back(tx, value)))
+        undo, value = job.undo, job.value
+        if undo is not None and value is not None:
+            self._jobs.insert(0, Job(self._loop, lambda tx: undo(tx, value)))
             self._send()
 
     # -------------------------------------------------------------------------------- in the thread

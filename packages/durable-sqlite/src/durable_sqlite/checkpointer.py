@@ -186,13 +186,13 @@ class SqliteCheckpointer:
         check_duration(budget, "budget")
         check_duration(alive, "alive")
 
-        def take_back(tx: Tx, granted: tuple[int, int] | None) -> None:
+        def undo(tx: Tx, granted: tuple[int, int] | None) -> None:
             if granted is not None:
                 _claims.release(tx, workflow, granted[0])
 
         worker = storable(worker)
         granted = await self.connection.write(
-            _claims.claim, workflow, micros(budget), micros(alive), worker, take_back=take_back
+            _claims.claim, workflow, micros(budget), micros(alive), worker, undo=undo
         )
         return None if granted is None else Pass(workflow, granted[0], moment(granted[1]), worker)
 

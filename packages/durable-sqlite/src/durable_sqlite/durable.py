@@ -268,7 +268,7 @@ class SqliteDurable(ClientHalf, Opened):
             return _wakeups.next_due(tx, self._queue)
 
         return await self._connection.wait(
-            work, next_due, list[Turn](), wait, self._take_back, queue=self._queue
+            work, next_due, list[Turn](), wait, self._requeue, queue=self._queue
         )
 
     async def _record_heartbeat(self, worker: str) -> None:
@@ -278,7 +278,7 @@ class SqliteDurable(ClientHalf, Opened):
             self._next_heartbeat[worker] = now + _MINUTE
             await self._connection.write(_catalog.asked, worker, self._queue)
 
-    def _take_back(self, tx: Tx, turns: list[Turn]) -> None:
+    def _requeue(self, tx: Tx, turns: list[Turn]) -> None:
         """Requeues the turns of a caller that was cancelled meanwhile."""
         for turn in turns:
             delivery = turn.delivery

@@ -76,7 +76,7 @@ class SqliteScheduler(FormerSchedulerMethods):
         """
         wait = check_wait(wait)
         return await self.connection.wait(
-            self._take, self._next_due, None, wait, self._take_back, queue=self.queue
+            self._take, self._next_due, None, wait, self._requeue, queue=self.queue
         )
 
     def _next_due(self, tx: Tx) -> int | None:
@@ -91,7 +91,7 @@ class SqliteScheduler(FormerSchedulerMethods):
         tx.changes.due.add(self.queue)  # another consumer has to look for more
         return _wakeups.take(tx, self.queue, row, receipt, micros(self._lease))
 
-    def _take_back(self, tx: Tx, delivery: Delivery | None) -> None:
+    def _requeue(self, tx: Tx, delivery: Delivery | None) -> None:
         """Requeues the delivery of a caller that was cancelled meanwhile."""
         if delivery is not None:
             receipt = receipt_number(delivery)
