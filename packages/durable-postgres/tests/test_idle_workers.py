@@ -13,7 +13,7 @@ import psycopg
 import pytest
 
 from durable_core.contract import Slot, Start
-from durable_postgres import PostgresDurable, _idle_line, _notifications, _sql, _takers
+from durable_postgres import PostgresDurable, _idle_workers, _notifications, _sql, _takers
 from durable_postgres._connection import Connections
 
 NOW = timedelta(0)
@@ -83,9 +83,11 @@ class Fleet:
 
     async def line_up(self, client):
         """Sends hints until every worker of the default queue knows all others."""
-        lines = [one.scheduler.takers._line for one in self.stores if one._queue == "default"]
+        rotations = [
+            one.scheduler.takers._rotation for one in self.stores if one._queue == "default"
+        ]
         async with asyncio.timeout(60):
-            while any(len(line._order) < len(lines) for line in lines):
+            while any(len(rotation._order) < len(rotations) for rotation in rotations):
                 client.checkpointer.bell.ready("default")
                 await until(lambda: is_quiet(client.checkpointer.bell))
                 await self.at_rest()
@@ -111,7 +113,7 @@ async def fleet(durable, make_pool, monkeypatch):
     """Nobody polls because time has passed."""
     monkeypatch.setattr(_notifications, "POLL_WITH_LISTEN", 1000.0)
     monkeypatch.setattr(_notifications, "POLL_WITHOUT_LISTEN", 1000.0)
-    monkeypatch.setattr(_idle_line, "_PATIENCE", 1000.0)
+    monkeypatch.setattr(_idle_workers, "_PATIENCE", 1000.0)
     monkeypatch.setattr(_takers, "_FRESH", 1000.0)
     once = Connections.once
 
@@ -172,14 +174,14 @@ async def test_workers_that_fill_up_hand_the_rest_on(fleet, durable):
 
 
 def hang(store, monkeypatch):
-    monkeypatch.setattr(store.scheduler.takers._line, "next_poll", lambda: float("inf"))
+    monkeypatch.setattr(store.scheduler.takers._rotation, "next_poll", lambda: float("inf"))
 
 
 async def in_line(fleet, client, count):
     """Returns so many workers, in the order in which they poll."""
     workers = [await fleet.add() for _ in range(count)]
     await fleet.line_up(client)
-    order = list(workers[0].scheduler.takers._line._order)
+    order = list(workers[0].scheduler.takers._rotation._order)
     return sorted(workers, key=lambda store: order.index(store.checkpointer.bell._me))
 
 
@@ -188,7 +190,7 @@ async def test_the_next_polls_when_those_ahead_hang_and_removes_them(fleet, dura
     hang(first, monkeypatch)
     hang(second, monkeypatch)
     for patience in 0.01, 1000.0:
-        monkeypatch.setattr(_idle_line, "_PATIENCE", patience)
+        monkeypatch.setattr(_idle_workers, "_PATIENCE", patience)
         store, _, _ = await fleet.cost(durable, durable.arrive(f"w{patience}", "input", 1))
         assert store is last
 
@@ -197,8 +199,8 @@ async def test_the_next_in_line_learns_of_a_timer_without_a_poll(fleet, durable)
     _, second = await in_line(fleet, durable, 2)
     fleet.polls.clear()
     await durable.start_many([Start("w", delay=timedelta(minutes=1))])
-    line = second.scheduler.takers._line
-    await until(lambda: line.next_poll() < time.monotonic() + 61)
+    rotation = second.scheduler.takers._rotation
+    await until(lambda: rotation.next_poll() < time.monotonic() + 61)
     assert not fleet.polls[second.checkpointer.connections]
 
 

@@ -3,8 +3,9 @@
 A NOTIFY may get lost, so waiting calls also poll.
 
 Its payload is the sender's id and words, with spaces between them. A word is a topic, or concerns
-the line of a queue: see `_idle_line`. The first word is `#` and the notification's number, which
-releases up to 0.2 do not send. They know no lines, and the topic `READY` wakes all their workers.
+the rotation of a queue: see `_idle_workers`. The first word is `#` and the notification's number,
+which releases up to 0.2 do not send. They know no rotations, and the topic `READY` wakes all their
+workers.
 
 Clauses: [SCH-NEXT-WAIT]
 """
@@ -28,7 +29,7 @@ from durable_postgres import _sql
 from durable_postgres._coding import number
 from durable_postgres._connection import READING, Connections
 from durable_postgres._driver import Connection, close, fetched
-from durable_postgres._idle_line import DUE, EVERY_QUEUE, IdleLine, line_of
+from durable_postgres._idle_workers import DUE, EVERY_QUEUE, PollRotation, rotation_name
 
 # seconds between two polls, where hints arrive and where they do not
 POLL_WITH_LISTEN, POLL_WITHOUT_LISTEN = 5.0, 0.5
@@ -100,7 +101,7 @@ class Notifier:
         self._probes: dict[asyncio.Future[None], Probe] = {}
         self._polling: asyncio.Task[None] | None = None
         self._poll_now = asyncio.Event()
-        self._lines: dict[str, IdleLine] = {}
+        self._rotations: dict[str, PollRotation] = {}
         self._pending: dict[str | _Changed, None] = {}  # an ordered set
         self._sent = 0
         self._listener = 0  # the server's process that listens for us
@@ -123,7 +124,7 @@ class Notifier:
     def ready(self, queue: str | None = None) -> None:
         """Wakes a worker of a queue, or of each, after a commit that may have made work due."""
         self._notify(READY)
-        self._send_later(f"{DUE}:{EVERY_QUEUE if queue is None else line_of(queue)}")
+        self._send_later(f"{DUE}:{EVERY_QUEUE if queue is None else rotation_name(queue)}")
 
     def woken(self, workflows: Collection[object]) -> None:
         """Is `ready` for the queues in which some workflows have their wakeups."""
@@ -138,10 +139,10 @@ class Notifier:
         self._wake(READY)
         self._send_later(_Changed("wait list", wait_list))
 
-    def line(self, queue: str) -> IdleLine:
-        """Returns the line of a queue, and follows it from now on."""
-        name = line_of(queue)
-        return self._lines.setdefault(name, IdleLine(name, self._me, self._send_later))
+    def rotation(self, queue: str) -> PollRotation:
+        """Returns the rotation of a queue, and follows it from now on."""
+        name = rotation_name(queue)
+        return self._rotations.setdefault(name, PollRotation(name, self._me, self._send_later))
 
     def ended(self, workflow: str) -> None:
         """Wakes watchers of a workflow, after a commit that may have ended it."""
@@ -244,15 +245,15 @@ class Notifier:
         if self._probes:
             self._poll_now.set()
 
-    def _forget_lines(self) -> None:
-        for line in self._lines.values():
-            line.forget()
+    def _forget_rotations(self) -> None:
+        for rotation in self._rotations.values():
+            rotation.forget()
 
     def _send_later(self, name: str | _Changed) -> None:
         if self._is_alone and time.monotonic() < self._next_census:
             self._has_kept_quiet = True
             return
-        self._pending.pop(name, None)  # the order of words matters to a line
+        self._pending.pop(name, None)  # the order of words matters to a rotation
         self._pending[name] = None
         if self._sending is None or self._sending.done():
             self._sending = asyncio.get_running_loop().create_task(self._send())
@@ -323,7 +324,7 @@ class Notifier:
                         await self._receive(connection)
                     finally:
                         self.is_listening = self._is_alone = False
-                        self._forget_lines()
+                        self._forget_rotations()
                         await _unlisten(connection)
         except (psycopg.Error, PoolTimeout):
             pass
@@ -336,15 +337,15 @@ class Notifier:
         await self._connections.call(_sql.NOTIFY, (channel, self._me))  # a hint without topics
         async for _ in connection.notifies(timeout=_PROBE, stop_after=1):
             self.is_listening = True
-            self._forget_lines()
+            self._forget_rotations()
             self._wake_all()  # what was sent before we listened
         while self.is_listening:
             async for notice in connection.notifies():
-                self._hear(*notice.payload.split())
+                self._dispatch(*notice.payload.split())
 
-    def _hear(self, sender: str = "", *words: str) -> None:
+    def _dispatch(self, sender: str = "", *words: str) -> None:
         if words and words[0].startswith("#"):
-            self._hear_numbered(sender, sender + words[0], words[1:])
+            self._dispatch_numbered(sender, sender + words[0], words[1:])
         elif sender == self._me:
             return
         elif not words:
@@ -355,21 +356,21 @@ class Notifier:
             for name in words:
                 self._wake(name)
 
-    def _hear_numbered(self, sender: str, notification: str, words: tuple[str, ...]) -> None:
+    def _dispatch_numbered(self, sender: str, notification: str, words: tuple[str, ...]) -> None:
         for word in words:
             if ":" in word:
-                self._tell_lines(sender, notification, *word.split(":"))
+                self._update_rotations(sender, notification, *word.split(":"))
             elif word != READY and sender != self._me:
                 self._wake(word)
 
-    def _tell_lines(
+    def _update_rotations(
         self, sender: str, notification: str, word: str, queue: str, *details: str
     ) -> None:
-        for name, line in self._lines.items():
+        for name, rotation in self._rotations.items():
             if queue in (name, EVERY_QUEUE):
-                before = line.next_poll()
-                line.hear(sender, notification, word, details)
-                if line.next_poll() < before:
+                before = rotation.next_poll()
+                rotation.receive(sender, notification, word, details)
+                if rotation.next_poll() < before:
                     for sleeper in self._topics[READY].sleepers:
                         _rouse(sleeper)
 

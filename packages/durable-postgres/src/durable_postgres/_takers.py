@@ -11,7 +11,7 @@ from datetime import datetime, timedelta
 from typing import Generic, NamedTuple, TypeAlias, TypeVar
 
 from durable_postgres._connection import UNREACHABLE, Connections
-from durable_postgres._idle_line import IdleLine
+from durable_postgres._idle_workers import PollRotation
 from durable_postgres._notifications import READY, Notifier
 from durable_postgres._tasks import start_now
 
@@ -52,14 +52,14 @@ class _Lull(NamedTuple):
 class Takers:
     """The callers of one store that take from its queue.
 
-    One of them waits for work, and stands for the process in the queue's `IdleLine`. The others
+    One of them waits for work, and stands for the process in the queue's `PollRotation`. The others
     wait for that one.
     """
 
     def __init__(self, connections: Connections, notifier: Notifier, queue: str) -> None:
         self._connections, self._notifier, self._queue = connections, notifier, queue
         self._ready = notifier.topic(READY)
-        self._line: IdleLine | None = None
+        self._rotation: PollRotation | None = None
         self._front = asyncio.Lock()
         self._count = 0
         self._lull: _Lull | None = None
@@ -76,11 +76,11 @@ class Takers:
         deadline = time.monotonic() + wait.total_seconds()
         if not wait or not await self._get_to_front(wait):
             return (await _poll(poll, requeue, deadline)).taken
-        line = self._line = self._line or self._notifier.line(self._queue)
+        rotation = self._rotation = self._rotation or self._notifier.rotation(self._queue)
         try:
-            return await self._take_in_line(line, poll, requeue, deadline)
+            return await self._take_in_rotation(rotation, poll, requeue, deadline)
         except BaseException:
-            line.leave()
+            rotation.leave()
             raise
         finally:
             self._count -= 1
@@ -102,32 +102,32 @@ class Takers:
             if not is_in_front:
                 self._count -= 1
 
-    async def _take_in_line(
-        self, line: IdleLine, poll: Poll[T], requeue: Requeue[T], deadline: float
+    async def _take_in_rotation(
+        self, rotation: PollRotation, poll: Poll[T], requeue: Requeue[T], deadline: float
     ) -> T | None:
         lull, self._lull = self._lull, None
         if lull and time.monotonic() - lull.at < _FRESH and self._notifier.is_listening:
-            await self._wait(line, lull.mark, deadline)  # a poll would find nothing
+            await self._wait(rotation, lull.mark, deadline)  # a poll would find nothing
         while True:
             mark = self._ready.notifications
-            line.begin_poll()
+            rotation.begin_poll()
             seen = await _poll(poll, requeue, deadline)
-            line.expect(seen.due)
+            rotation.expect(seen.due)
             if seen.is_all:
                 self._lull = _Lull(mark, time.monotonic())
             elif seen.taken is not None:
-                line.leave()
+                rotation.leave()
             if seen.taken is not None or time.monotonic() >= deadline:
                 return seen.taken
-            await self._wait(line, mark, deadline)
+            await self._wait(rotation, mark, deadline)
 
-    async def _wait(self, line: IdleLine, mark: int, deadline: float) -> None:
+    async def _wait(self, rotation: PollRotation, mark: int, deadline: float) -> None:
         """Waits for a notification after `mark`, for this process's turn, or for the next poll."""
         if self._notifier.is_listening:
-            line.join()
+            rotation.join()
         until = min(deadline, time.monotonic() + self._notifier.poll)
         while self._ready.notifications == mark:
-            left = min(until, line.next_poll()) - time.monotonic()
+            left = min(until, rotation.next_poll()) - time.monotonic()
             if left <= 0:
                 return
             await self._notifier.wait(self._ready, mark, left)

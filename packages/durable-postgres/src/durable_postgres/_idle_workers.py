@@ -1,12 +1,12 @@
 """Decides which of the idle processes of a queue polls, so that one wakeup costs one poll.
 
-The processes stand in a line. The first one polls after a hint or when a wakeup is due, says that
-it has done so, and goes to the end. One that can take no more work leaves the line. All of them
-keep a copy of the line, which they can because notifications reach everybody in the same order.
+The processes poll in rotation. The first one polls after a hint or when a wakeup is due, broadcasts
+that it has done so, and goes to the end. One that can take no more work leaves. Each keeps a copy
+of the rotation, which it can because notifications reach all processes in the same order.
 
-Nothing depends on the first one: each further one polls `_PATIENCE` later, unless it has heard of
-a poll by then, and removes those ahead of it. A process that is not in its own copy of the line
-always polls. So copies that differ cost a poll or a delay, and never a wakeup.
+Nothing depends on the first one: each further one polls `_PATIENCE` later, unless it was notified
+of a poll by then, and removes those ahead of it. A process that is not in its own copy of the
+rotation always polls. So copies that differ cost a poll or a delay, and never a wakeup.
 
 Clauses: [SCH-NEXT-WAIT]
 """
@@ -25,10 +25,10 @@ _PATIENCE = 0.05  # seconds that each process ahead has for its poll
 _MOST_AHEAD = 10  # processes that are waited for
 _MOST_HINTS = 256  # with so many unanswered hints a process polls, wherever it stands
 
-# The words of a notification that concern a line. Each is followed by `:` and the line's name.
+# The words of a notification that concern a rotation. Each is followed by `:` and its name.
 DUE = "due"  # a wakeup may be due, or due earlier
 IDLE = "idle"  # the sender has polled, with the last hint before that, and the next due time
-GONE = "gone"  # the process that is named leaves the line
+GONE = "gone"  # the process that is named leaves the rotation
 EVERY_QUEUE = "*"
 
 
@@ -37,16 +37,16 @@ class _Hint(NamedTuple):
     at: float
 
 
-def line_of(queue: str) -> str:
-    """Returns the name of a queue's line, as `workflow_hint_v1` computes it."""
+def rotation_name(queue: str) -> str:
+    """Returns the name of a queue's rotation, as `workflow_hint_v1` computes it."""
     return hashlib.sha256(queue.encode()).hexdigest()[:12]
 
 
-class IdleLine:
-    """This process's copy of the line of one queue. `say` sends a word to all processes."""
+class PollRotation:
+    """This process's copy of one queue's rotation. `broadcast` sends a word to all processes."""
 
-    def __init__(self, name: str, me: str, say: Callable[[str], None]) -> None:
-        self._name, self._me, self._say = name, me, say
+    def __init__(self, name: str, me: str, broadcast: Callable[[str], None]) -> None:
+        self._name, self._me, self._broadcast = name, me, broadcast
         self._order: dict[str, None] = {}  # an ordered set
         self._hints: deque[_Hint] = deque(maxlen=_MOST_HINTS)  # that nobody has polled for
         self._due = math.inf  # when the next wakeup is due, by `time.monotonic`
@@ -56,7 +56,7 @@ class IdleLine:
         self._has_met_others = False
 
     def __repr__(self) -> str:
-        return f"<IdleLine {self._name} of {len(self._order)} processes>"
+        return f"<PollRotation {self._name} of {len(self._order)} processes>"
 
     def next_poll(self) -> float:
         """Returns when this process has to poll, unless another one does first."""
@@ -82,7 +82,7 @@ class IdleLine:
         now = time.monotonic()
         if self._has_met_others and self.next_poll() <= now:
             for process in self._ahead():
-                self._say(f"{GONE}:{self._name}:{process}")
+                self._broadcast(f"{GONE}:{self._name}:{process}")
         self._owes_answer |= bool(self._hints) or self._due <= now
         if self._hints:
             self._answered = self._hints[-1].notification
@@ -95,34 +95,34 @@ class IdleLine:
             self._due = min(self._due, time.monotonic() + seconds)
 
     def join(self) -> None:
-        """Goes to the end of the line, after a poll that left nothing to take."""
+        """Goes to the end of the rotation, after a poll that left nothing to take."""
         if not self._has_joined or (self._owes_answer and self._has_others):
             due = "" if self._due == math.inf else f"{self._due - time.monotonic():.4f}"
-            self._say(f"{IDLE}:{self._name}:{self._answered}:{due}")
+            self._broadcast(f"{IDLE}:{self._name}:{self._answered}:{due}")
         self._has_joined, self._owes_answer = True, False
 
     def leave(self) -> None:
-        """Leaves the line, and with it the unanswered hints, to the next process."""
+        """Leaves the rotation, and with it the unanswered hints, to the next process."""
         if self._has_joined and self._has_met_others:
             self._has_joined = False
-            self._say(f"{GONE}:{self._name}:{self._me}")
+            self._broadcast(f"{GONE}:{self._name}:{self._me}")
 
-    # -------------------------------------------------------------------------------- what it hears
+    # ----------------------------------------------------------------------------- what it receives
 
-    def hear(self, sender: str, notification: str, word: str, details: Sequence[str]) -> None:
+    def receive(self, sender: str, notification: str, word: str, details: Sequence[str]) -> None:
         """Takes in a word of a notification, which may be this process's own."""
         if word == DUE:
             # a process polls for its own changes without a hint
             if sender != self._me or self._has_others:
                 self._hints.append(_Hint(notification, time.monotonic()))
         elif word == IDLE:
-            self._hear_idle(sender, *details)
+            self._receive_idle(sender, *details)
         elif word == GONE:
             (process,) = details
             self._order.pop(process, None)
             self._has_joined &= process != self._me
 
-    def _hear_idle(self, sender: str, answered: str, due: str) -> None:
+    def _receive_idle(self, sender: str, answered: str, due: str) -> None:
         self._order.pop(sender, None)
         self._order[sender] = None
         if sender == self._me:
@@ -137,6 +137,6 @@ class IdleLine:
         self.expect(float(due) if due else None)
 
     def forget(self) -> None:
-        """Forgets the line, because notifications may have been missed."""
+        """Forgets the rotation, because notifications may have been missed."""
         self._order.clear()
         self._has_joined = False
