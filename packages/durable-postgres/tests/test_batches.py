@@ -213,7 +213,7 @@ async def until_alone(bell) -> None:
 @pytest.mark.usefixtures("no_poll")
 async def test_a_workflow_of_one_step_takes_five_statements(durable, sent, monkeypatch) -> None:
     """A start, a take, a read and an end, beside its record."""
-    monkeypatch.setattr("durable_postgres._takers._FRESH", 1000.0)
+    monkeypatch.setattr("durable_postgres._consumers._FRESH", 1000.0)
     monkeypatch.setattr(_notifications, "_CENSUS", 1000.0)
     bell = durable.checkpointer.bell
     async with Worker(durable).running({"short": short}):

@@ -13,7 +13,7 @@ import psycopg
 import pytest
 
 from durable_core.contract import Slot, Start
-from durable_postgres import PostgresDurable, _idle_workers, _notifications, _sql, _takers
+from durable_postgres import PostgresDurable, _consumers, _idle_workers, _notifications, _sql
 from durable_postgres._connection import Connections
 
 NOW = timedelta(0)
@@ -84,7 +84,7 @@ class Fleet:
     async def line_up(self, client):
         """Sends hints until every worker of the default queue knows all others."""
         rotations = [
-            one.scheduler.takers._rotation for one in self.stores if one._queue == "default"
+            one.scheduler.consumers._rotation for one in self.stores if one._queue == "default"
         ]
         async with asyncio.timeout(60):
             while any(len(rotation._order) < len(rotations) for rotation in rotations):
@@ -114,7 +114,7 @@ async def fleet(durable, make_pool, monkeypatch):
     monkeypatch.setattr(_notifications, "POLL_WITH_LISTEN", 1000.0)
     monkeypatch.setattr(_notifications, "POLL_WITHOUT_LISTEN", 1000.0)
     monkeypatch.setattr(_idle_workers, "_PATIENCE", 1000.0)
-    monkeypatch.setattr(_takers, "_FRESH", 1000.0)
+    monkeypatch.setattr(_consumers, "_FRESH", 1000.0)
     once = Connections.once
 
     async def counting(self, text, params, **options):
@@ -174,14 +174,14 @@ async def test_workers_that_fill_up_hand_the_rest_on(fleet, durable):
 
 
 def hang(store, monkeypatch):
-    monkeypatch.setattr(store.scheduler.takers._rotation, "next_poll", lambda: float("inf"))
+    monkeypatch.setattr(store.scheduler.consumers._rotation, "next_poll", lambda: float("inf"))
 
 
 async def in_line(fleet, client, count):
     """Returns so many workers, in the order in which they poll."""
     workers = [await fleet.add() for _ in range(count)]
     await fleet.line_up(client)
-    order = list(workers[0].scheduler.takers._rotation._order)
+    order = list(workers[0].scheduler.consumers._rotation._order)
     return sorted(workers, key=lambda store: order.index(store.checkpointer.bell._me))
 
 
@@ -199,7 +199,7 @@ async def test_the_next_in_line_learns_of_a_timer_without_a_poll(fleet, durable)
     _, second = await in_line(fleet, durable, 2)
     fleet.polls.clear()
     await durable.start_many([Start("w", delay=timedelta(minutes=1))])
-    rotation = second.scheduler.takers._rotation
+    rotation = second.scheduler.consumers._rotation
     await until(lambda: rotation.next_poll() < time.monotonic() + 61)
     assert not fleet.polls[second.checkpointer.connections]
 

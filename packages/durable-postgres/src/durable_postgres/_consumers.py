@@ -42,14 +42,14 @@ Poll: TypeAlias = Callable[[], Coroutine[object, object, PollResult[T]]]
 Requeue: TypeAlias = Callable[[T], Awaitable[None]]
 
 
-class _Lull(NamedTuple):
+class _Drained(NamedTuple):
     """A take `at` an instant left nothing behind. `mark` counts the notifications before it."""
 
     mark: int
     at: float
 
 
-class Takers:
+class Consumers:
     """The callers of one store that take from its queue.
 
     One of them waits for work, and stands for the process in the queue's `PollRotation`. The others
@@ -62,10 +62,10 @@ class Takers:
         self._rotation: PollRotation | None = None
         self._front = asyncio.Lock()
         self._count = 0
-        self._lull: _Lull | None = None
+        self._drained: _Drained | None = None
 
     def __repr__(self) -> str:
-        return f"<Takers of the queue {self._queue!r}: {self._count}>"
+        return f"<Consumers of the queue {self._queue!r}: {self._count}>"
 
     async def take(self, poll: Poll[T], requeue: Requeue[T], wait: timedelta) -> T | None:
         """Polls, and polls again after a notification or when something is due.
@@ -105,16 +105,16 @@ class Takers:
     async def _take_in_rotation(
         self, rotation: PollRotation, poll: Poll[T], requeue: Requeue[T], deadline: float
     ) -> T | None:
-        lull, self._lull = self._lull, None
-        if lull and time.monotonic() - lull.at < _FRESH and self._notifier.is_listening:
-            await self._wait(rotation, lull.mark, deadline)  # a poll would find nothing
+        drained, self._drained = self._drained, None
+        if drained and time.monotonic() - drained.at < _FRESH and self._notifier.is_listening:
+            await self._wait(rotation, drained.mark, deadline)  # a poll would find nothing
         while True:
             mark = self._ready.notifications
             rotation.begin_poll()
             seen = await _poll(poll, requeue, deadline)
             rotation.expect(seen.due)
             if seen.is_all:
-                self._lull = _Lull(mark, time.monotonic())
+                self._drained = _Drained(mark, time.monotonic())
             elif seen.taken is not None:
                 rotation.leave()
             if seen.taken is not None or time.monotonic() >= deadline:
