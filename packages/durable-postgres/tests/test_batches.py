@@ -52,7 +52,7 @@ async def until(condition) -> None:
             await asyncio.sleep(0.005)
 
 
-def sleepers(store) -> int:
+def waiters(store) -> int:
     return len(store.checkpointer.bell._probes)
 
 
@@ -207,14 +207,14 @@ async def until_alone(bell) -> None:
     await until(lambda: bell._sending.done())
     async with asyncio.timeout(30):
         while not bell._is_alone:
-            await bell._take_census()
+            await bell._check_listeners()
 
 
 @pytest.mark.usefixtures("no_poll")
 async def test_a_workflow_of_one_step_takes_five_statements(durable, sent, monkeypatch) -> None:
     """A start, a take, a read and an end, beside its record."""
     monkeypatch.setattr("durable_postgres._consumers._FRESH", 1000.0)
-    monkeypatch.setattr(_notifications, "_CENSUS", 1000.0)
+    monkeypatch.setattr(_notifications, "_LISTENER_CHECK", 1000.0)
     bell = durable.checkpointer.bell
     async with Worker(durable).running({"short": short}):
         await until(lambda: bell.is_listening)
@@ -233,12 +233,12 @@ async def test_hints_reach_another_listener_whenever_it_began(
     durable, other, monkeypatch, is_first
 ) -> None:
     """[DUR-RESULT] Also when it begins after this store found that nobody listens."""
-    monkeypatch.setattr(_notifications, "_CENSUS", 1000.0)
+    monkeypatch.setattr(_notifications, "_LISTENER_CHECK", 1000.0)
     bell = durable.checkpointer.bell
 
     async def watch() -> asyncio.Task:
         watching = asyncio.create_task(result(other, "w", wait=LONG))
-        await until(lambda: other.checkpointer.bell.is_listening and sleepers(other))
+        await until(lambda: other.checkpointer.bell.is_listening and waiters(other))
         return watching
 
     watching = await watch() if is_first else None
@@ -268,7 +268,7 @@ async def test_one_poll_serves_all_who_wait(durable, other, sent, monkeypatch) -
         result(durable, "fails", wait=LONG),
         durable.checkpointer.published("tells", wait=LONG),
     )
-    await until(lambda: sleepers(durable) == 24)
+    await until(lambda: waiters(durable) == 24)
     sent.clear()
     await until(lambda: len(sent) >= 2)
     assert set(sent) == {"CHANGED"}
@@ -298,7 +298,7 @@ async def test_a_caller_does_not_get_an_outcome_from_before_its_call(
         if text == _sql.FINISH:
             operator.execute("SELECT workflow_discard_v1('w', 'default', true)")
             waiting.append(asyncio.create_task(result(durable, "w", wait=timedelta(seconds=0.2))))
-            await until(lambda: sleepers(durable) or waiting[0].done())
+            await until(lambda: waiters(durable) or waiting[0].done())
         return rows
 
     monkeypatch.setattr(Connections, "_made", late)

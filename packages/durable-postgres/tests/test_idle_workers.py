@@ -98,8 +98,8 @@ def is_quiet(bell):
 
 
 def is_asleep(bell):
-    sleepers = bell.topic(_notifications.READY).sleepers
-    return bell.is_listening and is_quiet(bell) and any(not one.done() for one in sleepers)
+    waiters = bell.topic(_notifications.READY).waiters
+    return bell.is_listening and is_quiet(bell) and any(not one.done() for one in waiters)
 
 
 async def until(condition):

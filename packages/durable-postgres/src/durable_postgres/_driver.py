@@ -52,7 +52,7 @@ async def _given(setting: object) -> object:
 
 def answers_of(connection: Connection, seconds: float) -> Answers:
     """Returns a reader of replies that needs no cursor, and disconnects on timeout."""
-    return Answers(connection.pgconn, seconds, partial(hang_up, connection))
+    return Answers(connection.pgconn, seconds, partial(abort, connection))
 
 
 def close(connection: Connection) -> None:
@@ -63,7 +63,7 @@ def close(connection: Connection) -> None:
     connection.pgconn.finish()
 
 
-def hang_up(connection: Connection) -> None:
+def abort(connection: Connection) -> None:
     """Aborts a connection, so that a caller that waits for a reply on it gets an error."""
     if not connection.closed:
         wire = socket.socket(fileno=connection.fileno())
@@ -127,7 +127,7 @@ def idle(connection: Connection) -> bool:
     return connection.pgconn.transaction_status == TransactionStatus.IDLE
 
 
-def heard_from(connection: Connection) -> bool:
+def has_unread_data(connection: Connection) -> bool:
     """Returns whether an idle connection has data to read: mostly, that the server closed it."""
     if connection.closed or not hasattr(select, "poll"):
         return connection.closed

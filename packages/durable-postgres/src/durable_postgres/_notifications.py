@@ -40,7 +40,7 @@ _LAST = 1.0  # seconds that the last hint may take
 _LEAST = 3  # connections that a pool must have for one to listen
 _ROOM = 7_000  # bytes for the words of one hint: the server takes 8 000, and adds queues
 _MAX_WORKFLOWS = 400  # in one notification; more wake the workers of every queue
-_CENSUS = 10.0  # seconds for which it is known whether another process listens
+_LISTENER_CHECK = 10.0  # seconds for which it is known whether another process listens
 _EVERYTHING = "*"  # as a topic: hints may have been missed
 
 READY = "ready"
@@ -66,14 +66,14 @@ class Topic:
     It counts while somebody is inside its `with`.
     """
 
-    __slots__ = ("_name", "_topics", "_users", "notifications", "sleepers")
+    __slots__ = ("_name", "_topics", "_users", "notifications", "waiters")
 
     def __init__(self, name: str, topics: dict[str, Topic]) -> None:
         self._name = name
         self._topics = topics
         self._users = 0
         self.notifications: int = 0
-        self.sleepers: set[asyncio.Future[None]] = set()
+        self.waiters: set[asyncio.Future[None]] = set()
 
     def __enter__(self) -> Self:
         self._users += 1
@@ -105,10 +105,10 @@ class Notifier:
         self._pending: dict[str | _Changed, None] = {}  # an ordered set
         self._sent = 0
         self._listener = 0  # the server's process that listens for us
-        self._newcomers = 0  # how many others have begun to listen since
-        self._next_census = 0.0
+        self._new_listeners = 0  # how many others have begun to listen since
+        self._next_listener_check = 0.0
         self._is_alone = False
-        self._has_kept_quiet = False
+        self._has_skipped_hints = False
         self._sending: asyncio.Task[None] | None = None
         self._listening: asyncio.Task[None] | None = None
         self.is_listening: bool = False
@@ -179,22 +179,22 @@ class Notifier:
             return
         self._listen_if_possible()
         loop = asyncio.get_running_loop()
-        sleeper: asyncio.Future[None] = loop.create_future()
-        topic.sleepers.add(sleeper)
+        waiter: asyncio.Future[None] = loop.create_future()
+        topic.waiters.add(waiter)
         if probe is None:
             seconds = min(seconds, self.poll)
         else:
-            self._probes[sleeper] = probe
+            self._probes[waiter] = probe
             if self._polling is None or self._polling.done():
                 # it serves all callers, and must not keep the context of the first one alive
                 self._polling = loop.create_task(self._poll_probes(), context=Context())
-        timer = loop.call_later(seconds, _rouse, sleeper)
+        timer = loop.call_later(seconds, _wake_waiter, waiter)
         try:
-            await sleeper
+            await waiter
         finally:
             timer.cancel()
-            topic.sleepers.discard(sleeper)
-            self._probes.pop(sleeper, None)
+            topic.waiters.discard(waiter)
+            self._probes.pop(waiter, None)
 
     async def _poll_probes(self) -> None:
         while self._probes:
@@ -206,18 +206,18 @@ class Notifier:
             self._poll_now.clear()
             if self._probes:
                 self._listen_if_possible()
-                for sleeper in await self._changed():
-                    _rouse(sleeper)
+                for waiter in await self._changed():
+                    _wake_waiter(waiter)
 
     async def _changed(self) -> list[asyncio.Future[None]]:
-        """Returns the sleepers whose probes have found something."""
-        sleepers = list(self._probes)
+        """Returns the waiters whose probes have found something."""
+        waiters = list(self._probes)
         probes = json.dumps(list(self._probes.values()))
         try:
             rows = await self._connections.call(_sql.CHANGED, (probes,), answer=READING)
         except Exception:
-            return sleepers  # each polls by itself, and raises the error to its caller
-        return [sleepers[number(place)] for (place,) in rows]
+            return waiters  # each polls by itself, and raises the error to its caller
+        return [waiters[number(place)] for (place,) in rows]
 
     async def aclose(self) -> None:
         """Sends the pending hints, and stops listening."""
@@ -234,8 +234,8 @@ class Notifier:
         topic = self._topics.get(name)
         if topic is not None:
             topic.notifications += 1
-            for sleeper in topic.sleepers:
-                _rouse(sleeper)
+            for waiter in topic.waiters:
+                _wake_waiter(waiter)
 
     def _wake_all(self) -> None:
         """Makes all waiters poll again. For those that sleep with a probe, one poll does it."""
@@ -250,8 +250,8 @@ class Notifier:
             rotation.forget()
 
     def _send_later(self, name: str | _Changed) -> None:
-        if self._is_alone and time.monotonic() < self._next_census:
-            self._has_kept_quiet = True
+        if self._is_alone and time.monotonic() < self._next_listener_check:
+            self._has_skipped_hints = True
             return
         self._pending.pop(name, None)  # the order of words matters to a rotation
         self._pending[name] = None
@@ -262,8 +262,8 @@ class Notifier:
         while self._pending:
             try:
                 await self._send_next(await self.channel())
-                if self.is_listening and time.monotonic() >= self._next_census:
-                    await self._take_census()
+                if self.is_listening and time.monotonic() >= self._next_listener_check:
+                    await self._check_listeners()
             except (psycopg.Error, PoolTimeout):
                 self._pending.clear()
                 return  # a hint: the waiters also poll
@@ -291,22 +291,22 @@ class Notifier:
         else:
             await self._connections.call(_sql.NOTIFY, (channel, payload))
 
-    async def _take_census(self) -> None:
+    async def _check_listeners(self) -> None:
         """Finds out whether another process listens. One that begins later announces itself."""
         self._is_alone = False
-        self._next_census = time.monotonic() + _CENSUS
-        before = self._listener, self._newcomers
+        self._next_listener_check = time.monotonic() + _LISTENER_CHECK
+        before = self._listener, self._new_listeners
         params = self._listener, f"LISTEN {await self.channel()}"
         ((others,),) = await self._connections.call(_sql.LISTENERS, params)
-        is_current = self.is_listening and before == (self._listener, self._newcomers)
+        is_current = self.is_listening and before == (self._listener, self._new_listeners)
         self._is_alone = is_current and not others
 
-    def _greet_newcomer(self) -> None:
+    def _resume_hints(self) -> None:
         """Resumes sending hints, with one for what was skipped before the listener was known."""
-        self._newcomers += 1
+        self._new_listeners += 1
         self._is_alone = False
-        if self._has_kept_quiet:
-            self._has_kept_quiet = False
+        if self._has_skipped_hints:
+            self._has_skipped_hints = False
             self._send_later(_EVERYTHING)
 
     def _listen_if_possible(self) -> None:
@@ -349,7 +349,7 @@ class Notifier:
         elif sender == self._me:
             return
         elif not words:
-            self._greet_newcomer()
+            self._resume_hints()
         elif words == (_EVERYTHING,):
             self._wake_all()
         else:
@@ -371,13 +371,13 @@ class Notifier:
                 before = rotation.next_poll()
                 rotation.receive(sender, notification, word, details)
                 if rotation.next_poll() < before:
-                    for sleeper in self._topics[READY].sleepers:
-                        _rouse(sleeper)
+                    for waiter in self._topics[READY].waiters:
+                        _wake_waiter(waiter)
 
 
-def _rouse(sleeper: asyncio.Future[None]) -> None:
-    if not sleeper.done():
-        sleeper.set_result(None)
+def _wake_waiter(waiter: asyncio.Future[None]) -> None:
+    if not waiter.done():
+        waiter.set_result(None)
 
 
 async def _unlisten(connection: Connection) -> None:

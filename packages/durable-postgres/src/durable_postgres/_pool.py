@@ -12,7 +12,7 @@ from psycopg_pool import AsyncConnectionPool
 
 from durable_core.errors import Misconfigured
 from durable_core.home import Home
-from durable_postgres._driver import Connection, Pool, answers_of, close, heard_from, idle
+from durable_postgres._driver import Connection, Pool, answers_of, close, has_unread_data, idle
 from durable_postgres._driver_check import check_pool
 from durable_postgres._libpq import Answers
 from durable_postgres._tasks import start_now
@@ -61,7 +61,7 @@ class Borrower:
         if self._met_standby:
             self._met_standby = False
             await self.pool.drain()
-        while heard_from(connection := await self.pool.getconn(patience)):
+        while has_unread_data(connection := await self.pool.getconn(patience)):
             close(connection)
             await self.give_back(connection)
         # Python 3.11 may lose a cancellation that comes in the tick in which the pool hands a
@@ -133,7 +133,7 @@ class WarmPool(AsyncConnectionPool[Connection]):
 
         To keep the reader saves each statement a timer, and registering the socket.
         """
-        if not self._spares or heard_from(self._spares[-1][0]):
+        if not self._spares or has_unread_data(self._spares[-1][0]):
             return None
         connection, answers = self._spares.pop()
         return connection, answers or answers_of(connection, seconds)
