@@ -48,10 +48,12 @@ class EncodedStart:
         check_start(start)
         workflow = start.workflow
         stored, value = coding.encode(workflow, INPUT, start.value)
-        note = None if start.note is None else coding.encode(workflow, STARTED, start.note)[0]
+        start_options = (
+            None if start.note is None else coding.encode(workflow, STARTED, start.note)[0]
+        )
         queue = start.queue or own_queue
-        options = span(start.delay), span(start.ahead), tags_as_json(start.tags)
-        return cls(workflow, stored, value, (workflow, queue, stored, note, *options))
+        placement = span(start.delay), span(start.ahead), tags_as_json(start.tags)
+        return cls(workflow, stored, value, (workflow, queue, stored, start_options, *placement))
 
     def recorded(self, coding: Coding[str], held: str) -> Recorded:
         """Returns the result of this start, given the input that the store holds. [STA-ONCE]"""

@@ -17,7 +17,7 @@ from durable_redis._schema import Layout, tags_of
 from durable_redis._server import Server, together
 
 # after the namespace's tag: no workflow of format 1 is left under a tag of its own
-NOTE = ":layout:searched"
+SEARCHED_MARKER = ":layout:searched"
 _PAGES = 10  # of SCAN on each server, at most: opening must not take longer among many keys
 _FORMAT_RECORD = f"{FORMAT}\0".encode()
 _ESCAPED = str.maketrans({"%": "%25", "{": "%7B", "}": "%7D"})
@@ -85,7 +85,7 @@ class FormatProbe:
             ":layout",
             ":queues",
             ":layout:migration",
-            NOTE,
+            SEARCHED_MARKER,
             ":i",
             ":u",
             ":m",
@@ -93,12 +93,12 @@ class FormatProbe:
         ]
         keys = tuple(f"{tag}{name}".encode() for name in names)
         try:
-            layout, state, note = parts(
+            layout, state, marker = parts(
                 await self.server.run_unchecked("format", keys, queue, f"{tag}:r:", f"{tag}:l:")
             )
         except NoPermissionError:
             return Found()  # this user never had access to these keys
-        return Found(text(layout), text(state), note == 1)
+        return Found(text(layout), text(state), marker == 1)
 
     async def _search(self, pages: int) -> bool:
         """Returns whether some pages of the server's keys show a workflow with a tag of its own."""
@@ -116,8 +116,10 @@ class FormatProbe:
             return True
         if is_complete:
             self.may_hide_workflows = False
-            with suppress(ResponseError):  # without the note the next store searches again
-                await self.server.send("SET", f"{self.layout.tags[0]}{NOTE}".encode(), "")
+            with suppress(ResponseError):  # without the marker the next store searches again
+                await self.server.send(
+                    "SET", f"{self.layout.tags[0]}{SEARCHED_MARKER}".encode(), ""
+                )
         return False
 
 

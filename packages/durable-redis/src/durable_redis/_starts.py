@@ -26,9 +26,11 @@ def encoded_start(coding: RedisCoding, start: Start) -> EncodedStart:
     check_start(start)
     workflow = start.workflow
     value = coding.encode(workflow, INPUT, start.value)
-    note = b"" if start.note is None else coding.encode(workflow, STARTED, start.note).marked
-    options = start.queue, micros(start.delay), micros(start.ahead), tag_changes(start.tags)
-    return EncodedStart(workflow, value, (value.marked, note, *options))
+    start_options = (
+        b"" if start.note is None else coding.encode(workflow, STARTED, start.note).marked
+    )
+    placement = start.queue, micros(start.delay), micros(start.ahead), tag_changes(start.tags)
+    return EncodedStart(workflow, value, (value.marked, start_options, *placement))
 
 
 def batches(starts: Sequence[EncodedStart]) -> Iterator[list[EncodedStart]]:

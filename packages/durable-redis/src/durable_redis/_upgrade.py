@@ -27,7 +27,7 @@ class FormatCheck(FormatProbe):
             from durable_redis._compat.migration import Migration
 
             await Migration(self).run()
-            await self.is_migration_needed()  # reads the note that the migration has left
+            await self.is_migration_needed()  # reads the marker that the migration has left
 
     async def check_workflow(self, workflow: str) -> None:
         """Migrates the namespace if it has this workflow in format 1.

@@ -27,7 +27,7 @@ from durable_redis._connection import Argument, Reply
 from durable_redis._schema import Layout
 from durable_redis._server import Server, together
 
-_IN_LINE = "q:"  # before the name of a wait list: a field of the claim, see `note_line.lua`
+_WAITING_IN = "q:"  # before the name of a wait list: a field of the claim, see `mark_waiting.lua`
 
 
 class Vacancy(NamedTuple):
@@ -62,13 +62,13 @@ class RedisWaitLists:
                 *(*_vacancy(lacking, patience), micros(patience)),
             )
             if not isinstance(reply, int):
-                await self._note_line(holder.workflow, name, waits=True)
+                await self._mark_waiting(holder.workflow, name, waits=True)
                 await self._advance(holder, slots, patience)
                 return _standing(*parts(reply))
             if await self._take_all(holder, list(lacking)):
                 if reply:
                     await self._advance(holder, slots, patience, leaving=holder.workflow)
-                    await self._note_line(holder.workflow, name, waits=False)
+                    await self._mark_waiting(holder.workflow, name, waits=False)
                 return None
 
     async def vacate(self, holder: Pass, slots: Sequence[Slot], patience: timedelta, /) -> None:
@@ -84,8 +84,8 @@ class RedisWaitLists:
     async def withdraw(self, workflow: str, name: str, /) -> None:
         """Removes a workflow from a wait list. [LIM-WITHDRAW]"""
         check_withdrawal(workflow, name)
-        await self._leave_line(workflow, name)
-        await self._note_line(workflow, name, waits=False)
+        await self._leave_wait_list(workflow, name)
+        await self._mark_waiting(workflow, name, waits=False)
 
     async def limits(self, /, *, limit: int = 100) -> Sequence[LimitSeen]:
         """Returns who holds slots and who waits, under the names of slots taken within a week.
@@ -109,10 +109,10 @@ class RedisWaitLists:
         """Removes a workflow from the lists that its claim names. [LIM-DELETED]"""
         claim = self._layout.of(workflow)[2]
         for field in map(text, parts(await self._server.read("HKEYS", claim))):
-            if field.startswith(_IN_LINE):
-                await self.withdraw(workflow, field.removeprefix(_IN_LINE))
+            if field.startswith(_WAITING_IN):
+                await self.withdraw(workflow, field.removeprefix(_WAITING_IN))
 
-    async def _leave_line(self, workflow: str, name: str) -> None:
+    async def _leave_wait_list(self, workflow: str, name: str) -> None:
         """Removes a waiter, and those after it that cannot take over its wakeup. [LIM-GONE]"""
         keys = self._layout.of_waiters(name)
         while heir := parts(await self._server.run("withdraw", keys, workflow)):
@@ -121,9 +121,9 @@ class RedisWaitLists:
             if await self._server.run("bring_forward", own_keys, workflow, queue, asks, 0):
                 return
 
-    async def _note_line(self, workflow: str, name: str, *, waits: bool) -> None:
+    async def _mark_waiting(self, workflow: str, name: str, *, waits: bool) -> None:
         keys = self._layout.of(workflow, 3)
-        await self._server.run("note_line", keys, _IN_LINE + name, "1" if waits else "")
+        await self._server.run("mark_waiting", keys, _WAITING_IN + name, "1" if waits else "")
 
     async def _usages(self, holder: Pass, slots: Sequence[Slot]) -> dict[Slot, _slots.Usage]:
         return {

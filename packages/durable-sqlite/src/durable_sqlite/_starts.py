@@ -18,7 +18,7 @@ class Encoded(NamedTuple):
     workflow: str
     value: Stored
     loaded: object
-    note: Stored | None
+    start_options: Stored | None
     queue: str
     delay: int
     ahead: int
@@ -34,7 +34,9 @@ def encode(start: Start, queue: str, coding: SqliteCoding) -> Encoded:
         workflow=workflow,
         value=value,
         loaded=loaded,
-        note=None if start.note is None else coding.encode(workflow, STARTED, start.note)[0],
+        start_options=None
+        if start.note is None
+        else coding.encode(workflow, STARTED, start.note)[0],
         queue=start.queue or queue,
         delay=micros(start.delay),
         ahead=micros(start.ahead),
@@ -111,8 +113,8 @@ def _start(tx: Tx, start: Encoded, *, was_woken: bool) -> None:
     if was_woken:
         _wakeups.cancel_everywhere(tx, workflow)
         tx.execute(_sql.MOVE_TO_QUEUE, (start.queue, workflow))
-    if start.note is not None:
-        _records.write(tx, workflow, STARTED, start.note, None)
+    if start.start_options is not None:
+        _records.write(tx, workflow, STARTED, start.start_options, None)
     _records.write(tx, workflow, INPUT, start.value, None)
     _tags.write(tx, workflow, start.tags)
     if start.ahead:

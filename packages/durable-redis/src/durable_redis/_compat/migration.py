@@ -24,7 +24,7 @@ from durable_redis._compat.old_workers import are_old_workers_running
 from durable_redis._compat.queues import Wakeups, migrate_queue
 from durable_redis._compat.session import Session, Superseded, logger
 from durable_redis._compat.workflows import migrate_application_key, migrate_workflow
-from durable_redis._format import NOTE, FormatProbe, Found, glob_escaped
+from durable_redis._format import SEARCHED_MARKER, FormatProbe, Found, glob_escaped
 from durable_redis._schema import MIGRATING, VERSION, tags_of
 
 _PARTITIONS = re.compile(r"partitions (\d+)")
@@ -290,7 +290,7 @@ class Migration:
         for tag in reversed(self._layout.tags):
             keys = [f"{tag}:layout".encode(), f"{tag}:queues".encode()]
             if plan.is_split and tag == root:
-                keys.append(f"{root}{NOTE}".encode())
+                keys.append(f"{root}{SEARCHED_MARKER}".encode())
             await session.write(
                 "finish", tuple(keys), layout, *chain.from_iterable(plan.kinds.items())
             )

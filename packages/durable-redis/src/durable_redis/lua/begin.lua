@@ -43,7 +43,7 @@ end
 if ARGV[6] == '1' then
   redis.call('ZREMRANGEBYSCORE', W, '-inf', int(now - 300000000))
   redis.call('ZADD', W, clock, ARGV[5])
-  note_queue()
+  register_queue()
 end
 if is_paused then
   return {'', 0}

@@ -21,7 +21,7 @@ local workflow = ARGV[1]
 local message, id, last_token, token, life = unpack(ARGV, 8, 12)
 
 local function begin_anew(is_wanted)
-  note_messages_gone(MOST_MESSAGES)
+  expire_message_ids(MOST_MESSAGES)
   remove_records()
   remove_tags(workflow)
   redis.call('HDEL', R, AHEAD)

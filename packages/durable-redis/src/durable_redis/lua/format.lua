@@ -1,10 +1,10 @@
 #!lua flags=no-writes
 -- format: says in which format the keys of a tag are. It takes a constant time, and only commands that the other scripts need too.
--- KEYS: layout, queues, migration, the note that no workflow has a tag of its own; I, U, M; Z, D, X, B and S of the caller's queue
+-- KEYS: layout, queues, migration, the marker that no workflow has a tag of its own; I, U, M; Z, D, X, B and S of the caller's queue
 -- ARGV: name of the queue, what the keys of records and of their list begin with
--- returns: the layout or '', 'old' for format 1 or 'migrating' or '', and whether the note is there
+-- returns: the layout or '', 'old' for format 1 or 'migrating' or '', and whether the marker is there
 -- A store that was never prepared has no layout, so its other keys have to tell.
-local LAYOUT, QUEUES, MIGRATION, NOTE, I, U, M, Z, D, X, B, S = unpack(KEYS)
+local LAYOUT, QUEUES, MIGRATION, MARKER, I, U, M, Z, D, X, B, S = unpack(KEYS)
 
 -- Format 1 has the index I without U and M, and records without their list.
 local function has_old_records()
@@ -44,4 +44,4 @@ if redis.call('EXISTS', MIGRATION) == 1 then
 elseif has_set_of_queues or has_old_records() or has_old_wakeups() or (redis.call('EXISTS', S) == 1 and has_old_stream()) then
   found = 'old'
 end
-return {redis.call('GET', LAYOUT) or '', found, redis.call('EXISTS', NOTE)}
+return {redis.call('GET', LAYOUT) or '', found, redis.call('EXISTS', MARKER)}

@@ -10,7 +10,7 @@
 use_queue(of_partition('q:' .. ARGV[1] .. ':z'))
 if ARGV[2] == '1' then
   redis.call('HSET', X, PAUSED, '')
-  note_queue()
+  register_queue()
 elseif redis.call('HDEL', X, PAUSED) == 1 then
   notify()
 end

@@ -22,7 +22,7 @@ if not claim or known[2] then
   return input and string.match(input, '^%Z*%z.%d* %d* (%d*)') == token and 1 or -1
 end
 
-note_messages_gone(read)
+expire_message_ids(read)
 local staying, is_told = {}, redis.call('HEXISTS', R, 'cancelled:') == 1
 for _, record in ipairs(remove_records()) do
   local key = string.match(record, '^%Z*')

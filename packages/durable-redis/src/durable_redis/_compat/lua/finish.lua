@@ -1,6 +1,6 @@
 #!lua
 -- finish: ends the migration of a tag.
--- KEYS: layout, queues, and the note that no workflow has a tag of its own if that is to be written
+-- KEYS: layout, queues, and the marker that no workflow has a tag of its own if that is to be written
 -- ARGV: the caller's name, the layout, then each queue's name and kind
 -- returns: 1, also when the migration has ended already
 -- refuses: -1 when another process has taken over

@@ -1,6 +1,6 @@
 -- Notes that the messages up to a number go with the iteration that ends. Senders' ids are kept for at least a day: once a day, it removes the ids of
 -- messages that were already gone at the previous check. [DUR-RESTART-ONCE]
-local function note_messages_gone(read)
+local function expire_message_ids(read)
   local DAY, CHECKED = 86400000000, '\0d'
   local known = redis.call('HMGET', R, MESSAGES, GONE, CHECKED)
   local gone = math.max(tonumber(known[2] or '0'), math.min(read, tonumber(known[1] or '0')))

@@ -1,4 +1,4 @@
--- Returns the name and the beginning of the keys of each queue of the partition: those that a store has prepared, those that `note_queue` has
+-- Returns the name and the beginning of the keys of each queue of the partition: those that a store has prepared, those that `register_queue` has
 -- noted, and the caller's.
 local function all_queues()
   local queues = {[string.match(Z, '}:q:(.*):z$')] = string.sub(Z, 1, -2)}

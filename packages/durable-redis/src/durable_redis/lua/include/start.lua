@@ -1,9 +1,9 @@
--- Starts a workflow that has no input. ARGV begins with: workflow, marked encoding of the input, that of the note or '', name of the queue or '',
+-- Starts a workflow that has no input. ARGV begins with: workflow, marked encoding of the input, that of the start options or '', name of the queue or '',
 -- delay, priority, and the tags as in include/tags.lua. [STA-ATOMIC] [STA-QUEUE] [STA-DELAY] [STA-AHEAD]
 local function start()
-  local workflow, input, note, queue, delay, priority, tags = unpack(ARGV, 1, 7)
-  if note ~= '' then
-    supply(workflow, 'life:start', note, '')
+  local workflow, input, start_options, queue, delay, priority, tags = unpack(ARGV, 1, 7)
+  if start_options ~= '' then
+    supply(workflow, 'life:start', start_options, '')
   end
   supply(workflow, INPUT, input, '')
   if tags ~= '' then
@@ -25,7 +25,7 @@ local function start()
     use_queue(wanted)
   end
   if wanted ~= callers then
-    note_queue()
+    register_queue()
   end
   if redis.call('HSET', C, 'z', wanted) == 0 then
     redis.call('PERSIST', C) -- a discard may have given it a time to live

@@ -37,7 +37,7 @@ local function use_callers_queue()
 end
 
 -- Notes the name of the queue, for one that no store has prepared: see include/queues.lua.
-local function note_queue()
+local function register_queue()
   redis.call('SADD', of_partition('named'), string.match(Z, '}:q:(.*):z$'))
 end
 
@@ -278,7 +278,7 @@ local function give_up(workflow, receipt, reason)
     forget(workflow, receipt, priority ~= '')
     set_state(workflow, '!', attempt, lapses, newer, clock, reason)
     redis.call('ZADD', B, clock, workflow)
-    note_queue()
+    register_queue()
   end
 end
 
