@@ -80,7 +80,7 @@ class Durability:
 async def durability_of_workers(fetch: Fetch) -> dict[str, Durability | None]:
     """Returns the settings of each worker node by its address, or `None` if it does not answer."""
     rows = await fetch(_WORKER_SETTINGS, ())
-    return {text(node): _parse(text(said)) if answered else None for node, answered, said in rows}
+    return {text(node): _parse(text(reply)) if answered else None for node, answered, reply in rows}
 
 
 def _parse(settings: str) -> Durability:

@@ -98,8 +98,10 @@ class Answers:
             self._listen_anew()
         except Exception as error:
             # why the server disconnected
-            said = [result for result in self._results if result.status == ExecStatus.FATAL_ERROR]
-            self._done.set_exception(errors.error_from_result(said[0]) if said else error)
+            failures = [
+                result for result in self._results if result.status == ExecStatus.FATAL_ERROR
+            ]
+            self._done.set_exception(errors.error_from_result(failures[0]) if failures else error)
             # immediately: libpq has closed the socket, and the next one that is opened may get its
             # number
             self.stop()

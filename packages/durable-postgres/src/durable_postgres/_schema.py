@@ -160,13 +160,13 @@ async def _anchored(connections: Connections, layout: Layout) -> Layout:
 
 def _not_permitted(schema: str, layout: LayoutName | None, error: psycopg.Error) -> SchemaMismatch:
     """Returns the error for a role or a server that cannot create or upgrade the schema."""
-    said = f"schema {schema!r} has to be created or upgraded ({error.diag.message_primary})"
+    message = f"schema {schema!r} has to be created or upgraded ({error.diag.message_primary})"
     if isinstance(error, ReadOnlySqlTransaction):
-        return SchemaMismatch(f"{said}: open the store once on a server that accepts writes")
+        return SchemaMismatch(f"{message}: open the store once on a server that accepts writes")
     option = " --layout=citus" if layout == "citus" else ""
     return SchemaMismatch(
-        f"{said}. Either grant this role CREATE on the schema (on the database, if the schema is "
-        "missing), or have the owner run `python -m durable_postgres schema "
+        f"{message}. Either grant this role CREATE on the schema (on the database, if the schema "
+        "is missing), or have the owner run `python -m durable_postgres schema "
         f"{shlex.quote(schema)}{option} | psql -v ON_ERROR_STOP=1 -d DATABASE` and grant this "
         "role USAGE on the schema, SELECT on its tables and EXECUTE on its functions"
     )

@@ -43,7 +43,7 @@ class Wakeups:
 
         It also stores `waiting` and `reason`, if given.
         """
-        said = None if waiting is None else waits_as_json(waiting)
+        waits = None if waiting is None else waits_as_json(waiting)
         given_up, reason = (None if text is None else storable(text) for text in (given_up, reason))
         after = None if delay is None else span(delay)
         params = (
@@ -56,7 +56,7 @@ class Wakeups:
             attempt,
             lapses,
             given_up,
-            said,
+            waits,
             reason,
             storable(trace),
         )

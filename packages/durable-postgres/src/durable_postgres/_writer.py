@@ -83,10 +83,10 @@ class Writer:
             and self._connections.can_record
         ):
             try:
-                said = await self._connections.record(
+                reply = await self._connections.record(
                     workflow, None if token is None else str(token), key, value, lasted
                 )
-                return _stored_instead(workflow, token, key, said)
+                return _stored_instead(workflow, token, key, reply)
             except psycopg.Error:
                 # to repeat it does no harm, and the usual way knows what to do about each error
                 pass
@@ -148,22 +148,22 @@ class Writer:
             if not isinstance(error, Exception):
                 raise
         else:
-            for record, (said,) in zip(group, rows, strict=True):
-                self._answer(record, "=" if said is None else text(said))
+            for record, (reply,) in zip(group, rows, strict=True):
+                self._answer(record, "=" if reply is None else text(reply))
 
     def _apart(self, group: Sequence[_Record]) -> None:
         """Queues each record again to be sent alone: one record can fail the whole statement."""
         self._held.update(record.workflow for record in group)
         self._waiting[:0] = group
 
-    def _answer(self, record: _Record, said: str) -> None:
+    def _answer(self, record: _Record, reply: str) -> None:
         """Handles the function's result for a record: see `workflow_record_v1`."""
-        if said == "?":
+        if reply == "?":
             self._apart([record])
             return
         self._held.discard(record.workflow)
         if not record.done.done():
-            record.done.set_result(said)
+            record.done.set_result(reply)
 
     def _again(self, record: _Record) -> None:
         """Retries after a pause, in which others have the connection."""
@@ -176,12 +176,12 @@ class Writer:
             record.pause = min(record.pause * 2, LONGEST_PAUSE)
 
 
-def _stored_instead(workflow: str, token: int | None, key: str, said: str | None) -> str | None:
+def _stored_instead(workflow: str, token: int | None, key: str, reply: str | None) -> str | None:
     """Returns the other value that the function found under the key, if any. Raises: `Fenced`."""
-    if said == "!":
+    if reply == "!":
         assert token is not None
         raise Fenced(workflow, token, key)
-    return said[1:] if said is not None and said.startswith(":") else None
+    return reply[1:] if reply is not None and reply.startswith(":") else None
 
 
 def _fail(group: Sequence[_Record], error: BaseException) -> None:

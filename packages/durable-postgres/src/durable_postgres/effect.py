@@ -195,13 +195,13 @@ async def _in_one_commit(
     if connections.pins_effects:
         opening, params = PINNED_TRANSACT, (workflow, *params)
     try:
-        said = await connections.ask(connection, opening, params, ANSWER)
-        if said == "!":
+        reply = await connections.ask(connection, opening, params, ANSWER)
+        if reply == "!":
             raise Fenced(workflow, token, key)
-        if said.startswith(":"):
+        if reply.startswith(":"):
             await connections.ask(connection, _sql.COMMIT, (), ANSWER)  # it counted as a heartbeat
-            return coding.decode(workflow, key, said[1:])
-        role, began = said[1:], time.monotonic()
+            return coding.decode(workflow, key, reply[1:])
+        role, began = reply[1:], time.monotonic()
         value = await _Guest(connection).apply(effect)
         took = timedelta(0, time.monotonic() - began)
         encoded, value = coding.encode(workflow, key, value)

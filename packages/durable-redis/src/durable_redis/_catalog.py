@@ -329,9 +329,9 @@ class RedisCatalog:
         left, trace, reason, since = parts(
             await self._server.run("failure", self._layout.of(workflow), workflow)
         )
-        failed, said, _ = decode_report(left)
-        if failed is not None and said is not None:
-            return Failure(said, failed, text(trace))
+        failed, reported, _ = decode_report(left)
+        if failed is not None and reported is not None:
+            return Failure(reported, failed, text(trace))
         return None if reason is None else Failure(text(reason), moment(since))
 
     async def sweep(self, finished_before: datetime, /) -> int:

@@ -77,10 +77,10 @@ async def describe(
     server: Server, *, lists: bool = False, co_commits: bool = False, poll: timedelta = timedelta(0)
 ) -> Description:
     """Queries the server's settings, and returns the guarantees that follow from them."""
-    said, settings = await info(server), await _settings(server, "*append*")
+    fields, settings = await info(server), await _settings(server, "*append*")
     # What is acknowledged with `flushed` is on the disk: without an append-only file nothing is
     # acknowledged.
-    kept: Word = "yes" if server.flushed else _is_kept(said, settings)
+    kept: Word = "yes" if server.flushed else _is_kept(fields, settings)
     policy = "always" if server.flushed else settings.get("appendfsync", "unknown")
     if (
         settings.get("no-appendfsync-on-rewrite") == "yes"
@@ -89,8 +89,8 @@ async def describe(
     ):
         policy = "no"  # while the server writes a snapshot it flushes nothing
     return Description(
-        product="Valkey" if "valkey_version" in said else "Redis",
-        version=said.get("valkey_version", said.get("redis_version", "unknown")),
+        product="Valkey" if "valkey_version" in fields else "Redis",
+        version=fields.get("valkey_version", fields.get("redis_version", "unknown")),
         # With everysec the server holds writes back in its own memory, for up to two seconds, while
         # the last flush is not over.
         survives_kill=kept
@@ -116,9 +116,9 @@ async def describe(
     )
 
 
-def _is_kept(said: Mapping[str, str], settings: Mapping[str, str]) -> Word:
+def _is_kept(fields: Mapping[str, str], settings: Mapping[str, str]) -> Word:
     """Whether there is an append-only file."""
-    enabled = said.get("aof_enabled", {"yes": "1", "no": "0"}.get(settings.get("appendonly", "")))
+    enabled = fields.get("aof_enabled", {"yes": "1", "no": "0"}.get(settings.get("appendonly", "")))
     return "unknown" if enabled is None else "yes" if enabled == "1" else "no"
 
 

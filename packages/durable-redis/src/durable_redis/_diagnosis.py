@@ -19,12 +19,12 @@ async def diagnose(server: Server, *, retention: bool) -> list[Finding]:
     """Returns the findings of every primary; one that several have comes once."""
     found = list[Finding]()
     for key in await server.key_of_each_node():
-        said = await info(server, key=key)
+        fields = await info(server, key=key)
         found.append(_eviction(await eviction_policy(server, key), retention=retention))
-        found.append(_role(said))
-        found += _memory(said)
-        found += _persistence(said)
-        if said.get("cluster_enabled") == "1" and not isinstance(server.client, RedisCluster):
+        found.append(_role(fields))
+        found += _memory(fields)
+        found += _persistence(fields)
+        if fields.get("cluster_enabled") == "1" and not isinstance(server.client, RedisCluster):
             advice = "the store fails when its slot moves. Use redis+cluster:// and partitions="
             found.append(("warning", f"the server is a node of a cluster, so {advice}"))
     return list(dict.fromkeys(found))
@@ -40,8 +40,8 @@ def _eviction(policy: str | None, *, retention: bool) -> Finding:
     return "good", f"maxmemory-policy is {policy}: the server evicts no workflow"
 
 
-def _role(said: Mapping[str, str]) -> Finding:
-    role = said.get("role")
+def _role(fields: Mapping[str, str]) -> Finding:
+    role = fields.get("role")
     if role is None:
         return (
             "unknown",
@@ -49,22 +49,22 @@ def _role(said: Mapping[str, str]) -> Finding:
         )
     if role == "master":
         return "good", "the server is a primary"
-    if said.get("slave_read_only") == "0":
+    if fields.get("slave_read_only") == "0":
         return "bad", "the server is a replica, which loses what is written to it: use the primary"
     return "bad", READ_ONLY
 
 
-def _memory(said: Mapping[str, str]) -> Iterator[Finding]:
-    most = int(said.get("maxmemory", 0))
-    used = int(said.get("used_memory", 0))
+def _memory(fields: Mapping[str, str]) -> Iterator[Finding]:
+    most = int(fields.get("maxmemory", 0))
+    used = int(fields.get("used_memory", 0))
     if most and used > most * _NEARLY_FULL:
         found = f"the server uses {used / most:.0%} of maxmemory, and refuses writes at 100%"
         remedy = "raise it, or delete finished workflows with retention= or `durable sweep`"
         yield "bad" if used >= most else "warning", f"{found}: {remedy}"
 
 
-def _persistence(said: Mapping[str, str]) -> Iterator[Finding]:
-    if "err" in (said.get("aof_last_write_status"), said.get("rdb_last_bgsave_status")):
+def _persistence(fields: Mapping[str, str]) -> Iterator[Finding]:
+    if "err" in (fields.get("aof_last_write_status"), fields.get("rdb_last_bgsave_status")):
         yield (
             "bad",
             "the server's last write to its disk failed: check its log and the free disk space",

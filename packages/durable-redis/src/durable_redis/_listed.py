@@ -43,12 +43,12 @@ def listed(now: datetime, one: Sequence[Reply]) -> Listed | None:
     failed, reason, waiting = decode_report(left)
     receipt, attempt, lost = "", None if due is None else 1, 0
     if raw is not None:
-        receipt, tried, counted, _, since, said = text(raw).split("|", 5)
+        receipt, tried, counted, _, since, given_up = text(raw).split("|", 5)
         attempt, lost = int(tried), int(counted)
         if receipt and due is not None and due <= now:  # its lease has expired [QUE-LAPSES]
             lost += 1
         if receipt == "!":
-            reason, failed = said, failed or moment(int(since))
+            reason, failed = given_up, failed or moment(int(since))
     next_try = moment_of_score(again)
     is_retry = next_try is not None and next_try > now
     return Listed(

@@ -49,7 +49,7 @@ LISTENING = 5.0  # seconds for which a reader waits without another poll
 PATIENCE = 10.0  # seconds for which a call is retried: a restart, a failover, a slot that moves
 _FIRST_PAUSE, _LONGEST_PAUSE = 0.01, 0.5  # seconds between two attempts
 _LARGE = 64 * 1024  # bytes of a command that others should not have to wait for
-_TIDYING = 5.0  # seconds that closing waits for requeues in flight
+_CLEANUP_TIMEOUT = 5.0  # seconds that closing waits for requeues in flight
 _SCANNED = 1_000  # keys that one SCAN examines
 _SMALL_WRITE = b"redis.call('SET', KEYS[1], '')"
 
@@ -132,7 +132,7 @@ class Server:
         )
         self._home = Home("this store")
         self._connections: dict[tuple[str, str], SharedConnection] = {}
-        self._tidying: set[asyncio.Task[None]] = set()
+        self._cleanups: set[asyncio.Task[None]] = set()
         self._background: set[asyncio.Task[None]] = set()
         self._capacities: dict[str, Capacity] = {}
         self._is_old = self._is_closed = False
@@ -353,13 +353,13 @@ class Server:
         self._check_confirmed(await asyncio.shield(waited))
         return reply
 
-    def _check_confirmed(self, said: Reply) -> None:
+    def _check_confirmed(self, reply: Reply) -> None:
         """Checks the reply of WAIT or WAITAOF.
 
         WAIT returns how many replicas have the write, WAITAOF how many disks, the server's own
         first.
         """
-        here, others = cast("Sequence[int]", said) if self.flushed else (1, cast("int", said))
+        here, others = cast("Sequence[int]", reply) if self.flushed else (1, cast("int", reply))
         if not here or others < self._replicas:
             missing = (
                 f"{others} of {self._replicas} replicas have"
@@ -431,27 +431,27 @@ class Server:
             return await asyncio.shield(task)
         except asyncio.CancelledError:
             if not task.cancelled():
-                self.tidy(_undo_abandoned(task, undo))
+                self.clean_up(_undo_abandoned(task, undo))
             raise
 
-    def tidy(self, call: Coroutine[object, object, None]) -> None:
+    def clean_up(self, call: Coroutine[object, object, None]) -> None:
         """Runs a call in the background.
 
         Only `aclose` waits for it, and only for a limited time.
         """
         task = asyncio.ensure_future(call)
-        self._tidying.add(task)
-        task.add_done_callback(self._tidied)
+        self._cleanups.add(task)
+        task.add_done_callback(self._forget_task)
 
     def background(self, call: Coroutine[object, object, None], name: str) -> asyncio.Task[None]:
         """Runs a call until it ends or the store is closed. Its error is ignored."""
         task = asyncio.create_task(call, name=name)
         self._background.add(task)
-        task.add_done_callback(self._tidied)
+        task.add_done_callback(self._forget_task)
         return task
 
-    def _tidied(self, task: asyncio.Task[None]) -> None:
-        self._tidying.discard(task)
+    def _forget_task(self, task: asyncio.Task[None]) -> None:
+        self._cleanups.discard(task)
         self._background.discard(task)
         if not task.cancelled():
             task.exception()  # ignored: the cleanup happens another time
@@ -470,8 +470,8 @@ class Server:
         if self._checking is not None:  # a migration releases its lock
             self._checking.cancel()
             await asyncio.wait((self._checking,))
-        if self._tidying:
-            _, late = await asyncio.wait(self._tidying, timeout=_TIDYING)
+        if self._cleanups:
+            _, late = await asyncio.wait(self._cleanups, timeout=_CLEANUP_TIMEOUT)
             for task in late:
                 task.cancel()
         self._is_closed = True

@@ -249,13 +249,13 @@ class RedisCheckpointer:
         return self._applied(holder, key, parts(reply))
 
     def _applied(self, holder: Pass, key: str, reply: Sequence[Reply]) -> object:
-        status, said = reply[0], reply[1] if len(reply) > 1 else b""
-        assert isinstance(said, bytes)
+        status, payload = reply[0], reply[1] if len(reply) > 1 else b""
+        assert isinstance(payload, bytes)
         if status == 1:
-            return self._coding.decode(holder.workflow, key, said)
+            return self._coding.decode(holder.workflow, key, payload)
         if status == -1:
             raise Fenced(holder.workflow, holder.token, key)
-        reason = said.decode(errors="replace")
+        reason = payload.decode(errors="replace")
         if status == -2:
             raise EffectTorn(holder.workflow, key, reason)
         if status == -3:

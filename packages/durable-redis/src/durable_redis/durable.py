@@ -510,7 +510,7 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisWaitLists):
         """Applies the retention period in the background, if it is time to. [DUR-RETENTION]"""
         if self._retention is not None and time.monotonic() >= self._next_forgetting:
             self._next_forgetting = math.inf
-            self._server.tidy(self._forget_and_schedule(self._retention))
+            self._server.clean_up(self._forget_and_schedule(self._retention))
 
     async def _forget_and_schedule(self, retention: timedelta) -> None:
         try:

@@ -41,7 +41,7 @@ _WORDS: Final[Sequence[Word]] = ("no", "unknown", "yes")
 # seconds between two polls of a watch
 _FIRST_PAUSE, _LONGEST_PAUSE, _SHORTEST_PAUSE = 0.02, 1.0, 0.005
 # seconds that a `begin` which failed or was cancelled may spend on giving back what it took
-_TIDYING = 5.0
+_CLEANUP_TIMEOUT = 5.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -209,7 +209,7 @@ class SplitDurable(Generic[E_contra]):
             if not turns:
                 raise
         except BaseException:
-            await _tidied([partial(self.hand_back, turn, _ZERO) for turn in turns])
+            await _clean_up([partial(self.hand_back, turn, _ZERO) for turn in turns])
             raise
         return turns
 
@@ -262,7 +262,9 @@ class SplitDurable(Generic[E_contra]):
         if moment is None:
             await self._scheduler.done(turn.delivery)
         else:
-            await self._scheduler.wake_at(turn.delivery, await self._over_there(turn, moment))
+            await self._scheduler.wake_at(
+                turn.delivery, await self._on_scheduler_clock(turn, moment)
+            )
 
     async def fail(
         self,
@@ -372,7 +374,7 @@ class SplitDurable(Generic[E_contra]):
                 return None
         except BaseException:
             release = [] if holder is None else [partial(self._checkpointer.release, holder)]
-            await _tidied([*release, partial(self._put_back, delivery, lease / 2)])
+            await _clean_up([*release, partial(self._put_back, delivery, lease / 2)])
             raise
         # Without records the pass loads them itself, gets the same error, and fails with it as the
         # reason.
@@ -425,7 +427,7 @@ class SplitDurable(Generic[E_contra]):
         if not records or (keys.OUTCOME in records and key not in records):
             raise NotAsked(workflow, key, "finished" if records else None)
 
-    async def _over_there(self, turn: Turn, due: datetime) -> datetime:
+    async def _on_scheduler_clock(self, turn: Turn, due: datetime) -> datetime:
         """Converts a due time from the pass's clock to the scheduler's.
 
         For a turn that was made elsewhere it stays unchanged.
@@ -436,10 +438,10 @@ class SplitDurable(Generic[E_contra]):
         return _later(await self._scheduler.now(), max(due - _later(turn.holder.at, passed), _ZERO))
 
 
-async def _tidied(calls: Iterable[Callable[[], Awaitable[None]]]) -> None:
+async def _clean_up(calls: Iterable[Callable[[], Awaitable[None]]]) -> None:
     """Makes each call, even if others fail, within one time limit for all."""
     try:
-        async with asyncio.timeout(_TIDYING):
+        async with asyncio.timeout(_CLEANUP_TIMEOUT):
             for call in calls:
                 try:
                     await call()

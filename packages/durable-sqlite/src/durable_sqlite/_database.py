@@ -105,7 +105,7 @@ class Database:
                 self._alive.open()
             self._tx = Tx(connection, self._clock, self._alive)
             _schema.adapt(self._tx)
-            self._clock.go_on_from(self._tx.execute(_sql.LAST_NUMBER_AT).fetchall()[0][0])
+            self._clock.resume_from(self._tx.execute(_sql.LAST_NUMBER_AT).fetchall()[0][0])
         return self._tx
 
     def _is_outdated(self) -> bool:
@@ -197,7 +197,7 @@ class Database:
         except (OSError, sqlite3.Error):
             pass  # the commit has succeeded, and the next one will report what is wrong
 
-    def doubt(self, error: BaseException) -> None:
+    def close_if_broken(self, error: BaseException) -> None:
         """Closes the connection after an error that may have broken it.
 
         The next call opens a new one.

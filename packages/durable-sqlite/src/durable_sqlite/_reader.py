@@ -9,7 +9,7 @@ from functools import partial
 from typing import TypeAlias, TypeVar, cast
 
 from durable_sqlite._database import Database
-from durable_sqlite._thread import FileThread, another
+from durable_sqlite._thread import FileThread, copy_error
 from durable_sqlite._transaction import Tx
 
 T = TypeVar("T")
@@ -92,8 +92,8 @@ class Reader:
         ]
 
     def _failed(self, future: _Future, error: Exception) -> _Answer:
-        self._database.doubt(error)
-        return future, partial(future.set_exception, another(error, self._database.path))
+        self._database.close_if_broken(error)
+        return future, partial(future.set_exception, copy_error(error, self._database.path))
 
 
 def _settle(answers: list[_Answer]) -> None:

@@ -30,13 +30,12 @@ def encode(start: Start, queue: str, coding: SqliteCoding) -> Encoded:
     check_start(start)
     workflow = start.workflow
     value, loaded = coding.encode(workflow, INPUT, start.value)
+    options = None if start.note is None else coding.encode(workflow, STARTED, start.note)[0]
     return Encoded(
         workflow=workflow,
         value=value,
         loaded=loaded,
-        start_options=None
-        if start.note is None
-        else coding.encode(workflow, STARTED, start.note)[0],
+        start_options=options,
         queue=start.queue or queue,
         delay=micros(start.delay),
         ahead=micros(start.ahead),

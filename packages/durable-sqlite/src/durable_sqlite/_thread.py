@@ -101,7 +101,7 @@ def _run(calls: queue.SimpleQueue[Callable[[], object] | None], database: Databa
     database.close()
 
 
-def another(error: BaseException, path: str) -> BaseException:
+def copy_error(error: BaseException, path: str) -> BaseException:
     """Returns a copy of a SQLite error, with the path in its message.
 
     Other errors are returned unchanged.

@@ -39,7 +39,7 @@ class Clock:
         self._last = (now, steady)
         return now
 
-    def go_on_from(self, last: int) -> None:
+    def resume_from(self, last: int) -> None:
         """Continues from the last time stored in the file.
 
         It does not if that is more than a day ahead of the machine's clock.

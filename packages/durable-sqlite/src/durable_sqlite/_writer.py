@@ -19,7 +19,7 @@ from durable_sqlite._channel import Channel
 from durable_sqlite._database import Database
 from durable_sqlite._idle_workers import IdleWorkers
 from durable_sqlite._notifications import LogWatcher
-from durable_sqlite._thread import FileThread, Handover, another
+from durable_sqlite._thread import FileThread, Handover, copy_error
 from durable_sqlite._transaction import Changes, Tx
 
 T_co = TypeVar("T_co", covariant=True)
@@ -90,8 +90,8 @@ class Job(Generic[T_co]):
 class Wait(Job[T_co]):
     """A call that waits while `work` returns `None`, until the monotonic time `deadline`.
 
-    `next_due` is a read that returns when there may be something: an instant of the store's clock, or
-    `None` if only a change can tell. `nothing` is the result at the deadline.
+    `next_due` is a read that returns when there may be something: an instant of the store's clock,
+    or `None` if only a change can tell. `nothing` is the result at the deadline.
     """
 
     def __init__(
@@ -339,10 +339,10 @@ class Writer:
             if changed or due:
                 self._due([wait for wait in waits if not wait.done])
         except BaseException as error:  # whatever it is, a caller waits for a result
-            self._database.doubt(error)
+            self._database.close_if_broken(error)
             for job in (*jobs, *waits):
                 if not job.done:
-                    job.fail(another(error, self._database.path))
+                    job.fail(copy_error(error, self._database.path))
         is_watched = bool(changes.ended or changes.published)
         handover.give(
             partial(self._answer, jobs, should_poll or changed, changes if is_watched else None)
@@ -385,7 +385,7 @@ class Writer:
             self._committed.add(tx.changes)
             return bool(tx.changes.due)
         except Exception as error:
-            self._database.doubt(error)
+            self._database.close_if_broken(error)
             for job in (*jobs, *waits):
                 job.again()
             again = begun and bool(waits or len(jobs) > 1)
@@ -393,7 +393,7 @@ class Writer:
                 if again:  # repeat each alone: perhaps only one of them caused the error
                     self._together((job,), ())
                 else:
-                    job.fail(another(error, self._database.path))
+                    job.fail(copy_error(error, self._database.path))
             return again
 
     def _alone(self, job: Job[object], context: contextvars.Context) -> bool:
@@ -408,7 +408,7 @@ class Writer:
             return bool(tx.changes.due)
         except BaseException as error:
             job.fail(error)
-            self._database.doubt(error)
+            self._database.close_if_broken(error)
             return False
 
 

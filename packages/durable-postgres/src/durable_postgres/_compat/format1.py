@@ -165,18 +165,18 @@ class Migration:
 
     def _explain(self, error: psycopg.Error) -> None:
         """Raises an error that names the command, wherever the command can help."""
-        said = error.diag.message_primary
+        message = error.diag.message_primary
         if error.sqlstate in (_WORKER_RUNS, _OBSTACLE):
-            raise self._old.error(f"{said}. {error.diag.message_hint}") from error
+            raise self._old.error(f"{message}. {error.diag.message_hint}") from error
         if isinstance(error, (InsufficientPrivilege, ReadOnlySqlTransaction)):
             raise self._old.error(
-                f"this role or server cannot migrate it ({said}). Stop the workers of the first "
+                f"this role or server cannot migrate it ({message}). Stop the workers of the first "
                 "release."
             ) from error
         if isinstance(
             error, (DependentObjectsStillExist, DuplicateFunction, DuplicateObject, DuplicateTable)
         ):
-            detail = error.diag.message_detail or said
+            detail = error.diag.message_detail or message
             raise self._old.error(
                 f"an object of the application conflicts with it ({detail}). Rename or drop that "
                 "first."

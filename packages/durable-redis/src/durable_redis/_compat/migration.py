@@ -91,7 +91,7 @@ class Migration:
             return  # what looked like this namespace is a partition of another one
         root = self._layout.tags[0]
         await self._server.run_unchecked(
-            "_compat/rights", (f"{root}:layout:a".encode(), f"{root}:layout:b".encode())
+            "_compat/privileges", (f"{root}:layout:a".encode(), f"{root}:layout:b".encode())
         )
         plan = await self._plan(session, old, new)
         is_resumed = new[0].state == "migrating"

@@ -1,5 +1,5 @@
 #!lua flags=allow-oom
--- mark_waiting: notes in a workflow's claim that it is in a wait list, or is no longer, so that `delete` finds the list.
+-- mark_waiting: records in a workflow's claim that it is in a wait list, or is no longer, so that `delete` finds the list.
 -- KEYS: R, L and C
 -- ARGV: the field, which is 'q:' and the name of the list, and '1' if it waits there
 -- returns: 1

@@ -1,5 +1,5 @@
 #!lua
--- rights: tries the commands that only a migration needs. Redis does not undo, so none may be refused in the middle of a script.
+-- privileges: tries the commands that only a migration needs. Redis does not undo, so none may be refused in the middle of a script.
 -- KEYS: two keys that are not in use
 -- returns: 1
 redis.call('HSCAN', KEYS[1], 0)
