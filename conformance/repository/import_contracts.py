@@ -5,12 +5,9 @@ run -> _engine.steps`, which is no cycle. Its wildcards cannot match a leading u
 """
 
 from graphlib import CycleError, TopologicalSorter
-from typing import cast
 
 from grimp import ImportGraph
-from importlinter import Contract, ContractCheck, fields, output
-from importlinter.application.contract_utils import AlertLevel, remove_ignored_imports
-from importlinter.domain.imports import ImportExpression
+from importlinter import Contract, ContractCheck, output
 
 
 class _ListsViolations(Contract):
@@ -22,12 +19,7 @@ class _ListsViolations(Contract):
 class NoCycles(_ListsViolations):
     """No module imports itself through others, not even in a function or for a type checker."""
 
-    ignore_imports = fields.ListField(subfield=fields.ImportExpressionField())
-
     def check(self, graph: ImportGraph, verbose: bool) -> ContractCheck:
-        # on an instance, a field is its parsed value
-        ignored = cast("list[ImportExpression]", self.ignore_imports)
-        remove_ignored_imports(graph, ignored, AlertLevel.ERROR)
         imports = {
             module: graph.find_modules_directly_imported_by(module) for module in graph.modules
         }
