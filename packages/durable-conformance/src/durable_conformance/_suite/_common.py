@@ -1,4 +1,4 @@
-"""What several modules of the suite ask for."""
+"""The conditions, checks and measurements that several modules of the suite share."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ from durable_core.errors import NotEncodable
 
 T = TypeVar("T")
 SECOND = timedelta(seconds=1)
+_MEASUREMENTS = 8  # at most, of one cost
 
 
 def transacts(description: Description) -> bool:
@@ -185,3 +186,27 @@ def above(holder: Pass, by: int = 1) -> Pass:
 def firsts(answers: Sequence[Recorded]) -> int:
     """Counts the calls that were first."""
     return sum(answer.first for answer in answers)
+
+
+def allowed_after(touched: int) -> int:
+    """Returns what calls may touch in a larger store, given what they touch in a small one."""
+    return touched * 2 + 20
+
+
+async def touched_by_ten(
+    bench: Bench, call: Callable[[], Awaitable[object]], earlier: list[int]
+) -> int:
+    """Returns what ten calls touch. If that is too much after `earlier`, it measures again.
+
+    A server may plan a statement anew at any time, on a new connection or with new statistics.
+    That costs once, whereas a cost that grows with the store comes every time.
+    """
+    touched = 0
+    for _ in range(_MEASUREMENTS):
+        async with bench.harness.meter(bench.at, bench.durable) as meter:
+            for _ in range(10):
+                await call()
+            touched = meter.touched
+        if not earlier or touched <= allowed_after(earlier[0]):
+            break
+    return touched

@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from functools import partial
 
-from durable_conformance._suite._common import begun, together
-from durable_conformance._suite._costs import allowed_after, touched_by_ten
+from durable_conformance._suite._common import allowed_after, begun, together, touched_by_ten
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import Bench
 from durable_conformance._support.expect import answers, holds, raises, same

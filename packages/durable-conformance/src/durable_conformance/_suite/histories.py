@@ -1,6 +1,4 @@
-"""Recorded histories of many clients, and two hammers: what only shows when things happen at
-once.
-"""
+"""Random programs, concurrent and sequential, whose results the reference must explain."""
 
 from __future__ import annotations
 
@@ -9,6 +7,7 @@ from collections.abc import Mapping, Sequence
 
 from durable_conformance._models import races
 from durable_conformance._models.races import Stores, judge, raced
+from durable_conformance._suite._common import co_commits
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import LONG, Bench
 from durable_conformance._support.expect import Broken, holds, same
@@ -227,3 +226,27 @@ async def nor_from_one_in_another_process(bench: Bench) -> None:
     """
     one, other = await processes(bench, 2)
     await cursors(bench, [one, other], [bench.durable, other], 400 if bench.long else 40)
+
+
+# ----------------------------------------------------------------------------------- state machines
+
+
+@shows("CKP-RECORD-ONCE", apart="Ledgers")
+async def any_records_in_turn_are_as_the_reference_has_them(_bench: Bench) -> None:
+    """Random programs of all checkpointer methods, on two workflows, with time passing: each result
+    is the reference's.
+    """
+
+
+@shows("SCH-READY-EVENTUALLY", apart="Wakeups")
+async def any_wakeups_in_turn_are_as_the_reference_has_them(_bench: Bench) -> None:
+    """Random programs of every scheduler method, on two workflows, with time passing: each result
+    is the reference machine's.
+    """
+
+
+@shows("DUR-TURN-FENCED", apart="Turns", when=co_commits)
+async def any_turns_in_turn_are_as_the_reference_has_them(_bench: Bench) -> None:
+    """Random programs of every transition, on two workflows, with time passing: each result is the
+    reference machine's.
+    """

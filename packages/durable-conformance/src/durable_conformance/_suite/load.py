@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
-from durable_conformance._suite._common import together, transacts
-from durable_conformance._suite._costs import allowed_after, touched_by_ten
+from durable_conformance._suite._common import allowed_after, together, touched_by_ten, transacts
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import NOW, Bench
 from durable_conformance._support.expect import Broken, alike, answers, holds, same

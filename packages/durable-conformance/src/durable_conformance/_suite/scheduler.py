@@ -5,8 +5,7 @@ from __future__ import annotations
 import asyncio
 from datetime import timedelta
 
-from durable_conformance._suite._common import together
-from durable_conformance._suite._costs import allowed_after, touched_by_ten
+from durable_conformance._suite._common import allowed_after, together, touched_by_ten
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import LONG, NOW, Bench
 from durable_conformance._support.expect import answers, holds, same

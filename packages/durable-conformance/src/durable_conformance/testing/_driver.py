@@ -13,7 +13,7 @@ from durable_conformance.passes import ALIVE, Completed, Sleeping, Waiting
 from durable_conformance.testing._effects import Effects
 from durable_conformance.testing._interceptor import EffectsInterceptor, in_root_branch
 from durable_conformance.testing._one_pass import intercepted_pass
-from durable_conformance.testing._outages import Outage
+from durable_conformance.testing._variations import Outage
 from durable_core.contract import Failed, Finished
 from durable_core.errors import SAME_EVERY_PASS, Cancelled
 from durable_core.history import child_end_record

@@ -1,4 +1,4 @@
-"""Variations of a run: late answers, early answers, and effects that end in reverse."""
+"""Variations of a run: late or early signals, steps that end in reverse, and brief outages."""
 
 from __future__ import annotations
 
@@ -6,7 +6,8 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from enum import Enum
 
-from durable_conformance.testing._effects import KnownEffects, RealEffects
+from durable_conformance.memory import MemoryEffect
+from durable_conformance.testing._effects import Branch, Effects, KnownEffects, RealEffects
 
 _TURNS = 5  # of the event loop, between two effects that are to end one after the other
 _MOST_TURNS = 150
@@ -63,3 +64,32 @@ class VariedEffects(KnownEffects):
             if ended.get(other, len(ended)) > ended[key]
         )
         return sum(attempt.began <= records for attempt in others)
+
+
+class Outage(ConnectionError):
+    """What a step raises once, as it would in a brief outage of a service."""
+
+
+class OutageEffects(KnownEffects):
+    """The first attempt of one step raises `Outage`, and has no effect."""
+
+    def __init__(self, before: RealEffects, step: str) -> None:
+        super().__init__(before)
+        self._step: str | None = step
+
+    def ask(self, key: str, branch: Branch) -> None:
+        """Notes a call. It passes over no failure, as the engine records those in such a run."""
+        Effects.ask(self, key, branch)
+
+    async def _result(self, key: str, effect: Callable[[], Awaitable[object]]) -> object:
+        self._raise_once(key)
+        return await super()._result(key, effect)
+
+    def _applied(self, key: str, effect: MemoryEffect, data: dict[str, object]) -> object:
+        self._raise_once(key)
+        return super()._applied(key, effect, data)
+
+    def _raise_once(self, key: str) -> None:
+        if key == self._step:
+            self._step = None
+            raise Outage(f"crash_everywhere lets step {key!r} raise once")

@@ -20,6 +20,7 @@ for _part in ("begin", "client", "co_commit", "ends", "turns"):
 _former = {
     **_current,
     "durable": _durable,
+    "machines": _current["histories"],
 }
 for _name, _module in _former.items():
     sys.modules[f"{__name__}.{_name}"] = _module
