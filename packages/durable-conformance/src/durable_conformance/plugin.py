@@ -52,7 +52,7 @@ class Tally:
                 next(verdict for verdict in worst if verdict in verdicts)
                 for verdicts in clauses.values()
             )
-            told = ", ".join(
+            summary = ", ".join(
                 f"{counts[verdict]} {verdict}"
                 for verdict in worst
                 if counts[verdict] and verdict != "held"
@@ -62,7 +62,7 @@ class Tally:
                     terminalreporter.line(f"{store}: {times} tests saw the same: {cause}")
             terminalreporter.line(
                 f"{store}: of {len(clauses)} clauses {counts['held']} "
-                f"held{', ' + told if told else ''}"
+                f"held{', ' + summary if summary else ''}"
             )
 
 

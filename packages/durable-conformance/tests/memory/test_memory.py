@@ -195,15 +195,15 @@ async def test_describe_says_what_the_store_is(checkpointer: MemoryCheckpointer)
 
     Clauses: [DUR-DESCRIBE]
     """
-    said = await checkpointer.describe()
-    assert said == await MemoryDurable().describe()
+    description = await checkpointer.describe()
+    assert description == await MemoryDurable().describe()
     assert (
-        said.product,
-        said.undoes,
-        said.interleaves,
-        said.co_commits,
-        said.joins,
-        said.lists,
+        description.product,
+        description.undoes,
+        description.interleaves,
+        description.co_commits,
+        description.joins,
+        description.lists,
     ) == (
         "memory",
         True,
@@ -212,8 +212,12 @@ async def test_describe_says_what_the_store_is(checkpointer: MemoryCheckpointer)
         False,
         True,
     )
-    assert {said.survives_kill, said.survives_power_cut, said.survives_failover} == {"no"}
-    assert said.poll == timedelta(0)
+    assert {
+        description.survives_kill,
+        description.survives_power_cut,
+        description.survives_failover,
+    } == {"no"}
+    assert description.poll == timedelta(0)
 
 
 # ------------------------------------------------------------------------------------------ effects

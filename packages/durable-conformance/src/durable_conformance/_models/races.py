@@ -208,10 +208,10 @@ def judge(calls: Sequence[Call], seed: str) -> None:
     """Checks that the history is explained by some order of its calls."""
     if explained(calls):
         return
-    told = "\n".join(f"    {call}" for call in shortest(calls))
+    listing = "\n".join(f"    {call}" for call in shortest(calls))
     raise Broken(
         "the history is linearizable: some order of the calls that respects real time explains "
         "every result",
         "no order does; this is the shortest prefix of the history that is not linearizable (seed "
-        f"{seed}):\n{told}",
+        f"{seed}):\n{listing}",
     )

@@ -53,8 +53,8 @@ class Compared(RuleBasedStateMachine):
         super().__init__()
         self._runner = asyncio.Runner()
         self._exits, self._watch = AsyncExitStack(), ExitStack()
-        self._dog = Watchdog(self.patience, self.progress)
-        self._watch.enter_context(self._dog.watching(self._runner.get_loop()))
+        self._watchdog = Watchdog(self.patience, self.progress)
+        self._watch.enter_context(self._watchdog.watching(self._runner.get_loop()))
         self.bench = self.run(self._open())
         self.states: dict[str, State] = {}
 
@@ -74,8 +74,8 @@ class Compared(RuleBasedStateMachine):
         try:
             return self._runner.run(call)
         finally:
-            if self._dog.seen:
-                raise Stuck(self._dog.seen)
+            if self._watchdog.seen:
+                raise Stuck(self._watchdog.seen)
 
     def name(self, workflow: str) -> str:
         """Returns the id that a workflow has in the store."""

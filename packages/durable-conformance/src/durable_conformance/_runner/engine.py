@@ -81,7 +81,7 @@ class Session:
     def __init__(self, harness: AnyHarness, *, seed: str = "0", long: bool = False) -> None:
         self.harness, self.seed, self.long = harness, seed, long
         self._address: str | None = None
-        self._said: Description | None = None
+        self._description: Description | None = None
         self._protocols = set[type]()
         self._has_first_contract = False  # known once the store was opened
 
@@ -175,11 +175,11 @@ class Session:
     @property
     def said(self) -> Description:
         """What the store says of itself; it is asked once a run."""
-        if self._said is None:
-            said = list[Description]()
+        if self._description is None:
+            descriptions = list[Description]()
 
             async def ask(bench: Bench) -> None:
-                said.append(await bench.durable.describe())
+                descriptions.append(await bench.durable.describe())
                 optional = {case.of for case in cases() if case.of is not None}
                 self._protocols = {one for one in optional if isinstance(bench.durable, one)}
                 if isinstance(bench.checkpointer, Excerpts):
@@ -188,12 +188,12 @@ class Session:
             verdict, _, seen = self._alone(
                 "describe", ask, Progress(self.harness.patience), real=False
             )
-            if not said:
+            if not descriptions:
                 raise RuntimeError(
                     f"the store could not be opened to describe itself: {verdict}: {seen}"
                 )
-            self._said = said[0]
-        return self._said
+            self._description = descriptions[0]
+        return self._description
 
     def _alone(
         self,
@@ -216,17 +216,17 @@ class Session:
 
     def _watched(self, shown: Coroutine[object, object, Judged], progress: Progress) -> Judged:
         """Runs a case to its end in an event loop of its own, which must not be blocked."""
-        dog, judged = Watchdog(progress.patience, progress), None
+        watchdog, judged = Watchdog(progress.patience, progress), None
         runner = asyncio.Runner()
         try:
-            with dog.watching(runner.get_loop()):
+            with watchdog.watching(runner.get_loop()):
                 try:
                     judged = runner.run(shown)
                 finally:
                     runner.close()  # what the store left behind must end as well
         except Stuck:
             pass
-        return judged if judged is not None and not dog.seen else _stuck(dog.seen)
+        return judged if judged is not None and not watchdog.seen else _stuck(watchdog.seen)
 
     def _opening(self, folder: Path, lease: timedelta, *, manual: bool) -> Opening:
         assert self._address is not None

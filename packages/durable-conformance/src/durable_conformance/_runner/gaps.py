@@ -29,11 +29,11 @@ class Gaps:
         if reason is None or result.verdict == "not applicable":
             return result
         if result.verdict == "held":
-            told = (
+            advice = (
                 "the declared gap is closed: remove it from the gaps file, or name the tests that "
                 "do not hold"
             )
-            return replace(result, verdict="closed", seen=f"{told} ({reason})")
+            return replace(result, verdict="closed", seen=f"{advice} ({reason})")
         seen = f"{result.promised}; seen: {result.seen}" if result.promised else result.seen
         return replace(result, verdict="gap", promised=reason, seen=seen)
 

@@ -60,11 +60,11 @@ class Conformance:
         ]
         left = by_reason(outside, "not covered")
         if left:
-            told = [
+            reasons = [
                 f"{reason}: {counted(names)}\n    " + "\n    ".join(names)
                 for reason, names in left.items()
             ]
-            pytest.fail("\n".join(["not covered, and no gap says why:", *told]), pytrace=False)
+            pytest.fail("\n".join(["not covered, and no gap says why:", *reasons]), pytrace=False)
 
     def _running(self) -> Session:
         session = type(self)._session
@@ -80,8 +80,8 @@ class Conformance:
         if self.report is not None and result.verdict not in ("broken", "error", "closed"):
             from durable_conformance._compat.reports import contradiction
 
-            if said := contradiction(self.report, self.harness.title(), result):
-                pytest.fail(said, pytrace=False)
+            if difference := contradiction(self.report, self.harness.title(), result):
+                pytest.fail(difference, pytrace=False)
         _judge(result)
 
 

@@ -76,7 +76,7 @@ class Report:
             verdict: sum(one == verdict for one in self.by_clause.values())
             for verdict in _WORST_FIRST
         }
-        told = ", ".join(
+        summary = ", ".join(
             f"{count} {verdict}" for verdict, count in counts.items() if count and verdict != "held"
         )
         ran = sum(
@@ -84,7 +84,7 @@ class Report:
         )
         grade = (
             f"{self.store}: {self.held} of {len(self.by_clause)} clauses "
-            f"held{', ' + told if told else ''}"
+            f"held{', ' + summary if summary else ''}"
         )
         return f"{grade}; {ran} of {len(self.results)} tests ran, in {self.seconds:.0f} s"
 
@@ -221,8 +221,10 @@ def to_markdown(reports: Sequence[Report]) -> str:
 def _notes(report: Report) -> list[str]:
     lines = ["", f"## {report.store}", ""]
     counts = Counter(result.verdict for result in report.results)
-    told = ", ".join(f"{counts[verdict]} {verdict}" for verdict in _WORST_FIRST if counts[verdict])
-    lines += [f"{report.said.product}. Of {len(report.results)} tests: {told}.", ""]
+    summary = ", ".join(
+        f"{counts[verdict]} {verdict}" for verdict in _WORST_FIRST if counts[verdict]
+    )
+    lines += [f"{report.said.product}. Of {len(report.results)} tests: {summary}.", ""]
     for result in report.results:
         if result.verdict in ("broken", "error", "closed"):
             lines.append(

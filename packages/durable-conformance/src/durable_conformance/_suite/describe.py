@@ -20,25 +20,33 @@ async def it_is_a_description(bench: Bench) -> None:
     interval is not negative.
     """
     for part in (bench.durable, bench.checkpointer, bench.scheduler):
-        said = await answers(part.describe(), "describe")
-        holds(type(said) is Description, "describe gives a Description", said)
-        holds(bool(said.product and said.version), "product and version are named", said)
-        for word in (said.survives_kill, said.survives_power_cut, said.survives_failover):
+        described = await answers(part.describe(), "describe")
+        holds(type(described) is Description, "describe gives a Description", described)
+        holds(
+            bool(described.product and described.version),
+            "product and version are named",
+            described,
+        )
+        for word in (
+            described.survives_kill,
+            described.survives_power_cut,
+            described.survives_failover,
+        ):
             holds(word in WORDS, f"one of {WORDS}", word)
-        holds(said.poll >= timedelta(0), "the poll interval is not negative", said.poll)
+        holds(described.poll >= timedelta(0), "the poll interval is not negative", described.poll)
         for flag in (
-            said.transacts,
-            said.undoes,
-            said.interleaves,
-            said.co_commits,
-            said.joins,
-            said.lists,
+            described.transacts,
+            described.undoes,
+            described.interleaves,
+            described.co_commits,
+            described.joins,
+            described.lists,
         ):
             holds(type(flag) is bool, "a capability is True or False", flag)
         holds(
-            said.transacts or not (said.undoes or said.interleaves),
+            described.transacts or not (described.undoes or described.interleaves),
             "nothing is undone or interleaved without effects",
-            said,
+            described,
         )
 
 
@@ -47,7 +55,7 @@ async def declared_effects_work(bench: Bench) -> None:
     """Where it says that it transacts, an effect is applied and recorded; where it says that it
     undoes, a failed one is gone.
     """
-    holder, said = await bench.claim(bench.workflow()), bench.description
+    holder, described = await bench.claim(bench.workflow()), bench.description
     same(
         await answers(
             bench.checkpointer.transact(holder, "k", bench.effects.add("c", "done")), "transact"
@@ -63,8 +71,8 @@ async def declared_effects_work(bench: Bench) -> None:
     )
     same(
         await bench.effects.applied("f"),
-        0 if said.undoes else 1,
-        f"what a failed effect leaves, with undoes={said.undoes}",
+        0 if described.undoes else 1,
+        f"what a failed effect leaves, with undoes={described.undoes}",
     )
 
 
@@ -84,17 +92,17 @@ async def catalog_and_joined_are_there_when_declared(bench: Bench) -> None:
     """`workflows` and `sweep` are there exactly when it says that it lists, and `joined` exactly
     when it says that it joins.
     """
-    said, parts = bench.description, (bench.durable, bench.checkpointer, bench.scheduler)
+    described, parts = bench.description, (bench.durable, bench.checkpointer, bench.scheduler)
     for name, declared in (
-        ("workflows", said.lists),
-        ("sweep", said.lists),
-        ("joined", said.joins),
+        ("workflows", described.lists),
+        ("sweep", described.lists),
+        ("joined", described.joins),
     ):
         there = any(hasattr(part, name) for part in parts)
         same(
             there,
             declared,
-            f"whether {name} is there, with lists={said.lists} and joins={said.joins}",
+            f"whether {name} is there, with lists={described.lists} and joins={described.joins}",
         )
 
 
@@ -138,11 +146,13 @@ async def a_pair_says_the_weaker_word(bench: Bench) -> None:
             weaker,
             f"{name} of the pair, of {getattr(one, name)!r} and {getattr(other, name)!r}",
         )
-    for said in (one, other):
-        holds(said.product in pair.product, f"the pair names {said.product!r}", pair.product)
+    for described in (one, other):
         holds(
-            pair.poll >= said.poll,
-            f"the pair's poll interval is no shorter than {said.poll}",
+            described.product in pair.product, f"the pair names {described.product!r}", pair.product
+        )
+        holds(
+            pair.poll >= described.poll,
+            f"the pair's poll interval is no shorter than {described.poll}",
             pair.poll,
         )
     same((pair.co_commits, pair.joins), (False, False), "whether the pair co-commits and joins")

@@ -162,9 +162,9 @@ async def another_thread_is_refused(bench: Bench) -> None:
         loop = asyncio.get_running_loop()
         answer: asyncio.Future[str] = loop.create_future()
 
-        def settle(said: str) -> None:
+        def settle(outcome: str) -> None:
             if not answer.done():
-                answer.set_result(said)
+                answer.set_result(outcome)
 
         thread = threading.Thread(
             target=lambda: loop.call_soon_threadsafe(settle, work()), daemon=True

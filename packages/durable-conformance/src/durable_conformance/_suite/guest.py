@@ -125,7 +125,7 @@ async def recorded_work_is_not_done_again(bench: Bench) -> None:
     await is_left(bench, holder, {"k": "earlier"}, 0)
 
 
-@shows("GST-ONCE", "joined", "effects", of=Host, when=lambda said: said.interleaves)
+@shows("GST-ONCE", "joined", "effects", of=Host, when=lambda description: description.interleaves)
 async def a_record_that_comes_meanwhile_undoes_the_work(bench: Bench) -> None:
     """apply raises, so that the caller rolls back."""
     holder = await bench.claim(bench.workflow())
@@ -147,7 +147,7 @@ async def a_superseded_pass_does_no_work(bench: Bench) -> None:
     await is_left(bench, holder, {}, 0)
 
 
-@shows("GST-FENCED", "joined", "effects", of=Host, when=lambda said: said.interleaves)
+@shows("GST-FENCED", "joined", "effects", of=Host, when=lambda description: description.interleaves)
 async def a_pass_that_is_superseded_meanwhile_records_nothing(bench: Bench) -> None:
     """The fence is checked again with the record."""
     holder = await bench.claim(bench.workflow())

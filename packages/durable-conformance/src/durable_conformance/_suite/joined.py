@@ -17,7 +17,7 @@ async def after_the_commit_both_are_there(bench: Bench) -> None:
     """What arrive and deliver wrote, and the wakeups, are there with the application's commit and
     not before.
     """
-    started, told = bench.workflow("started"), bench.workflow("told")
+    started, recipient = bench.workflow("started"), bench.workflow("told")
     async with bench.harness.application(bench.at) as application:
         given = await answers(
             application.client.arrive(started, "input", [1]),
@@ -25,14 +25,14 @@ async def after_the_commit_both_are_there(bench: Bench) -> None:
         )
         same(given, Recorded([1], True), "what arrive gives")
         entry = await answers(
-            application.client.deliver(told, "message", once="id"),
+            application.client.deliver(recipient, "message", once="id"),
             "deliver in an application's transaction",
         )
         await application.commit()
     same(await bench.checkpointer.load(started), {"input": [1]}, "load after the commit")
-    same(await bench.checkpointer.load(told), {entry.key: "message"}, "load after the commit")
+    same(await bench.checkpointer.load(recipient), {entry.key: "message"}, "load after the commit")
     woken = [(await bench.take()).workflow for _ in range(2)]
-    same(sorted(woken), sorted((started, told)), "what is delivered after the commit")
+    same(sorted(woken), sorted((started, recipient)), "what is delivered after the commit")
 
 
 @shows("DUR-JOINED", "joined", when=joins)
@@ -59,13 +59,13 @@ async def before_the_commit_nothing_is_seen(bench: Bench) -> None:
 @shows("DUR-JOINED", "joined", when=joins)
 async def after_a_rollback_there_is_no_trace(bench: Bench) -> None:
     """Neither records, nor wakeups, nor an id that was used: the next arrive is the first."""
-    started, told = bench.workflow("started"), bench.workflow("told")
+    started, recipient = bench.workflow("started"), bench.workflow("told")
     async with bench.harness.application(bench.at) as application:
         await application.client.arrive(started, "input", "gone")
-        await application.client.deliver(told, "gone", once="id")
+        await application.client.deliver(recipient, "gone", once="id")
         await application.rollback()
     same(await bench.checkpointer.load(started), {}, "load after the rollback")
-    same(await bench.checkpointer.load(told), {}, "load after the rollback")
+    same(await bench.checkpointer.load(recipient), {}, "load after the rollback")
     await bench.nothing_due("the application rolled back")
     same(
         await bench.durable.arrive(started, "input", "kept"),
@@ -73,7 +73,7 @@ async def after_a_rollback_there_is_no_trace(bench: Bench) -> None:
         "what the next arrive gives",
     )
     same(
-        (await bench.durable.deliver(told, "kept", once="id")).value,
+        (await bench.durable.deliver(recipient, "kept", once="id")).value,
         "kept",
         "the entry of the next deliver",
     )

@@ -487,7 +487,7 @@ async def a_cancelled_caller_cancels_nobody_else(bench: Bench) -> None:
         )
 
 
-@shows("CKP-RECORD-CONCURRENT", "joined", when=lambda said: joins(said) and interleaves(said))
+@shows("CKP-RECORD-CONCURRENT", "joined", when=lambda one: joins(one) and interleaves(one))
 async def an_open_transaction_holds_its_own_workflow_only(bench: Bench) -> None:
     """While an application's transaction holds one workflow, records of others through the same
     instance return.

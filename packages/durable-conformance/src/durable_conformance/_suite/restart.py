@@ -247,7 +247,7 @@ async def in_one_commit(bench: Bench) -> None:
     """
     other, workflow, seen = await bench.open(), bench.workflow(), list[dict[str, object]]()
     await bench.checkpointer.supply(workflow, "input", 0)
-    lives: list[dict[str, object]] = [{"input": 0}]
+    states: list[dict[str, object]] = [{"input": 0}]
 
     async def read() -> None:
         while True:
@@ -257,12 +257,12 @@ async def in_one_commit(bench: Bench) -> None:
     for number in range(10):
         holder = await bench.claim(workflow)
         await bench.checkpointer.record(holder, "k", number)
-        lives.append({**lives[-1], "k": number})
-        lives.append({"input": number + 1, "life:": holder.token})
+        states.append({**states[-1], "k": number})
+        states.append({"input": number + 1, "life:": holder.token})
         await bench.checkpointer.restart(holder, number + 1)
     reading.cancel()
     holds(
-        all(one in lives for one in seen),
+        all(one in states for one in seen),
         "every load sees one whole iteration",
-        [one for one in seen if one not in lives],
+        [one for one in seen if one not in states],
     )

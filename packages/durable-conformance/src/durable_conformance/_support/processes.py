@@ -65,7 +65,7 @@ class Remote:
 
 
 @cache
-def _nursery(harness: str, skew: float) -> socket.socket:
+def _fork_server(harness: str, skew: float) -> socket.socket:
     """Starts the process that forks one other process for each connection that it is sent."""
     ours, theirs = socket.socketpair()
     code = _BOOT.format(path=search_path(), skew=skew, harness=harness)
@@ -91,7 +91,7 @@ class Process:
         """Starts another process that opens the datastore, with its clocks skewed."""
         ours, theirs = socket.socketpair()
         with theirs:
-            socket.send_fds(_nursery(harness.importable(), skew), [b"1"], [theirs.fileno()])
+            socket.send_fds(_fork_server(harness.importable(), skew), [b"1"], [theirs.fileno()])
         made = cls(*await asyncio.open_unix_connection(sock=ours, limit=2**26))
         ready = made._promise(0)
         made._send(replace(at, clock=None))

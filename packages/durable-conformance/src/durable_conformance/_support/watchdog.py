@@ -47,7 +47,7 @@ class Watchdog:
         """Watches what a loop runs in a block. Raises: `Stuck`."""
         over = threading.Event()
         watcher = threading.Thread(target=self._watch, args=(over,), name="watchdog", daemon=True)
-        before = signal.signal(signal.SIGURG, self._bark) if self._by_signal else None
+        before = signal.signal(signal.SIGURG, self._on_signal) if self._by_signal else None
         try:
             try:
                 self._watching = True
@@ -59,7 +59,7 @@ class Watchdog:
                 over.set()
                 watcher.join()
                 if self.seen and not self._by_signal:
-                    self._take_back()
+                    self._absorb_interrupt()
         finally:
             if self._by_signal:
                 signal.signal(signal.SIGURG, before)
@@ -95,7 +95,7 @@ class Watchdog:
             ctypes.c_ulong(self._thread), ctypes.py_object(Stuck)
         )
 
-    def _take_back(self) -> None:
+    def _absorb_interrupt(self) -> None:
         """Lets an interrupt come that may still be on its way.
 
         Sending none in its place would have CPython 3.11 look for it forever, and hang at the
@@ -108,7 +108,7 @@ class Watchdog:
         except Stuck:
             return
 
-    def _bark(self, _number: int, _frame: FrameType | None) -> None:
+    def _on_signal(self, _number: int, _frame: FrameType | None) -> None:
         if self._watching and self.seen:
             raise Stuck(self.seen)
 

@@ -13,8 +13,8 @@ from typing import TypeAlias, TypeVar
 
 from durable_conformance import reference
 from durable_conformance.clock import Clock, SystemClock, later
-from durable_conformance.memory._lines import Line, Vacancy, Waiter
 from durable_conformance.memory._queue import Queue, Sleeper
+from durable_conformance.memory._wait_lists import Vacancy, Waiter, WaitQueue
 from durable_conformance.reference import Answer, Ledger, Place, Refusal, State
 from durable_core.contract import (
     Delivery,
@@ -56,7 +56,7 @@ class Memory:
         self._token = 0
         self._receipt = 0
         self._slots: dict[str, Sequence[Place]] = {}
-        self._lines: dict[str, Line] = {}
+        self._wait_lists: dict[str, WaitQueue] = {}
         self.heard: dict[str, datetime] = {}
         self._effects = threading.Lock()
         self._effect_thread: int | None = None
@@ -206,17 +206,17 @@ class Memory:
             lacking = [slot for slot in slots if not self._has_slot(now, holder, slot)]
             if not lacking:
                 return None
-            line = self._lines.setdefault(slots[0].name, Line())
+            wait_list = self._wait_lists.setdefault(slots[0].name, WaitQueue())
             vacancy = self._vacancy(now, lacking, patience)
-            ahead = line.ahead_of(holder.workflow, now - patience, vacancy.free + 1)
+            ahead = wait_list.ahead_of(holder.workflow, now - patience, vacancy.free + 1)
             standing = None
             if ahead < vacancy.free:
-                line.waiters.pop(holder.workflow, None)
+                wait_list.waiters.pop(holder.workflow, None)
                 for slot in lacking:
                     self.enter(holder, slot.name, slot.step, slot.most, slot.keep)
             else:
                 asks = vacancy.soon if ahead == vacancy.free else None
-                standing = line.join(holder.workflow, queue, now, asks)
+                standing = wait_list.join(holder.workflow, queue, now, asks)
             self._advance(now, slots, patience)
             return standing
 
@@ -230,20 +230,20 @@ class Memory:
     def withdraw(self, workflow: str, name: str | None = None) -> None:
         """Removes a workflow from a wait list, or from all. [LIM-WITHDRAW] [LIM-DELETED]"""
         with self._lock:
-            for one in list(self._lines) if name is None else self._lines.keys() & {name}:
-                self._lines[one].withdraw(workflow, self.clock.now(), self._wake)
-                if not self._lines[one].waiters:
-                    del self._lines[one]
+            for one in list(self._wait_lists) if name is None else self._wait_lists.keys() & {name}:
+                self._wait_lists[one].withdraw(workflow, self.clock.now(), self._wake)
+                if not self._wait_lists[one].waiters:
+                    del self._wait_lists[one]
 
     def limits(self) -> list[LimitSeen]:
         """Returns who holds slots and who waits, by name. [LIM-LIST]"""
         with self._lock:
             now = self.clock.now()
             seen = list[LimitSeen]()
-            for name in sorted(self._slots.keys() | self._lines.keys()):
+            for name in sorted(self._slots.keys() | self._wait_lists.keys()):
                 holders = tuple((one.workflow, one.step) for one in self._taken(now, name))
-                line = self._lines.get(name, Line()).waiters.values()
-                waiters = tuple((one.workflow, one.since) for one in line)
+                wait_list = self._wait_lists.get(name, WaitQueue()).waiters.values()
+                waiters = tuple((one.workflow, one.since) for one in wait_list)
                 if holders or waiters:
                     shown = holders[:MOST_SHOWN], waiters[:MOST_SHOWN]
                     seen.append(LimitSeen(name, len(holders), len(waiters), *shown))
@@ -386,12 +386,12 @@ class Memory:
         return Vacancy(max(free, 0), max(full, default=now + patience))
 
     def _advance(self, now: datetime, slots: Sequence[Slot], patience: timedelta) -> None:
-        line = self._lines.get(slots[0].name)
-        if line is None:
+        wait_list = self._wait_lists.get(slots[0].name)
+        if wait_list is None:
             return
-        line.advance(self._vacancy(now, slots, patience), now, patience, self._wake)
-        if not line.waiters:
-            del self._lines[slots[0].name]
+        wait_list.advance(self._vacancy(now, slots, patience), now, patience, self._wake)
+        if not wait_list.waiters:
+            del self._wait_lists[slots[0].name]
 
     def _wake(self, waiter: Waiter, due: datetime) -> bool:
         """Makes a waiter due then at the latest, and returns whether it can run. [LIM-GONE]"""

@@ -184,18 +184,18 @@ def _follow(replica: RedisServer, master: RedisServer) -> None:
 
 
 def _cluster_info(node: RedisServer) -> dict[str, str]:
-    said = node.call("CLUSTER", "INFO")
+    reply = node.call("CLUSTER", "INFO")
     return (
-        dict(line.split(":", 1) for line in said.decode().splitlines())
-        if isinstance(said, bytes)
+        dict(line.split(":", 1) for line in reply.decode().splitlines())
+        if isinstance(reply, bytes)
         else {}
     )
 
 
 def _whole(node: RedisServer, masters: int) -> bool:
-    said = _cluster_info(node)
-    served = said["cluster_state"] == "ok" and said["cluster_slots_ok"] == str(SLOTS)
-    return served and int(said["cluster_size"]) >= masters
+    reply = _cluster_info(node)
+    served = reply["cluster_state"] == "ok" and reply["cluster_slots_ok"] == str(SLOTS)
+    return served and int(reply["cluster_size"]) >= masters
 
 
 def _in_sync(replica: RedisServer) -> bool:
@@ -204,9 +204,9 @@ def _in_sync(replica: RedisServer) -> bool:
 
 def _ranges(url: str) -> list[tuple[str, int, int, int]]:
     """Returns the master's host and port, and the first and last slot, of each known range."""
-    said = call(url, "CLUSTER", "SLOTS")
+    reply = call(url, "CLUSTER", "SLOTS")
     found: list[tuple[str, int, int, int]] = []
-    for entry in said if isinstance(said, list) else []:
+    for entry in reply if isinstance(reply, list) else []:
         match entry:
             case [int(first), int(last), [bytes(host), int(port), *_], *_]:
                 found.append((host.decode() or urlsplit(url).hostname or "", port, first, last))

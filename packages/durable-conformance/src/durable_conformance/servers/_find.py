@@ -273,10 +273,10 @@ def _look_at(kind: Kind, origin: str, path: Path | None) -> Binary | str:
         return f"{origin}: not there"
     if known.beside and not (path.parent / known.beside).exists():
         return f"{origin}: {path} has no {known.beside} beside it"
-    said = _output(path, "--version")
-    match = re.search(known.says, said)
+    printed = _output(path, "--version")
+    match = re.search(known.says, printed)
     if match is None:
-        return f"{origin}: {path} --version says {said.strip()[:200]!r}"
+        return f"{origin}: {path} --version says {printed.strip()[:200]!r}"
     if known.extension and not _has_extension(path, known.extension):
         return f"{origin}: {path} has no extension {known.extension}"
     if origin.startswith("wheel"):

@@ -12,7 +12,7 @@ _CHUNK = 65_536
 
 
 @dataclass(slots=True, eq=False)
-class Order:
+class Injection:
     """What shall go wrong, and whether it has."""
 
     loses: Literal["request", "reply"]
@@ -23,11 +23,11 @@ class Order:
 
 
 @dataclass(slots=True)
-class Switchboard:
+class ProxyState:
     """What the links of one proxy look at. Only its loop writes to it."""
 
     flowing: asyncio.Event
-    orders: list[Order]
+    injections: list[Injection]
     request_delay: float = 0.0
     reply_delay: float = 0.0
     round_trips: int = 0
@@ -41,15 +41,15 @@ class Switchboard:
 class Link:
     """One client's connection, and the one to the server that belongs to it."""
 
-    def __init__(self, board: Switchboard, client: Streams, server: Streams) -> None:
-        self._board = board
+    def __init__(self, state: ProxyState, client: Streams, server: Streams) -> None:
+        self._state = state
         self._client, self._server = client, server
         self._asked = False  # whether the client spoke since the server last did
         self._tail = b""  # the end of what it said then
-        self._counted: list[Order] = []  # the orders that have counted this request
+        self._counted: list[Injection] = []  # the injections that have counted this request
         self._deaf = False
         self.is_silent = False
-        self._swallowing: Order | None = None
+        self._swallowing: Injection | None = None
         self._pumps: tuple[asyncio.Task[None], ...] = ()
 
     async def carry(self) -> None:
@@ -75,24 +75,24 @@ class Link:
             pump.cancel()
 
     async def _let_pass(self, delay: float) -> None:
-        await self._board.let_pass(delay)
+        await self._state.let_pass(delay)
         if self.is_silent:
             await asyncio.Event().wait()  # until `abort`
 
     async def _carry_requests(self) -> None:
         while chunk := await _read(self._client):
-            order = None if self._deaf else self._struck_by(chunk)
-            if order is not None and order.loses == "request":
-                order.struck.set()
-                if order.cut:
+            injection = None if self._deaf else self._struck_by(chunk)
+            if injection is not None and injection.loses == "request":
+                injection.struck.set()
+                if injection.cut:
                     return self.abort()
                 self._deaf = True
             if self._deaf:
                 continue
-            self._swallowing = order or self._swallowing
-            await self._let_pass(self._board.request_delay)
+            self._swallowing = injection or self._swallowing
+            await self._let_pass(self._state.request_delay)
             await _write(self._server, chunk)
-        await self._let_pass(self._board.request_delay)
+        await self._let_pass(self._state.request_delay)
 
     async def _carry_replies(self) -> None:
         while chunk := await _read(self._server):
@@ -102,25 +102,25 @@ class Link:
                     return self.abort()
                 continue
             if self._asked:
-                self._board.round_trips += 1
+                self._state.round_trips += 1
                 self._asked, self._tail = False, b""
                 self._counted.clear()
-            await self._let_pass(self._board.reply_delay)
+            await self._let_pass(self._state.reply_delay)
             await _write(self._client, chunk)
-        await self._let_pass(self._board.reply_delay)
+        await self._let_pass(self._state.reply_delay)
 
-    def _struck_by(self, chunk: bytes) -> Order | None:
+    def _struck_by(self, chunk: bytes) -> Injection | None:
         """Takes in a piece of a request, and removes and returns the order that it triggers."""
         window = self._tail + chunk
         self._asked, self._tail = True, window[-LONGEST:]
-        for order in self._board.orders:
-            if order in self._counted or order.pattern not in window:
+        for injection in self._state.injections:
+            if injection in self._counted or injection.pattern not in window:
                 continue
-            self._counted.append(order)
-            order.left -= 1
-            if order.left == 0:
-                self._board.orders.remove(order)
-                return order
+            self._counted.append(injection)
+            injection.left -= 1
+            if injection.left == 0:
+                self._state.injections.remove(injection)
+                return injection
         return None
 
 

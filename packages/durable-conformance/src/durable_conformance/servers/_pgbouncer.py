@@ -26,10 +26,10 @@ class PgBouncerServer(Server):
         self, url: str, program: Binary, unit: Process, settings: Mapping[str, str]
     ) -> None:
         super().__init__("pgbouncer", url, program.origin, unit, settings)
-        self._said = program.version
+        self._program_version = program.version
 
     def _version(self) -> str:
-        return self._said
+        return self._program_version
 
     def _answers(self) -> bool:
         try:

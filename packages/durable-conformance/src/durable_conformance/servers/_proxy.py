@@ -17,7 +17,7 @@ from types import TracebackType
 from typing import TypeVar
 from urllib.parse import urlsplit
 
-from durable_conformance.servers._link import LONGEST, Link, Order, Streams, Switchboard
+from durable_conformance.servers._link import LONGEST, Injection, Link, ProxyState, Streams
 from durable_conformance.servers._ports import free_port
 
 _DEFAULT_PORTS = {
@@ -38,12 +38,14 @@ _T = TypeVar("_T")
 class Fault:
     """One thing that shall go wrong, and the way to learn that it has."""
 
-    def __init__(self, order: Order) -> None:
-        self._order = order
+    def __init__(self, order: Injection) -> None:
+        self._injection = order
 
     def __repr__(self) -> str:
-        state = "struck" if self.struck else f"to strike at match {self._order.left}"
-        return f"<Fault: lose the {self._order.loses} with {self._order.pattern!r}, {state}>"
+        state = "struck" if self.struck else f"to strike at match {self._injection.left}"
+        return (
+            f"<Fault: lose the {self._injection.loses} with {self._injection.pattern!r}, {state}>"
+        )
 
     @property
     def struck(self) -> bool:
@@ -51,7 +53,7 @@ class Fault:
 
         A test that asks for a fault and never looks at this may have proved nothing.
         """
-        return self._order.struck.is_set()
+        return self._injection.struck.is_set()
 
     def wait(self, timeout: timedelta = timedelta(seconds=10)) -> None:
         """Returns once the fault has happened.
@@ -59,7 +61,7 @@ class Fault:
         Raises:
             TimeoutError: it did not within `timeout`.
         """
-        if not self._order.struck.wait(timeout.total_seconds()):
+        if not self._injection.struck.wait(timeout.total_seconds()):
             raise TimeoutError(f"{self!r} did not strike within {timeout}")
 
 
@@ -90,7 +92,7 @@ class Proxy:
         )
         # Set by the thread before `_started` is.
         self._loop: asyncio.AbstractEventLoop
-        self._board: Switchboard
+        self._state: ProxyState
         self._over: asyncio.Event
 
     def __repr__(self) -> str:
@@ -133,7 +135,7 @@ class Proxy:
 
         What a server says unasked does not count.
         """
-        return self._board.round_trips
+        return self._state.round_trips
 
     def close(self) -> None:
         """Cuts every connection and stops listening. Does nothing the second time."""
@@ -179,11 +181,11 @@ class Proxy:
 
     def freeze(self) -> None:
         """Stops carrying anything, while connections stay open and new ones are accepted."""
-        self._within(self._board.flowing.clear)
+        self._within(self._state.flowing.clear)
 
     def thaw(self) -> None:
         """Carries on, beginning with what was held back."""
-        self._within(self._board.flowing.set)
+        self._within(self._state.flowing.set)
 
     def delay(self, *, requests: timedelta = _NOTHING, replies: timedelta = _NOTHING) -> None:
         """Holds each piece back for so long before it is carried; the order stays.
@@ -192,7 +194,7 @@ class Proxy:
         """
 
         def change() -> None:
-            self._board.request_delay, self._board.reply_delay = (
+            self._state.request_delay, self._state.reply_delay = (
                 requests.total_seconds(),
                 replies.total_seconds(),
             )
@@ -210,7 +212,7 @@ class Proxy:
             cut: cut the connection then. Otherwise it stays open, and the client waits for an
                 answer that never comes.
         """
-        return self._order(Order("request", pattern, nth, cut))
+        return self._inject(Injection("request", pattern, nth, cut))
 
     def lose_reply(self, pattern: bytes = b"", *, nth: int = 1, cut: bool = True) -> Fault:
         """Loses the reply to the n-th request from now on that contains the pattern.
@@ -220,15 +222,15 @@ class Proxy:
         The connection is cut when the server has begun to answer, so not before it has seen the
         request. Arguments as for `lose_request`.
         """
-        return self._order(Order("reply", pattern, nth, cut))
+        return self._inject(Injection("reply", pattern, nth, cut))
 
-    def _order(self, order: Order) -> Fault:
-        if order.left < 1:
-            raise ValueError(f"nth counts from 1, not {order.left}")
-        if len(order.pattern) > LONGEST:
-            raise ValueError(f"a pattern has at most {LONGEST} bytes, not {len(order.pattern)}")
-        self._within(lambda: self._board.orders.append(order))
-        return Fault(order)
+    def _inject(self, injection: Injection) -> Fault:
+        if injection.left < 1:
+            raise ValueError(f"nth counts from 1, not {injection.left}")
+        if len(injection.pattern) > LONGEST:
+            raise ValueError(f"a pattern has at most {LONGEST} bytes, not {len(injection.pattern)}")
+        self._within(lambda: self._state.injections.append(injection))
+        return Fault(injection)
 
     def _within(self, change: Callable[[], _T]) -> _T:
         """Runs a change in the proxy's own loop, and waits for it."""
@@ -253,8 +255,8 @@ class Proxy:
 
     async def _serve(self) -> None:
         self._loop, self._over = asyncio.get_running_loop(), asyncio.Event()
-        self._board = Switchboard(asyncio.Event(), [])
-        self._board.flowing.set()
+        self._state = ProxyState(asyncio.Event(), [])
+        self._state.flowing.set()
         self._listen()
         self._started.set_result(None)
         await self._over.wait()
@@ -313,7 +315,7 @@ class Proxy:
             server = Streams(*await asyncio.open_connection(self._target, self._target_port))
         except OSError:
             return  # the client is cut off
-        link = Link(self._board, client, server)
+        link = Link(self._state, client, server)
         self._links.add(link)
         try:
             await link.carry()

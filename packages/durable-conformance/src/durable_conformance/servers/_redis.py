@@ -60,8 +60,8 @@ class RedisServer(Server):
 
 def version_of(url: str) -> str:
     """The version that a server says it is; a Valkey also says which Redis it stands in for."""
-    said = info(url, "server")
-    return said.get("valkey_version") or said["redis_version"]
+    reply = info(url, "server")
+    return reply.get("valkey_version") or reply["redis_version"]
 
 
 def find_redis(flavour: Flavour | None, at_least: str = "0", *, killable: bool = True) -> Program:
@@ -204,10 +204,10 @@ class Replicated:
         wanted = int(self.primary.info("replication")["master_repl_offset"])
 
         def caught_up() -> bool:
-            said = self.replica.info("replication")
+            reply = self.replica.info("replication")
             return (
-                said.get("master_link_status") == "up"
-                and int(said.get("slave_repl_offset", "-1")) >= wanted
+                reply.get("master_link_status") == "up"
+                and int(reply.get("slave_repl_offset", "-1")) >= wanted
             )
 
         wait_until(caught_up, f"{self.replica!r} in sync")
@@ -330,10 +330,10 @@ def _sentinel_unit(keeper: Keeper, program: Program, configuration: str) -> Unit
 
 
 def _knows_all(sentinel: RedisServer) -> bool:
-    said = sentinel.call("SENTINEL", "MASTER", _WATCHED)
-    if not isinstance(said, list):
+    reply = sentinel.call("SENTINEL", "MASTER", _WATCHED)
+    if not isinstance(reply, list):
         return False
-    facts = dict(zip(said[::2], said[1::2], strict=True))  # pairs
+    facts = dict(zip(reply[::2], reply[1::2], strict=True))  # pairs
     return facts.get(b"num-slaves") == b"1" and facts.get(b"num-other-sentinels") == b"%d" % (
         _SENTINELS - 1
     )

@@ -112,8 +112,8 @@ def call(url: str, *arguments: str | bytes | int, seconds: float = _CALL_SECONDS
 
 def info(url: str, section: str) -> dict[str, str]:
     """A section of what `INFO` says."""
-    said = call(url, "INFO", section)
-    lines = said.decode(errors="replace").splitlines() if isinstance(said, bytes) else []
+    reply = call(url, "INFO", section)
+    lines = reply.decode(errors="replace").splitlines() if isinstance(reply, bytes) else []
     return dict(line.split(":", 1) for line in lines if ":" in line)
 
 

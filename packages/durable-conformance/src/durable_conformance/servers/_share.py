@@ -107,7 +107,7 @@ def _begin(kind: Shareable) -> _Use:
         # a container lives as long as the process that started it: it is not to be shared
         server = _start(kind, own_keeper())
         return _Use(server.address, server.remove)
-    folder = _meeting_place()
+    folder = _shared_folder()
     with _locked(folder / f"{kind}.starting"):
         return _join(kind, folder / f"{_run()}-{kind}")
 
@@ -184,7 +184,7 @@ def _run() -> str:
     return os.environ.get("PYTEST_XDIST_TESTRUNUID") or str(os.getpid())
 
 
-def _meeting_place() -> Path:
+def _shared_folder() -> Path:
     """A folder of ours where processes of a run find one another.
 
     Raises:

@@ -337,8 +337,8 @@ mutant(
 # ----------------------------------------------------------------------------------------- describe
 
 
-def saying(**change):
-    """said with other words."""
+def describing(**change):
+    """A description with other values."""
     return lambda old, self: replace(old(self), **change)
 
 
@@ -365,7 +365,7 @@ mutant(
     "says that it has effects, and refuses them",
     NeverCheckpointer,
     on=type("Says", (LabHarness,), {"checkpointer": NeverCheckpointer}),
-    said=saying(transacts=True),
+    build_description=describing(transacts=True),
 )
 mutant(
     "DUR-DESCRIBE",
@@ -374,7 +374,12 @@ mutant(
     on=NeverHarness,
     transact=ran,
 )
-mutant("DUR-DESCRIBE", "lists, and says that it does not", Durable, said=saying(lists=False))
+mutant(
+    "DUR-DESCRIBE",
+    "lists, and says that it does not",
+    Durable,
+    build_description=describing(lists=False),
+)
 mutant("DUR-DESCRIBE", "says that it lists, and does not", Durable, workflows=then(lambda *_: []))
 mutant(
     "DUR-DESCRIBE",
@@ -386,7 +391,7 @@ mutant(
     "DUR-DESCRIBE",
     "a word that is none of the three",
     Checkpointer,
-    said=saying(survives_kill="maybe", version=""),
+    build_description=describing(survives_kill="maybe", version=""),
 )
 mutant(
     "DUR-DESCRIBE",
@@ -394,7 +399,7 @@ mutant(
     SplitDurable,
     on=SplitHarness,
     describe=then(
-        lambda said, *_: replace(said, survives_kill="yes", poll=timedelta(0), product="pair")
+        lambda pair, *_: replace(pair, survives_kill="yes", poll=timedelta(0), product="pair")
     ),
 )
 

@@ -263,7 +263,7 @@ class Says:
 
     memory: Datastore
 
-    def said(self) -> Description:
+    def build_description(self) -> Description:
         """Describe the store."""
         return Description(
             "lab", "1", "yes", "no", "no", True, True, True, True, True, True, timedelta(0)
@@ -271,7 +271,7 @@ class Says:
 
     async def describe(self, /) -> Description:
         """Describe the store."""
-        return self.said()
+        return self.build_description()
 
 
 class Checkpointer(Says, MemoryCheckpointer):
@@ -336,9 +336,11 @@ class Checkpointer(Says, MemoryCheckpointer):
 class NeverCheckpointer(Checkpointer):
     """Has no effects."""
 
-    def said(self) -> Description:
+    def build_description(self) -> Description:
         """Describe the store."""
-        return replace(super().said(), transacts=False, undoes=False, interleaves=False)
+        return replace(
+            super().build_description(), transacts=False, undoes=False, interleaves=False
+        )
 
     async def transact(self, holder: Pass, key: str, effect: object, /) -> object:
         """Refuse."""
@@ -348,9 +350,9 @@ class NeverCheckpointer(Checkpointer):
 class TearingCheckpointer(Checkpointer):
     """Cannot undo: an effect that fails half way tears its key."""
 
-    def said(self) -> Description:
+    def build_description(self) -> Description:
         """Describe the store."""
-        return replace(super().said(), undoes=False, interleaves=False)
+        return replace(super().build_description(), undoes=False, interleaves=False)
 
     async def transact(self, holder: Pass, key: str, effect: Callable[[Hand], object], /) -> object:
         """Apply an effect; what it did stays when it fails."""
@@ -430,6 +432,6 @@ class Durable(Says, MemoryDurable):
         """Give the client half, bound to a transaction of the application."""
         return connection
 
-    def said(self) -> Description:
+    def build_description(self) -> Description:
         """Describe what the halves say, which are one datastore."""
-        return self.checkpointer.said()
+        return self.checkpointer.build_description()

@@ -4,14 +4,14 @@ from mutants import (
     claims,
     excerpts,
     guests,
-    lines,
-    lives,
     options,
     queue,
     records,
+    restarts,
     rules,
     streams,
     turns,
+    wait_lists,
 )
 from mutants.registry import MUTANTS
 
@@ -20,12 +20,12 @@ __all__ = [
     "claims",
     "excerpts",
     "guests",
-    "lines",
-    "lives",
     "options",
     "queue",
     "records",
+    "restarts",
     "rules",
     "streams",
     "turns",
+    "wait_lists",
 ]

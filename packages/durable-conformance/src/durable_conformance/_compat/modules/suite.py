@@ -21,6 +21,7 @@ _former = {
     **_current,
     "durable": _durable,
     "machines": _current["histories"],
+    "said": _current["pass_reports"],
 }
 for _name, _module in _former.items():
     sys.modules[f"{__name__}.{_name}"] = _module

@@ -6,7 +6,7 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
-from durable_conformance.memory._lines import Line
+from durable_conformance.memory._wait_lists import WaitQueue
 from mutants.registry import mutant
 from mutants.store import Datastore
 
@@ -35,34 +35,34 @@ mutant(
     Datastore,
     _vacancy=lambda old, *rest: replace(old(*rest), free=100),
 )
-mutant("LIM-ORDER", "whoever asks first", Line, ahead_of=lambda *_: 0)
-mutant("LIM-KEPT", "who asks again goes to the end", Line, join=to_the_end)
+mutant("LIM-ORDER", "whoever asks first", WaitQueue, ahead_of=lambda *_: 0)
+mutant("LIM-KEPT", "who asks again goes to the end", WaitQueue, join=to_the_end)
 mutant(
     "LIM-NEXT",
     "the first learns nothing",
-    Line,
+    WaitQueue,
     join=lambda old, *rest: replace(old(*rest), ask_in=None),
 )
 mutant("LIM-NEXT", "who moves up sleeps on", Datastore, _wake=only_those_with_a_slot)
 mutant(
     "LIM-OVERDUE",
     "it waits for ever",
-    Line,
+    WaitQueue,
     ahead_of=lambda old, self, workflow, overdue, most: old(self, workflow, overdue - YEAR, most),
 )
 mutant(
     "LIM-WAKE",
     "all are woken",
-    Line,
+    WaitQueue,
     advance=lambda old, self, vacancy, *rest: old(self, replace(vacancy, free=100), *rest),
 )
 mutant("LIM-WAKE", "nobody is woken", Datastore, _wake=lambda *_: True)
 mutant("LIM-GONE", "they keep their turn", Datastore, _wake=lambda old, *rest: old(*rest) or True)
-mutant("LIM-WITHDRAW", "it stays", Line, withdraw=lambda *_: None)
+mutant("LIM-WITHDRAW", "it stays", WaitQueue, withdraw=lambda *_: None)
 mutant(
     "LIM-WITHDRAW",
     "its wakeup is lost",
-    Line,
+    WaitQueue,
     withdraw=lambda old, self, workflow, *_: self.waiters.pop(workflow, None),
 )
 mutant(

@@ -29,7 +29,7 @@ class Vacancy:
     soon: datetime
 
 
-class Line:
+class WaitQueue:
     """The waiters of one limit, in the order of their arrival."""
 
     def __init__(self) -> None:
