@@ -1,4 +1,4 @@
-"""The clocks of the memory double."""
+"""The clocks of the memory store."""
 
 import threading
 from datetime import UTC, datetime, timedelta, timezone

@@ -1,6 +1,4 @@
-"""The three doors to the one engine, as a stranger would go through them: in a folder of their own,
-in processes of their own.
-"""
+"""pytest, the command line and `check`, run as a store's author would: in a separate folder."""
 
 import os
 import shutil

@@ -93,7 +93,7 @@ async def _load(one: Process) -> object:
 
 
 async def test_a_wrong_clock_is_wrong_in_the_child_only(at: Opening) -> None:
-    """Its `time` and `datetime` are; the double's clock is that of the machine, in both."""
+    """Its `time` and `datetime` are; the store's clock is that of the machine, in both."""
     async with process(at, skew=3600.0) as one:
         theirs = await one.scheduler.now()
     assert abs(theirs.timestamp() - time.clock_gettime(time.CLOCK_REALTIME)) < 60

@@ -1,4 +1,4 @@
-"""Random programs of several clients on one workflow, and the history of what came of them."""
+"""Runs random programs of several clients on one workflow, and records their calls."""
 
 from __future__ import annotations
 

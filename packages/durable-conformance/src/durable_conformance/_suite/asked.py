@@ -1,4 +1,4 @@
-"""What is sent to a workflow only when it is asked for, and who goes ahead of others."""
+"""Signals and messages that are refused unless the workflow waits, other queues, and priority."""
 
 from __future__ import annotations
 

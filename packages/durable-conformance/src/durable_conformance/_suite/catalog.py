@@ -1,4 +1,4 @@
-"""The catalog: what an operator sees, and what a sweep takes."""
+"""The catalog: listing workflows, and purging finished ones."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""describe: what the store says of itself, held to it both ways."""
+"""describe: the store has the abilities that it declares, and no others."""
 
 from __future__ import annotations
 

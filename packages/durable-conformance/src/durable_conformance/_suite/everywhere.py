@@ -1,6 +1,4 @@
-"""What holds for every method alike: where it may be called from, that it ends, and which input it
-takes.
-"""
+"""Rules for every method: which thread may call it, that it ends, and which input it refuses."""
 
 from __future__ import annotations
 

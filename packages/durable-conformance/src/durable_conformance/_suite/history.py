@@ -1,4 +1,4 @@
-"""history: the records with their times."""
+"""history and discard: the records with their times and writers, and their deletion."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a pass says when it ends, and what it has not read."""
+"""What a pass reports when it ends: its waits, its failure and the last message it has read."""
 
 from __future__ import annotations
 

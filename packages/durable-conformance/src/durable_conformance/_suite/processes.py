@@ -1,6 +1,4 @@
-"""What one process cannot show: a second one, one that is killed, one that is stopped, one whose
-clocks are wrong.
-"""
+"""Cases that need a second process: one that is killed, is stopped, or has a wrong clock."""
 
 from __future__ import annotations
 

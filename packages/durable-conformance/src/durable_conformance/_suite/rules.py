@@ -1,6 +1,4 @@
-"""The rules that hold for every method: whose clock, what may be repeated, what is refused, how
-methods are called.
-"""
+"""Rules for every method: the store's clock, repeated calls, signatures and reserved keys."""
 
 from __future__ import annotations
 

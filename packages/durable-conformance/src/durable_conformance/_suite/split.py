@@ -1,6 +1,4 @@
-"""Two stores as one: in which order the writes go, and that asking again heals what a crash
-left.
-"""
+"""A split store: the order of its writes, and that a repeated call repairs a crash."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a superseded pass can do no more, and how a workflow ended."""
+"""The fencing of a superseded turn, and the result of a workflow."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The catalog's views: how many, what moved last, what ended when, and who works."""
+"""The catalog's views: counts, recent, due and ended workflows, and workers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the store's own client repeats when a reply is lost: the same result, and nothing twice."""
+"""Lost replies: the store's client repeats the call, gets the same result, and writes once."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""What the cases of the suite are written with."""
+"""The tools that cases are written with: registration, context, assertions and subprocesses."""

@@ -1,4 +1,4 @@
-"""A case: one observation that shows one clause."""
+"""`Case`, a test of one clause, and the decorator that registers a function as one."""
 
 from __future__ import annotations
 

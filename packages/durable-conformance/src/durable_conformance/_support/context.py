@@ -1,4 +1,4 @@
-"""What a case is given: the stores of a fresh datastore, unused names, time and other clients."""
+"""`Bench`, the argument of a case: a fresh store, unused ids, a clock and other clients."""
 
 from __future__ import annotations
 

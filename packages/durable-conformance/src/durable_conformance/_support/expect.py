@@ -1,4 +1,4 @@
-"""How a case says what was promised and what it saw instead."""
+"""The assertions of cases. A failure carries what was promised and what was seen."""
 
 from __future__ import annotations
 

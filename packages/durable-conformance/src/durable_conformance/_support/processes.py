@@ -1,4 +1,4 @@
-"""Other processes on the same datastore: started, asked, stopped, and killed."""
+"""Starts, calls, stops and kills other processes that have the same datastore open."""
 
 from __future__ import annotations
 

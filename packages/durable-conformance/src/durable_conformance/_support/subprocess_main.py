@@ -1,4 +1,4 @@
-"""The other process: opens a case's datastore, and serves its parent's requests over a pipe."""
+"""The program of a subprocess: it opens a case's datastore, and serves its parent's calls."""
 
 from __future__ import annotations
 

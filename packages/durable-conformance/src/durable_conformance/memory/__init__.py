@@ -1,4 +1,4 @@
-"""The memory double: the contract's reference behind `await`, with the codec applied.
+"""The memory store: an async wrapper of the contract's reference model, with a codec.
 
 For tests; nothing survives the process.
 """

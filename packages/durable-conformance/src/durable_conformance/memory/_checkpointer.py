@@ -1,4 +1,4 @@
-"""The memory double's checkpointer."""
+"""The memory store's checkpointer: records, claims, effects and streams."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ from durable_core.keys import (
 class MemoryCheckpointer:
     """A checkpointer over a `Memory`, by default one of its own.
 
-    An effect is a plain function over `data`, the double's own dict; what it did there is undone
+    An effect is a plain function over `data`, the store's own dict; what it did there is undone
     when it raises or its record is refused.
     """
 

@@ -1,4 +1,4 @@
-"""The memory double's scheduler."""
+"""The memory store's scheduler: wakeups and deliveries."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """Real servers for tests: found, started, fault-injected, and removed however the tests end.
 
-A server comes from the first of these that is there: the path in `DURABLE_TEST_<KIND>_BIN`, a
-wheel, the PATH, a Docker engine with testcontainers. Where none is, `NoServer` says what to
-install. `shared` gives one server to all processes of a test run, and takes the one at
+A server comes from the first of these that is there: the path in `DURABLE_TEST_<KIND>_BIN`, the
+system's program, a Docker engine with testcontainers, a wheel. Where none is, `NoServer` says what
+to install. `shared` gives one server to all processes of a test run, and takes the one at
 `DURABLE_TEST_<KIND>_URL` before any other; the rest give dedicated servers, which can be killed
 and paused.
 

@@ -1,4 +1,4 @@
-"""A Citus cluster of one's own: a coordinator and its worker nodes, all on 127.0.0.1."""
+"""Starts a Citus cluster for tests: a coordinator and its worker nodes, all on 127.0.0.1."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A Redis Cluster of one's own, put together without redis-cli."""
+"""Starts a Redis Cluster for tests, without redis-cli."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A small disk of one's own, which can be full, and whose power can be cut.
+"""A small disk for tests, which can be filled, and whose power can be cut.
 
 For Linux, and only for root.
 """

@@ -1,4 +1,4 @@
-"""A corner of a shared server for one test: an empty database, or a prefix that no key has."""
+"""Isolates one test on a shared server, with an empty database or an unused key prefix."""
 
 from __future__ import annotations
 

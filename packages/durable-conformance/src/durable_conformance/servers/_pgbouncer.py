@@ -1,4 +1,4 @@
-"""A PgBouncer of one's own, in front of a Postgres."""
+"""Starts a PgBouncer for tests, in front of a Postgres."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A Postgres of one's own.
+"""Starts a Postgres for tests.
 
 Never as root: as nobody, from a copy of a data folder that is made once.
 """

@@ -1,4 +1,4 @@
-"""A Redis or Valkey of one's own: alone, with a replica, or watched by sentinels."""
+"""Starts Redis or Valkey for tests: alone, with a replica, or watched by sentinels."""
 
 from __future__ import annotations
 

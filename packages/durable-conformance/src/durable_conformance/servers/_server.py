@@ -1,4 +1,4 @@
-"""A server of one's own, to be killed, stopped and paused at will."""
+"""The base class of a dedicated test server, which can be killed, stopped and paused."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Finds what a body changes outside its steps, in its closures, modules and objects."""
+"""Finds what a workflow function changes outside its steps: closures, modules and objects."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the effects of a workflow do while nothing crashes, and the same again after a crash."""
+"""Records what the steps of a workflow do without a crash, and repeats it after one."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Reports every call of a body to `Effects`, and hands every effect over to it."""
+"""Reports every call of a workflow to `Effects`, and lets it run the step functions."""
 
 from __future__ import annotations
 
